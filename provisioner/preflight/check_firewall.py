@@ -6,11 +6,12 @@ Hanse does not change it. It prints the commands for the rules that a host still
 
 import functools
 import ipaddress
+import itertools
 from collections.abc import Iterable, Iterator, Sequence
 
 from inventory.model import ClusterSpec, HostSpec, Network, PodNetwork, Role
 from provisioner.preflight.forward_rules import iptables_blockers, nftables_blockers
-from provisioner.preflight.model import Check, Finding, Fleet, Severity, Subject
+from provisioner.preflight.model import WARNING, Finding, Fleet, FleetChecks, Subject
 
 _PUBLIC_PORTS = {
     Role.CONTROL_PLANE: ("6443/tcp",),
@@ -19,6 +20,8 @@ _PUBLIC_PORTS = {
     Role.INGRESS: ("80/tcp", "443/tcp"),
 }
 """The ports that clients outside the cluster connect to. Traffic to Services is forwarded and needs no open port."""
+
+CHECKS = FleetChecks()
 
 
 def _public_ports(host: HostSpec) -> list[str]:
@@ -105,6 +108,12 @@ def _run_on_host(commands: list[str]) -> str:
     return f"Run `{' && '.join(commands)}` on the host."
 
 
+@CHECKS.register(
+    "net.firewall",
+    "ufw and firewalld allow cluster traffic",
+    "Allow traffic from the other hosts and from the Pod network.",
+    WARNING,
+)
 def _missing_rules(fleet: Fleet) -> Iterator[Finding]:
     sources = _Sources(fleet.spec)
     for subject in fleet.subjects:
@@ -115,6 +124,7 @@ def _missing_rules(fleet: Fleet) -> Iterator[Finding]:
             yield Finding("firewalld is running and may block cluster traffic", _run_on_host(commands), name)
 
 
+@CHECKS.register("net.firewall-forward", "ufw forwards Pod traffic", "Add `ufw route allow` rules.")
 def _forwarding(fleet: Fleet) -> Iterator[Finding]:
     """Without this check the Node would become Ready although its Pods are unreachable."""
     sources = _Sources(fleet.spec)
@@ -124,31 +134,19 @@ def _forwarding(fleet: Fleet) -> Iterator[Finding]:
             yield Finding("ufw drops forwarded packets, so Pods would be unreachable", fix, subject.host.name)
 
 
-def _foreign_forward_rules(subject: Subject) -> Iterator[Finding]:
+@CHECKS.register(
+    "net.forward-rules",
+    "iptables and nftables forward Pod traffic",
+    "Accept forwarded packets from and to the Pod network.",
+)
+def _foreign_forward_rules(fleet: Fleet) -> Iterator[Finding]:
     """Other CNI plugins add their own rules to these chains. ufw and firewalld have their own checks."""
-    examined, network = subject.examined, subject.spec.network
-    if not subject.host.has(Role.NODE) or network.pod_network is PodNetwork.NONE:
+    if fleet.spec.network.pod_network is PodNetwork.NONE:
         return
-    saved = {} if examined["ufw"] else examined["iptables"]
-    for pods in network.pod_networks:
+    nodes = [subject for subject in fleet.subjects if subject.host.has(Role.NODE)]
+    for subject, pods in itertools.product(nodes, fleet.spec.network.pod_networks):
+        examined = subject.examined
+        saved = {} if examined["ufw"] else examined["iptables"]
         for chain, commands in (*iptables_blockers(saved, pods), *nftables_blockers(examined["nftables"], pods)):
             fix = f"{_run_on_host(list(commands))} Also add these rules to those that the host loads at boot."
-            yield Finding(f"{chain} drops forwarded packets, so Pods would be unreachable", fix)
-
-
-CHECKS: tuple[Check, ...] = (
-    Check(
-        "net.firewall",
-        "ufw and firewalld allow cluster traffic",
-        "Allow traffic from the other hosts and from the Pod network.",
-        Severity.WARNING,
-        fleet=_missing_rules,
-    ),
-    Check("net.firewall-forward", "ufw forwards Pod traffic", "Add `ufw route allow` rules.", fleet=_forwarding),
-    Check(
-        "net.forward-rules",
-        "iptables and nftables forward Pod traffic",
-        "Accept forwarded packets from and to the Pod network.",
-        host=_foreign_forward_rules,
-    ),
-)
+            yield Finding(f"{chain} drops forwarded packets, so Pods would be unreachable", fix, subject.host.name)

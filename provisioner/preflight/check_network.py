@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from inventory.model import HostSpec, PublicPorts, Role
 from provisioner.facts.host_facts import BGP_UNIT
 from provisioner.facts.ownership import INSTALLERS, Installer
-from provisioner.preflight.model import Check, Finding, Severity, Subject
+from provisioner.preflight.model import WARNING, Finding, HostChecks, Severity, Subject
 
 PORTS: Mapping[Role, Mapping[int, str]] = {
     Role.ETCD: {2379: "etcd", 2380: "etcd"},
@@ -23,7 +23,10 @@ VXLAN_PORT = 8472
 MIN_MTU, USUAL_MTU = 1280, 1450
 _FOREIGN_LINKS = ("cni0", "flannel", "cali", "cilium", "weave", "antrea", "kube-ipvs0", "nodelocaldns")
 
+CHECKS = HostChecks()
 
+
+@CHECKS.register("net.address", "the host has its address", "Correct `address` in the inventory.", by_facts=True)
 def _address(subject: Subject) -> Iterator[str]:
     for address in subject.host.addresses:
         if address not in subject.facts.addresses:
@@ -31,6 +34,9 @@ def _address(subject: Subject) -> Iterator[str]:
             yield f"no interface has the address {address}; the host has {addresses}"
 
 
+@CHECKS.register(
+    "net.interface", "the address is on the specified interface", "Correct `interface` in the inventory.", by_facts=True
+)
 def _interface(subject: Subject) -> Iterator[str]:
     wanted, actual = subject.host.interface, subject.facts.addresses.get(subject.host.address)
     if wanted and actual and wanted != actual:
@@ -55,17 +61,20 @@ def foreign_ports(subject: Subject) -> list[tuple[int, str, str]]:
     ]
 
 
+@CHECKS.register("net.ports", "the required ports are free", "Stop the program that uses the port.", by_facts=True)
 def _ports(subject: Subject) -> Iterator[Finding]:
     for port, unit, program in foreign_ports(subject):
         yield Finding(f"port {port} of {unit} is in use by {program}", f"Stop {program} on the host.")
 
 
+@CHECKS.register("net.dns-port", "port 53 is free for cluster DNS", "Bind that name server to specific addresses.")
 def _dns_port(subject: Subject) -> Iterator[str]:
     everywhere = {"0.0.0.0", "::"} & set(str(subject.examined["udp"].get("53", "")).split(","))  # noqa: S104
     if everywhere and subject.host.has(Role.NODE):
         yield "a name server listens on port 53 of all addresses, which blocks cluster DNS"
 
 
+@CHECKS.register("net.vxlan-port", "the VXLAN port is free", "Stop the program that uses the port (`ss -ulpn`).")
 def _vxlan_port(subject: Subject) -> Iterator[str]:
     if not subject.is_installed and str(VXLAN_PORT) in subject.examined["udp"]:
         yield f"UDP port {VXLAN_PORT} is in use, and the Pod network needs it for VXLAN"
@@ -79,16 +88,21 @@ def _mtu(subject: Subject, minimum: int) -> str:
     return ""
 
 
+@CHECKS.register("net.mtu-tiny", "the MTU is at least 1280", "Raise the interface's MTU to 1280 or more.")
 def _tiny_mtu(subject: Subject) -> Iterator[str]:
     if why := _mtu(subject, MIN_MTU):
         yield f"{why}, less than IPv6 requires"
 
 
+@CHECKS.register(
+    "net.mtu-small", "the MTU is at least 1450", "Raise the interface's MTU where the network allows it.", WARNING
+)
 def _small_mtu(subject: Subject) -> Iterator[str]:
     if (why := _mtu(subject, USUAL_MTU)) and not _mtu(subject, MIN_MTU):
         yield f"{why}, and the MTU of Pods is 50 bytes less"
 
 
+@CHECKS.register("net.overlap", "networks do not overlap", "Choose another network in the inventory's `network`.")
 def _overlaps(subject: Subject) -> Iterator[str]:
     if subject.is_installed:
         return
@@ -105,11 +119,13 @@ def _overlaps(subject: Subject) -> Iterator[str]:
                 yield f"the route to {route} on {device} overlaps {name} {network}"
 
 
+@CHECKS.register("net.default-route", "there is a default route", "Add a default route.", WARNING)
 def _default_route(subject: Subject) -> Iterator[str]:
     if not any(destination == "default" for destination, _ in subject.examined["routes"]):
         yield "there is no default route, so Pods cannot reach other networks"
 
 
+@CHECKS.register("net.resolvers", "Pods can reach a name server", "Add a name server to /etc/resolv.conf.", WARNING)
 def _resolvers(subject: Subject) -> Iterator[str]:
     servers, path = subject.examined["resolvers"], subject.facts.resolv_conf
     if not servers:
@@ -118,33 +134,66 @@ def _resolvers(subject: Subject) -> Iterator[str]:
         yield f"{path} lists only loopback name servers, which Pods with dnsPolicy Default cannot reach"
 
 
-def _installer_remains(installer: Installer) -> Check:
+def _reject_installer(installer: Installer) -> None:
+    fix = f"Run `{installer.uninstall}` on the host."
+
+    @CHECKS.register(installer.check_id, f"{installer.name} is not installed", fix)
     def check(subject: Subject) -> Iterator[str]:
         leftovers = [path for path in installer.paths if path in subject.examined["remains"]]
         if leftovers and not subject.is_installed:
             yield f"{installer.name} created {leftovers[0]}"
 
-    fix = f"Run `{installer.uninstall}` on the host."
-    return Check(installer.check_id, f"{installer.name} is not installed", fix, host=check)
+
+for _installer in INSTALLERS:
+    _reject_installer(_installer)
 
 
-def _path_remains(check_id: str, path: str, why: str, fix: str, severity: Severity = Severity.ERROR) -> Check:
+def _reject_path(check_id: str, path: str, why: str, fix: str, severity: Severity = Severity.ERROR) -> None:
+    @CHECKS.register(check_id, f"{path} is unused", fix, severity)
     def check(subject: Subject) -> Iterator[str]:
         if path in subject.examined["remains"] and not subject.is_installed:
             yield why
 
-    return Check(check_id, f"{path} is unused", fix, severity, host=check)
+
+_reject_path(
+    "remains.etcd-data",
+    "/var/lib/etcd/member",
+    "/var/lib/etcd contains the data of another etcd",
+    "Move /var/lib/etcd elsewhere.",
+)
+_reject_path(
+    "remains.cni-config",
+    "/etc/cni/net.d",
+    "another Pod network is configured in /etc/cni/net.d",
+    "Move the files in /etc/cni/net.d elsewhere.",
+)
+_reject_path(
+    "remains.admin-conf",
+    "/etc/kubernetes/admin.conf",
+    "/etc/kubernetes contains the kubeconfig of another cluster",
+    "Move /etc/kubernetes elsewhere.",
+    WARNING,
+)
 
 
-def _foreign_unit(name: str, severity: Severity = Severity.ERROR) -> Check:
+def _reject_unit(name: str, severity: Severity = Severity.ERROR) -> None:
+    fix = f"Run `systemctl disable --now {name}` on the host."
+
+    @CHECKS.register(f"remains.{name}-runs", f"no other {name} is running", fix, severity)
     def check(subject: Subject) -> Iterator[str]:
         if name in subject.examined["units"] and not subject.is_installed:
             yield f"{name} is already running and is not managed by Hanse"
 
-    fix = f"Run `systemctl disable --now {name}` on the host."
-    return Check(f"remains.{name}-runs", f"no other {name} is running", fix, severity, host=check)
+
+_reject_unit("kubelet")
+_reject_unit("containerd")
+_reject_unit("etcd")
+_reject_unit("crio")
+_reject_unit("docker", WARNING)
+_reject_unit("keepalived", WARNING)
 
 
+@CHECKS.register("remains.links", "no interfaces of another Pod network exist", "Delete the interfaces.", WARNING)
 def _foreign_links(subject: Subject) -> Iterator[Finding]:
     names = [device["name"] for device in subject.examined["devices"]]
     if foreign := [name for name in names if name.startswith(_FOREIGN_LINKS)]:
@@ -152,86 +201,3 @@ def _foreign_links(subject: Subject) -> Iterator[Finding]:
             f"another Pod network left the interfaces {', '.join(foreign[:4])}",
             f"Run `ip link delete {foreign[0]}` on the host.",
         )
-
-
-CHECKS: tuple[Check, ...] = (
-    Check(
-        "net.address", "the host has its address", "Correct `address` in the inventory.", by_facts=True, host=_address
-    ),
-    Check(
-        "net.interface",
-        "the address is on the specified interface",
-        "Correct `interface` in the inventory.",
-        by_facts=True,
-        host=_interface,
-    ),
-    Check(
-        "net.ports", "the required ports are free", "Stop the program that uses the port.", by_facts=True, host=_ports
-    ),
-    Check(
-        "net.dns-port",
-        "port 53 is free for cluster DNS",
-        "Bind that name server to specific addresses.",
-        host=_dns_port,
-    ),
-    Check(
-        "net.vxlan-port",
-        "the VXLAN port is free",
-        "Stop the program that uses the port (`ss -ulpn`).",
-        host=_vxlan_port,
-    ),
-    Check("net.mtu-tiny", "the MTU is at least 1280", "Raise the interface's MTU to 1280 or more.", host=_tiny_mtu),
-    Check(
-        "net.mtu-small",
-        "the MTU is at least 1450",
-        "Raise the interface's MTU where the network allows it.",
-        Severity.WARNING,
-        host=_small_mtu,
-    ),
-    Check(
-        "net.overlap", "networks do not overlap", "Choose another network in the inventory's `network`.", host=_overlaps
-    ),
-    Check(
-        "net.default-route", "there is a default route", "Add a default route.", Severity.WARNING, host=_default_route
-    ),
-    Check(
-        "net.resolvers",
-        "Pods can reach a name server",
-        "Add a name server to /etc/resolv.conf.",
-        Severity.WARNING,
-        host=_resolvers,
-    ),
-    *(_installer_remains(installer) for installer in INSTALLERS),
-    _path_remains(
-        "remains.etcd-data",
-        "/var/lib/etcd/member",
-        "/var/lib/etcd contains the data of another etcd",
-        "Move /var/lib/etcd elsewhere.",
-    ),
-    _path_remains(
-        "remains.cni-config",
-        "/etc/cni/net.d",
-        "another Pod network is configured in /etc/cni/net.d",
-        "Move the files in /etc/cni/net.d elsewhere.",
-    ),
-    _path_remains(
-        "remains.admin-conf",
-        "/etc/kubernetes/admin.conf",
-        "/etc/kubernetes contains the kubeconfig of another cluster",
-        "Move /etc/kubernetes elsewhere.",
-        Severity.WARNING,
-    ),
-    _foreign_unit("kubelet"),
-    _foreign_unit("containerd"),
-    _foreign_unit("etcd"),
-    _foreign_unit("crio"),
-    _foreign_unit("docker", Severity.WARNING),
-    _foreign_unit("keepalived", Severity.WARNING),
-    Check(
-        "remains.links",
-        "no interfaces of another Pod network exist",
-        "Delete the interfaces.",
-        Severity.WARNING,
-        host=_foreign_links,
-    ),
-)

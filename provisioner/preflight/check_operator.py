@@ -6,10 +6,13 @@ from urllib.parse import urlsplit
 
 from cluster.net.proxy_environment import proxy_for
 from cluster.shell_quoting import export_command
-from provisioner.preflight.model import Check, Finding, Fleet, Severity
+from provisioner.preflight.model import WARNING, Finding, Fleet, FleetChecks
 from provisioner.transports.key_file import KeyFileError, require_usable
 
+CHECKS = FleetChecks()
 
+
+@CHECKS.register("operator.ssh-key", "the SSH keys are usable", "Correct `ssh.key` in the inventory.", offline=True)
 def _keys(fleet: Fleet) -> Iterator[Finding]:
     """Check each key file once. The keys of machines that Hanse creates are generated with the machines."""
     named: dict[str, list[str]] = {}
@@ -23,6 +26,7 @@ def _keys(fleet: Fleet) -> Iterator[Finding]:
             yield Finding(f"{error.what}: {error.why}", error.next_step, hosts[0] if len(hosts) == 1 else "")
 
 
+@CHECKS.register("operator.proxy", "kubectl reaches the API without a proxy", "Set NO_PROXY.", WARNING, offline=True)
 def _proxies(fleet: Fleet) -> Iterator[Finding]:
     """Warn if kubectl would use a proxy for the API server in this environment."""
     spec = fleet.spec
@@ -36,22 +40,3 @@ def _proxies(fleet: Fleet) -> Iterator[Finding]:
             f"kubectl will connect to {', '.join(hosts)} through the proxy {name}",
             f"If that is not intended, run `{export_command('NO_PROXY', no_proxy)}`.",
         )
-
-
-CHECKS = (
-    Check(
-        "operator.ssh-key",
-        "the SSH keys are usable",
-        "Correct `ssh.key` in the inventory.",
-        fleet=_keys,
-        offline=True,
-    ),
-    Check(
-        "operator.proxy",
-        "kubectl reaches the API without a proxy",
-        "Set NO_PROXY.",
-        severity=Severity.WARNING,
-        fleet=_proxies,
-        offline=True,
-    ),
-)

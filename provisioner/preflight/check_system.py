@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator
 
 from inventory.model import Role
-from provisioner.preflight.model import Check, Finding, Severity, Subject, unless
+from provisioner.preflight.model import WARNING, Finding, HostChecks, Subject
 
 MAX_CLOCK_SKEW = 2.0  # seconds; certificates are backdated by five minutes, but Leases and etcd need better
 SLOW_ROUND_TRIP = 0.5  # seconds; a run makes about sixty round trips to each host
@@ -31,8 +31,38 @@ _FAPOLICYD_FILE = "/etc/fapolicyd/rules.d/25-hanse.rules"
 _NAMESPACES = ("cgroup", "ipc", "mnt", "net", "pid", "user", "uts")
 _REQUIRED_CONTROLLERS = ("cpu", "memory", "pids")
 _TIME_DAEMONS = frozenset({"chrony", "chronyd", "ntp", "ntpsec", "systemd-timesyncd", "openntpd"})
+_SET_HOSTNAME = "Set a hostname with `hostnamectl set-hostname`."
+_SYNCHRONIZE = "Set up time synchronization, for example with chrony or systemd-timesyncd."
+
+CHECKS = HostChecks()
 
 
+@CHECKS.register("os.systemd", "systemd is the init system", "Use a host that boots with systemd.", by_facts=True)
+def _systemd(subject: Subject) -> Iterator[str]:
+    if not subject.facts.systemd:
+        yield "systemd is not the init system"
+
+
+@CHECKS.register(
+    "os.distribution",
+    "the distribution is supported",
+    "It may work. Debian 11 to 13, Ubuntu 22.04 and later, and the RHEL 9 family are supported.",
+    WARNING,
+    by_facts=True,
+)
+def _distribution(subject: Subject) -> Iterator[str]:
+    major = subject.facts.os_version.partition(".")[0]
+    if not major.isdigit() or int(major) not in DISTRIBUTIONS.get(subject.facts.os_id, ()):
+        yield f"{subject.facts.os_name or 'the operating system'} is not a supported distribution"
+
+
+@CHECKS.register("os.architecture", "the architecture is x86-64 or arm64", "Use x86-64 or arm64 hosts.", by_facts=True)
+def _architecture(subject: Subject) -> Iterator[str]:
+    if subject.facts.architecture not in ARCHITECTURES:
+        yield f"the architecture {subject.facts.architecture} is not supported"
+
+
+@CHECKS.register("os.programs", "required programs are installed", "Install the programs.", by_facts=True)
 def _programs(subject: Subject) -> Iterator[Finding]:
     if missing := subject.facts.missing_programs:
         fix = ""
@@ -44,12 +74,7 @@ def _programs(subject: Subject) -> Iterator[Finding]:
         yield Finding(f"required programs are missing: {', '.join(missing)}", fix)
 
 
-def _distribution(subject: Subject) -> Iterator[str]:
-    major = subject.facts.os_version.partition(".")[0]
-    if not major.isdigit() or int(major) not in DISTRIBUTIONS.get(subject.facts.os_id, ()):
-        yield f"{subject.facts.os_name or 'the operating system'} is not a supported distribution"
-
-
+@CHECKS.register("os.failed-units", "no systemd unit has failed", "Check `systemctl --failed` on the host.", WARNING)
 def _failed_units(subject: Subject) -> Iterator[str]:
     failed = [
         name for name in subject.examined["failed_units"] if name.removesuffix(".service") not in subject.facts.units
@@ -58,17 +83,32 @@ def _failed_units(subject: Subject) -> Iterator[str]:
         yield f"units have failed: {', '.join(failed[:5])}"
 
 
+@CHECKS.register("os.reboot", "no reboot is pending", "Reboot the host before it runs Pods.", WARNING)
+def _reboot(subject: Subject) -> Iterator[str]:
+    if subject.examined["reboot_required"]:
+        yield "an update requires a reboot"
+
+
+@CHECKS.register("os.hostname", "the hostname is a valid DNS name", _SET_HOSTNAME, WARNING)
 def _hostname(subject: Subject) -> Iterator[str]:
     name = subject.examined["hostname"]
     if not re.fullmatch(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?", name):
         yield f'the hostname "{name}" is not a valid DNS name'
 
 
+@CHECKS.register("os.localhost", "the hostname is not localhost", _SET_HOSTNAME, WARNING)
 def _localhost(subject: Subject) -> Iterator[str]:
     if subject.examined["hostname"] in ("localhost", "localhost.localdomain", ""):
         yield "the hostname is localhost, which may not be unique"
 
 
+@CHECKS.register("os.machine-id", "the machine ID is valid", "Run `systemd-machine-id-setup` on the host.")
+def _machine_id(subject: Subject) -> Iterator[str]:
+    if not re.fullmatch(r"[0-9a-f]{32}", subject.examined["machine_id"]):
+        yield f'/etc/machine-id contains "{subject.examined["machine_id"][:40]}", which is not a valid machine ID'
+
+
+@CHECKS.register("os.writable", "system directories are writable", "Mount the filesystem read-write.")
 def _writable(subject: Subject) -> Iterator[str]:
     for folder, writable in sorted(subject.examined["writable"].items()):
         # Local machines mount the releases of the operator's machine read-only.
@@ -77,27 +117,46 @@ def _writable(subject: Subject) -> Iterator[str]:
             yield f"{folder} is not writable"
 
 
+@CHECKS.register("os.noexec", "programs can be executed", "Mount the filesystem without noexec.")
 def _executable(subject: Subject) -> Iterator[str]:
     for folder in ("/opt/hanse/releases", "/var/lib", "/var/lib/containerd", "/var/lib/kubelet"):
         if "noexec" in subject.examined["mounts"][folder][1].split(","):
             yield f"{folder} is on a filesystem mounted noexec"
 
 
+@CHECKS.register("os.nodev", "images can contain device files", "Mount the filesystem without nodev.", WARNING)
 def _devices_allowed(subject: Subject) -> Iterator[str]:
     if "nodev" in subject.examined["mounts"]["/var/lib/containerd"][1].split(","):
         yield "/var/lib/containerd is on a filesystem mounted nodev, so device files in images do not work"
 
 
+@CHECKS.register(
+    "os.selinux",
+    "the SELinux policy lets the services run",
+    "Run `setenforce 0` on the host and set SELINUX=permissive in /etc/selinux/config.",
+)
 def _selinux(subject: Subject) -> Iterator[str]:
     if subject.examined["selinux"] == "1" and not subject.examined["selinux_unconfined_services"]:
         yield "SELinux is enforcing, and its policy has no unconfined_service_t domain for the cluster's services"
 
 
+@CHECKS.register(
+    "os.selinux-pods",
+    "no Pod isolation is expected from SELinux",
+    "Do not rely on SELinux to isolate Pods from each other or from the host.",
+    WARNING,
+)
 def _selinux_pods(subject: Subject) -> Iterator[str]:
     if subject.examined["selinux"] == "1" and subject.examined["selinux_unconfined_services"]:
         yield "SELinux is enforcing, but Pods will run unconfined and their seLinuxOptions will have no effect"
 
 
+@CHECKS.register(
+    "os.fapolicyd",
+    "fapolicyd lets the services run",
+    f"Run `printf '%s\\n' {shlex.join(FAPOLICYD_RULES)} > {_FAPOLICYD_FILE} && fagenrules --load && "
+    "systemctl restart fapolicyd` on the host.",
+)
 def _fapolicyd(subject: Subject) -> Iterator[str]:
     """The first rule that matches decides."""
     rules = subject.examined["fapolicyd"]
@@ -106,79 +165,27 @@ def _fapolicyd(subject: Subject) -> Iterator[str]:
         yield "fapolicyd is running and would deny the programs in /opt/hanse"
 
 
-def _kernel(subject: Subject) -> Iterator[str]:
-    match = re.match(r"(\d+)\.(\d+)", subject.examined["kernel"])
-    runs_proxy = subject.host.has(Role.NODE) and subject.host.runs_kube_proxy
-    if not match or (int(match[1]), int(match[2])) < (_MIN_PROXY_KERNEL if runs_proxy else _MIN_KERNEL):
-        yield f"kernel {subject.examined['kernel']} is too old"
+@CHECKS.register("access.root", "commands run as root", "Log in as root, or set `become: true` in the inventory.")
+def _root(subject: Subject) -> Iterator[str]:
+    if subject.examined["uid"] != 0:
+        yield f"commands run as user {subject.examined['uid']}"
 
 
-def _overlay(subject: Subject) -> Iterator[str]:
-    # /proc/filesystems does not list a module until it is loaded.
-    if "overlay" not in subject.examined["filesystems"] and "overlay" not in subject.examined["loadable_modules"]:
-        yield "the kernel has no overlay filesystem, neither built in nor as a loadable module"
+@CHECKS.register(
+    "access.round-trip", "the SSH latency is low", "Check the network to the host, or use a closer bastion.", WARNING
+)
+def _round_trip(subject: Subject) -> Iterator[str]:
+    if subject.examined.round_trip >= SLOW_ROUND_TRIP:
+        yield f"commands take {subject.examined.round_trip:.1f} s"
 
 
-def _link(kind: str) -> Check:
-    def check(subject: Subject) -> Iterator[str]:
-        if not subject.examined["links"].get(kind):
-            yield f"the kernel cannot create a {kind} interface"
-
-    fix = f"Use a kernel with the {kind} module (`modprobe {kind}`)."
-    return Check(f"kernel.{kind}", f"the kernel supports {kind} interfaces", fix, host=check)
+@CHECKS.register("clock.skew", "the clock matches this machine's", _SYNCHRONIZE, by_facts=True)
+def _clock_skew(subject: Subject) -> Iterator[str]:
+    if abs(subject.facts.clock_skew) > MAX_CLOCK_SKEW:
+        yield f"the clock differs from this machine's by {subject.facts.clock_skew:+.1f} s"
 
 
-def _namespaces(subject: Subject) -> Iterator[str]:
-    if missing := sorted(set(_NAMESPACES) - set(subject.examined["namespaces"])):
-        yield f"the kernel has no namespaces for {', '.join(missing)}"
-
-
-def _conntrack(subject: Subject) -> Iterator[str]:
-    loaded = subject.examined.setting("net/netfilter/nf_conntrack_max") is not None
-    if not loaded and "nf_conntrack" not in subject.examined["loadable_modules"] and not subject.examined["nf_tables"]:
-        yield "the kernel has no connection tracking"
-
-
-def _minimum_sysctl_check(setting: str, minimum: int, consequence: str) -> Check:
-    key = setting.replace("/", ".")
-
-    def check(subject: Subject) -> Iterator[str]:
-        value = subject.examined.setting(setting)
-        if value is not None and value < minimum:
-            yield f"{key} is {value}, {consequence}"
-
-    check_id = f"kernel.{setting.rpartition('/')[2].replace('_', '-')}"
-    fix = f"Run `sysctl {key}={minimum}` on the host."
-    return Check(check_id, f"{key} is large enough", fix, Severity.WARNING, host=check)
-
-
-def _reverse_path(subject: Subject) -> Iterator[str]:
-    if subject.examined.setting("net/ipv4/conf/all/rp_filter") == 1:
-        yield "net.ipv4.conf.all.rp_filter is strict, so replies to Pods that take another route are dropped"
-
-
-def _ipv6(subject: Subject) -> Iterator[str]:
-    address = next((address for address in subject.host.addresses if ":" in address), "")
-    if address and subject.examined.setting("net/ipv6/conf/all/disable_ipv6") != 0:
-        yield f"the host's address is {address}, but IPv6 is disabled"
-
-
-def _local_ports(subject: Subject) -> Iterator[str]:
-    first = subject.examined.setting("net/ipv4/ip_local_port_range")
-    if first is not None and first <= 10259:
-        yield f"ephemeral ports start at {first} and overlap the ports of the cluster's services"
-
-
-def _controllers(subject: Subject) -> Iterator[str]:
-    if missing := sorted(set(_REQUIRED_CONTROLLERS) - set(subject.examined["controllers"])):
-        yield f"cgroup controllers are missing: {', '.join(missing)}"
-
-
-def _cpuset(subject: Subject) -> Iterator[str]:
-    if "cpuset" not in subject.examined["controllers"]:
-        yield "the cpuset cgroup controller is missing"
-
-
+@CHECKS.register("clock.synchronised", "the clock is synchronized", _SYNCHRONIZE, WARNING)
 def _check_time_sync(subject: Subject) -> Iterator[str]:
     has_daemon = _TIME_DAEMONS.intersection(subject.examined["units"])
     if subject.examined["virtual"] not in CONTAINER_TYPES and not (
@@ -187,182 +194,137 @@ def _check_time_sync(subject: Subject) -> Iterator[str]:
         yield "no time synchronization service is running"
 
 
-def _machine_id(subject: Subject) -> Iterator[str]:
-    if not re.fullmatch(r"[0-9a-f]{32}", subject.examined["machine_id"]):
-        yield f'/etc/machine-id contains "{subject.examined["machine_id"][:40]}", which is not a valid machine ID'
+@CHECKS.register("kernel.version", "the kernel is recent enough", "Use Linux 5.6 or later.")
+def _kernel(subject: Subject) -> Iterator[str]:
+    match = re.match(r"(\d+)\.(\d+)", subject.examined["kernel"])
+    runs_proxy = subject.host.has(Role.NODE) and subject.host.runs_kube_proxy
+    if not match or (int(match[1]), int(match[2])) < (_MIN_PROXY_KERNEL if runs_proxy else _MIN_KERNEL):
+        yield f"kernel {subject.examined['kernel']} is too old"
 
 
-_SET_HOSTNAME = "Set a hostname with `hostnamectl set-hostname`."
-_SYNCHRONIZE = "Set up time synchronization, for example with chrony or systemd-timesyncd."
-
-CHECKS: tuple[Check, ...] = (
-    Check(
-        "os.systemd",
-        "systemd is the init system",
-        "Use a host that boots with systemd.",
-        by_facts=True,
-        host=lambda s: unless(s.facts.systemd, "systemd is not the init system"),
-    ),
-    Check(
-        "os.distribution",
-        "the distribution is supported",
-        "It may work. Debian 11 to 13, Ubuntu 22.04 and later, and the RHEL 9 family are supported.",
-        Severity.WARNING,
-        by_facts=True,
-        host=_distribution,
-    ),
-    Check(
-        "os.architecture",
-        "the architecture is x86-64 or arm64",
-        "Use x86-64 or arm64 hosts.",
-        by_facts=True,
-        host=lambda s: unless(
-            s.facts.architecture in ARCHITECTURES, f"the architecture {s.facts.architecture} is not supported"
-        ),
-    ),
-    Check("os.programs", "required programs are installed", "Install the programs.", by_facts=True, host=_programs),
-    Check(
-        "os.failed-units",
-        "no systemd unit has failed",
-        "Check `systemctl --failed` on the host.",
-        Severity.WARNING,
-        host=_failed_units,
-    ),
-    Check(
-        "os.reboot",
-        "no reboot is pending",
-        "Reboot the host before it runs Pods.",
-        Severity.WARNING,
-        host=lambda s: unless(not s.examined["reboot_required"], "an update requires a reboot"),
-    ),
-    Check("os.hostname", "the hostname is a valid DNS name", _SET_HOSTNAME, Severity.WARNING, host=_hostname),
-    Check("os.localhost", "the hostname is not localhost", _SET_HOSTNAME, Severity.WARNING, host=_localhost),
-    Check("os.machine-id", "the machine ID is valid", "Run `systemd-machine-id-setup` on the host.", host=_machine_id),
-    Check("os.writable", "system directories are writable", "Mount the filesystem read-write.", host=_writable),
-    Check("os.noexec", "programs can be executed", "Mount the filesystem without noexec.", host=_executable),
-    Check(
-        "os.nodev",
-        "images can contain device files",
-        "Mount the filesystem without nodev.",
-        Severity.WARNING,
-        host=_devices_allowed,
-    ),
-    Check(
-        "os.selinux",
-        "the SELinux policy lets the services run",
-        "Run `setenforce 0` on the host and set SELINUX=permissive in /etc/selinux/config.",
-        host=_selinux,
-    ),
-    Check(
-        "os.selinux-pods",
-        "no Pod isolation is expected from SELinux",
-        "Do not rely on SELinux to isolate Pods from each other or from the host.",
-        Severity.WARNING,
-        host=_selinux_pods,
-    ),
-    Check(
-        "os.fapolicyd",
-        "fapolicyd lets the services run",
-        f"Run `printf '%s\\n' {shlex.join(FAPOLICYD_RULES)} > {_FAPOLICYD_FILE} && fagenrules --load && "
-        "systemctl restart fapolicyd` on the host.",
-        host=_fapolicyd,
-    ),
-    Check(
-        "access.root",
-        "commands run as root",
-        "Log in as root, or set `become: true` in the inventory.",
-        host=lambda s: unless(s.examined["uid"] == 0, f"commands run as user {s.examined['uid']}"),
-    ),
-    Check(
-        "access.round-trip",
-        "the SSH latency is low",
-        "Check the network to the host, or use a closer bastion.",
-        Severity.WARNING,
-        host=lambda s: unless(s.examined.round_trip < SLOW_ROUND_TRIP, f"commands take {s.examined.round_trip:.1f} s"),
-    ),
-    Check(
-        "clock.skew",
-        "the clock matches this machine's",
-        _SYNCHRONIZE,
-        by_facts=True,
-        host=lambda s: unless(
-            abs(s.facts.clock_skew) <= MAX_CLOCK_SKEW,
-            f"the clock differs from this machine's by {s.facts.clock_skew:+.1f} s",
-        ),
-    ),
-    Check("clock.synchronised", "the clock is synchronized", _SYNCHRONIZE, Severity.WARNING, host=_check_time_sync),
-    Check("kernel.version", "the kernel is recent enough", "Use Linux 5.6 or later.", host=_kernel),
-    Check(
-        "kernel.overlay",
-        "the kernel supports overlayfs",
-        "Use a kernel with the overlay module (`modprobe overlay`).",
-        host=_overlay,
-    ),
-    Check(
-        "kernel.nf-tables",
-        "the kernel supports nftables",
-        "Use a kernel with the nf_tables module (`modprobe nf_tables`).",
-        host=lambda s: unless(bool(s.examined["nf_tables"]), "the kernel has no nf_tables"),
-    ),
-    Check(
-        "kernel.conntrack",
-        "the kernel supports connection tracking",
-        "Use a kernel with the nf_conntrack module (`modprobe nf_conntrack`).",
-        host=_conntrack,
-    ),
-    _link("veth"),
-    _link("bridge"),
-    _link("vxlan"),
-    Check("kernel.namespaces", "the kernel supports namespaces", "Use a kernel with all namespaces.", host=_namespaces),
-    Check(
-        "kernel.seccomp",
-        "the kernel supports seccomp",
-        "Use a kernel with seccomp filters.",
-        Severity.WARNING,
-        host=lambda s: unless(
-            bool(s.examined["seccomp"]),
-            "the kernel has no seccomp filters, so the RuntimeDefault profile has no effect",
-        ),
-    ),
-    Check(
-        "kernel.rp-filter",
-        "reverse path filtering is not strict",
-        "Run `sysctl net.ipv4.conf.all.rp_filter=2` on the host.",
-        Severity.WARNING,
-        host=_reverse_path,
-    ),
-    Check(
-        "kernel.ipv6",
-        "IPv6 is enabled if the host uses it",
-        "Run `sysctl net.ipv6.conf.all.disable_ipv6=0` on the host.",
-        host=_ipv6,
-    ),
-    Check(
-        "kernel.local-ports",
-        "ephemeral ports do not overlap service ports",
-        "Run `sysctl net.ipv4.ip_local_port_range='32768 60999'` on the host.",
-        Severity.WARNING,
-        host=_local_ports,
-    ),
-    _minimum_sysctl_check("kernel/pid_max", 32768, "which is low for a host that runs Pods"),
-    _minimum_sysctl_check("kernel/threads-max", 10000, "which is low for a host that runs Pods"),
-    _minimum_sysctl_check("fs/file-max", 100_000, "which is low for a host that runs Pods"),
-    _minimum_sysctl_check("fs/inotify/max_user_instances", 128, "which the kubelet and log readers can exhaust"),
-    _minimum_sysctl_check("fs/inotify/max_user_watches", 8192, "which log readers can exhaust"),
-    _minimum_sysctl_check("net/netfilter/nf_conntrack_max", 32768, "and further connections are dropped"),
-    _minimum_sysctl_check("net/core/somaxconn", 128, "which is low for the API server's listen backlog"),
-    _minimum_sysctl_check("kernel/random/entropy_avail", 128, "which is low for generating keys"),
-    Check(
-        "cgroup.controllers",
-        "the cpu, memory and pids cgroup controllers are enabled",
-        "Enable the cpu, memory and pids cgroup controllers on the kernel command line.",
-        host=_controllers,
-    ),
-    Check(
-        "cgroup.cpuset",
-        "the cpuset cgroup controller is enabled",
-        "Enable the cpuset cgroup controller on the kernel command line.",
-        Severity.WARNING,
-        host=_cpuset,
-    ),
+@CHECKS.register(
+    "kernel.overlay", "the kernel supports overlayfs", "Use a kernel with the overlay module (`modprobe overlay`)."
 )
+def _overlay(subject: Subject) -> Iterator[str]:
+    # /proc/filesystems does not list a module until it is loaded.
+    if "overlay" not in subject.examined["filesystems"] and "overlay" not in subject.examined["loadable_modules"]:
+        yield "the kernel has no overlay filesystem, neither built in nor as a loadable module"
+
+
+@CHECKS.register(
+    "kernel.nf-tables", "the kernel supports nftables", "Use a kernel with the nf_tables module (`modprobe nf_tables`)."
+)
+def _nf_tables(subject: Subject) -> Iterator[str]:
+    if not subject.examined["nf_tables"]:
+        yield "the kernel has no nf_tables"
+
+
+@CHECKS.register(
+    "kernel.conntrack",
+    "the kernel supports connection tracking",
+    "Use a kernel with the nf_conntrack module (`modprobe nf_conntrack`).",
+)
+def _conntrack(subject: Subject) -> Iterator[str]:
+    loaded = subject.examined.setting("net/netfilter/nf_conntrack_max") is not None
+    if not loaded and "nf_conntrack" not in subject.examined["loadable_modules"] and not subject.examined["nf_tables"]:
+        yield "the kernel has no connection tracking"
+
+
+def _require_link(kind: str) -> None:
+    fix = f"Use a kernel with the {kind} module (`modprobe {kind}`)."
+
+    @CHECKS.register(f"kernel.{kind}", f"the kernel supports {kind} interfaces", fix)
+    def check(subject: Subject) -> Iterator[str]:
+        if not subject.examined["links"].get(kind):
+            yield f"the kernel cannot create a {kind} interface"
+
+
+_require_link("veth")
+_require_link("bridge")
+_require_link("vxlan")
+
+
+@CHECKS.register("kernel.namespaces", "the kernel supports namespaces", "Use a kernel with all namespaces.")
+def _namespaces(subject: Subject) -> Iterator[str]:
+    if missing := sorted(set(_NAMESPACES) - set(subject.examined["namespaces"])):
+        yield f"the kernel has no namespaces for {', '.join(missing)}"
+
+
+@CHECKS.register("kernel.seccomp", "the kernel supports seccomp", "Use a kernel with seccomp filters.", WARNING)
+def _seccomp(subject: Subject) -> Iterator[str]:
+    if not subject.examined["seccomp"]:
+        yield "the kernel has no seccomp filters, so the RuntimeDefault profile has no effect"
+
+
+@CHECKS.register(
+    "kernel.rp-filter",
+    "reverse path filtering is not strict",
+    "Run `sysctl net.ipv4.conf.all.rp_filter=2` on the host.",
+    WARNING,
+)
+def _reverse_path(subject: Subject) -> Iterator[str]:
+    if subject.examined.setting("net/ipv4/conf/all/rp_filter") == 1:
+        yield "net.ipv4.conf.all.rp_filter is strict, so replies to Pods that take another route are dropped"
+
+
+@CHECKS.register(
+    "kernel.ipv6", "IPv6 is enabled if the host uses it", "Run `sysctl net.ipv6.conf.all.disable_ipv6=0` on the host."
+)
+def _ipv6(subject: Subject) -> Iterator[str]:
+    address = next((address for address in subject.host.addresses if ":" in address), "")
+    if address and subject.examined.setting("net/ipv6/conf/all/disable_ipv6") != 0:
+        yield f"the host's address is {address}, but IPv6 is disabled"
+
+
+@CHECKS.register(
+    "kernel.local-ports",
+    "ephemeral ports do not overlap service ports",
+    "Run `sysctl net.ipv4.ip_local_port_range='32768 60999'` on the host.",
+    WARNING,
+)
+def _local_ports(subject: Subject) -> Iterator[str]:
+    first = subject.examined.setting("net/ipv4/ip_local_port_range")
+    if first is not None and first <= 10259:
+        yield f"ephemeral ports start at {first} and overlap the ports of the cluster's services"
+
+
+def _require_sysctl(setting: str, minimum: int, consequence: str) -> None:
+    key = setting.replace("/", ".")
+    check_id = f"kernel.{setting.rpartition('/')[2].replace('_', '-')}"
+
+    @CHECKS.register(check_id, f"{key} is large enough", f"Run `sysctl {key}={minimum}` on the host.", WARNING)
+    def check(subject: Subject) -> Iterator[str]:
+        value = subject.examined.setting(setting)
+        if value is not None and value < minimum:
+            yield f"{key} is {value}, {consequence}"
+
+
+_require_sysctl("kernel/pid_max", 32768, "which is low for a host that runs Pods")
+_require_sysctl("kernel/threads-max", 10000, "which is low for a host that runs Pods")
+_require_sysctl("fs/file-max", 100_000, "which is low for a host that runs Pods")
+_require_sysctl("fs/inotify/max_user_instances", 128, "which the kubelet and log readers can exhaust")
+_require_sysctl("fs/inotify/max_user_watches", 8192, "which log readers can exhaust")
+_require_sysctl("net/netfilter/nf_conntrack_max", 32768, "and further connections are dropped")
+_require_sysctl("net/core/somaxconn", 128, "which is low for the API server's listen backlog")
+_require_sysctl("kernel/random/entropy_avail", 128, "which is low for generating keys")
+
+
+@CHECKS.register(
+    "cgroup.controllers",
+    "the cpu, memory and pids cgroup controllers are enabled",
+    "Enable the cpu, memory and pids cgroup controllers on the kernel command line.",
+)
+def _controllers(subject: Subject) -> Iterator[str]:
+    if missing := sorted(set(_REQUIRED_CONTROLLERS) - set(subject.examined["controllers"])):
+        yield f"cgroup controllers are missing: {', '.join(missing)}"
+
+
+@CHECKS.register(
+    "cgroup.cpuset",
+    "the cpuset cgroup controller is enabled",
+    "Enable the cpuset cgroup controller on the kernel command line.",
+    WARNING,
+)
+def _cpuset(subject: Subject) -> Iterator[str]:
+    if "cpuset" not in subject.examined["controllers"]:
+        yield "the cpuset cgroup controller is missing"

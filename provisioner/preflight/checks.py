@@ -1,6 +1,6 @@
 """The list of all preflight checks, and the functions that run them. Only `check_operator` does I/O."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable
 
 from inventory.model import ClusterSpec
 from provisioner.preflight import (
@@ -11,7 +11,7 @@ from provisioner.preflight import (
     check_resources,
     check_system,
 )
-from provisioner.preflight.model import Check, Finding, Fleet, Result, Severity
+from provisioner.preflight.model import Check, Fleet, Result, Severity, as_finding
 
 CHECKS: tuple[Check, ...] = (
     *check_operator.CHECKS,
@@ -58,22 +58,10 @@ def run_offline_checks(spec: ClusterSpec, skipped: Collection[str] = ()) -> list
 
 
 def _run_all(checks: Iterable[Check], fleet: Fleet, skipped: Collection[str]) -> list[Result]:
-    results = [result for check in checks if check.id not in skipped for result in _run(check, fleet)]
+    results = [
+        Result(check.id, check.severity, finding.host, finding.why, finding.fix or check.fix)
+        for check in checks
+        if check.id not in skipped and not (fleet.spec.federation and check.id in FOR_PODS)
+        for finding in map(as_finding, check.test(fleet))
+    ]
     return sorted(results, key=lambda result: result.severity is not Severity.ERROR)
-
-
-def _run(check: Check, fleet: Fleet) -> Iterator[Result]:
-    if check.fleet is not None:
-        for finding in check.fleet(fleet):
-            yield _result(check, finding)
-    elif check.host is not None:
-        for subject in fleet.subjects:
-            if check.id in FOR_PODS and subject.spec.federation:
-                continue
-            for finding in check.host(subject):
-                yield _result(check, finding, subject.host.name)
-
-
-def _result(check: Check, reported: Finding | str, host: str = "") -> Result:
-    finding = Finding(reported) if isinstance(reported, str) else reported
-    return Result(check.id, check.severity, finding.host or host, finding.why, finding.fix or check.fix)

@@ -1,8 +1,9 @@
 """The inputs and results of preflight checks. Pure."""
 
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from functools import partial
 from typing import Any
 
 from inventory.model import ClusterSpec, HostSpec
@@ -14,6 +15,9 @@ class Severity(StrEnum):
 
     ERROR = "error"
     WARNING = "warning"
+
+
+WARNING = Severity.WARNING
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,20 +87,52 @@ class Finding:
     """Checks of a single host leave this empty."""
 
 
+HostTest = Callable[[Subject], Iterable[Finding | str]]
+FleetTest = Callable[[Fleet], Iterable[Finding | str]]
+
+
 @dataclass(frozen=True, slots=True)
 class Check:
-    """One preflight check. Exactly one of `host` and `fleet` implements it."""
+    """One preflight check."""
 
     id: str
     title: str
     fix: str
-    severity: Severity = Severity.ERROR
-    host: Callable[[Subject], Iterable[Finding | str]] | None = None
-    fleet: Callable[[Fleet], Iterable[Finding | str]] | None = None
+    severity: Severity
+    test: FleetTest
     by_facts: bool = False
     """The check needs only facts, so it is part of every run."""
     offline: bool = False
     """The check needs only the inventory and the operator's machine."""
+
+
+class FleetChecks(list[Check]):
+    """Checks of all hosts together, in the order of their definition."""
+
+    def register(
+        self, check_id: str, title: str, fix: str, severity: Severity = Severity.ERROR, **needs: bool
+    ) -> Callable[[FleetTest], None]:
+        """Return a decorator that makes a function a check. `needs` is `by_facts` or `offline`."""
+        return lambda test: self.append(Check(check_id, title, fix, severity, test, **needs))
+
+
+class HostChecks(list[Check]):
+    """Like `FleetChecks`, for functions that get one host at a time."""
+
+    def register(
+        self, check_id: str, title: str, fix: str, severity: Severity = Severity.ERROR, **needs: bool
+    ) -> Callable[[HostTest], None]:
+        return lambda test: self.append(Check(check_id, title, fix, severity, partial(_on_each_host, test), **needs))
+
+
+def _on_each_host(test: HostTest, fleet: Fleet) -> Iterator[Finding]:
+    for subject in fleet.subjects:
+        for reported in test(subject):
+            yield replace(as_finding(reported), host=subject.host.name)
+
+
+def as_finding(reported: Finding | str) -> Finding:
+    return Finding(reported) if isinstance(reported, str) else reported
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,8 +148,3 @@ class Result:
     def __str__(self) -> str:
         prefix = f"{self.host}: " if self.host else ""
         return f"{prefix}{self.why} [{self.check}]. {self.fix}"
-
-
-def unless(condition: bool, why: str) -> Iterable[str]:
-    """Return `why` as a finding if the condition is false."""
-    return () if condition else (why,)

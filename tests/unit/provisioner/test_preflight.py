@@ -54,7 +54,6 @@ def test_every_check_has_a_unique_id_a_title_and_a_fix() -> None:
     assert len(CHECKS) >= 60
     assert len({check.id for check in CHECKS}) == len(CHECKS)
     for check in CHECKS:
-        assert (check.host is None) != (check.fleet is None), check.id
         assert check.fix.endswith("."), check.id
         assert check.title, check.id
 
