@@ -49,22 +49,15 @@ def ports_of(host: HostSpec, ports: PublicPorts) -> list[tuple[int, str]]:
     return [(own.get(port, port), unit) for role in sorted(host.roles) for port, unit in PORTS[role].items()]
 
 
-def foreign_ports(subject: Subject) -> list[tuple[int, str, str]]:
-    """Return (port, unit, program) for each TCP port that a unit needs and another program listens on."""
+@CHECKS.register("net.ports", "the required ports are free", "Stop the program that uses the port.", by_facts=True)
+def _ports(subject: Subject) -> Iterator[Finding]:
     needed = ports_of(subject.host, subject.host.ports)
     if subject.host.tells_routes:
         needed.append((BGP_PORT, BGP_UNIT))
-    return [
-        (port, unit, subject.facts.listening[port])
-        for port, unit in needed
-        if port in subject.facts.listening and subject.facts.listening_units.get(port) != unit
-    ]
-
-
-@CHECKS.register("net.ports", "the required ports are free", "Stop the program that uses the port.", by_facts=True)
-def _ports(subject: Subject) -> Iterator[Finding]:
-    for port, unit, program in foreign_ports(subject):
-        yield Finding(f"port {port} of {unit} is in use by {program}", f"Stop {program} on the host.")
+    for port, unit in needed:
+        if port in subject.facts.listening and subject.facts.listening_units.get(port) != unit:
+            program = subject.facts.listening[port]
+            yield Finding(f"port {port} of {unit} is in use by {program}", f"Stop {program} on the host.")
 
 
 @CHECKS.register("net.dns-port", "port 53 is free for cluster DNS", "Bind that name server to specific addresses.")

@@ -34,23 +34,12 @@ SETTINGS = (
     "net/netfilter/nf_conntrack_max",
     "net/ipv4/conf/all/rp_filter",
     "net/ipv6/conf/all/disable_ipv6",
-    "net/ipv4/ip_forward",
     "kernel/random/entropy_avail",
-    "kernel/tainted",
     "net/core/somaxconn",
     "net/ipv4/ip_local_port_range",
-    "vm/overcommit_memory",
-    "user/max_user_namespaces",
 )
 FOREIGN_UNITS = (
     "kubelet",
-    "k3s",
-    "k3s-agent",
-    "rke2-server",
-    "rke2-agent",
-    "k0scontroller",
-    "k0sworker",
-    "snap.microk8s.daemon-kubelite",
     "containerd",
     "docker",
     "crio",
@@ -63,29 +52,9 @@ FOREIGN_UNITS = (
     "ntpsec",
     "systemd-timesyncd",
     "openntpd",
-    "unattended-upgrades",
-    "named",
-    "dnsmasq",
-    "haproxy",
     "keepalived",
 )
-REMAINS = (
-    "/etc/kubernetes/manifests",
-    "/etc/kubernetes/admin.conf",
-    "/etc/kubernetes/kubelet.conf",
-    "/var/lib/kubelet/config.yaml",
-    "/var/lib/kubelet/kubeadm-flags.env",
-    "/var/lib/etcd/member",
-    "/etc/cni/net.d",
-    "/etc/rancher/k3s",
-    "/var/lib/rancher/k3s",
-    "/var/lib/rancher/rke2",
-    "/etc/k0s",
-    "/var/lib/k0s",
-    "/var/snap/microk8s",
-    "/etc/rancher/rke2",
-    "/var/lib/cni/networks",
-)
+REMAINS = ("/etc/kubernetes/admin.conf", "/var/lib/etcd/member", "/etc/cni/net.d")
 
 
 def text(path: str) -> str:
@@ -147,25 +116,31 @@ def foreign_files(paths: "list[str]") -> "list[str]":
     return [path for path in paths if path not in own and os.path.lexists(path)]
 
 
-def writable(folder: str) -> bool:
+def nearest_existing(folder: str) -> str:
     while not os.path.isdir(folder):
         folder = os.path.dirname(folder)
+    return folder
+
+
+def writable(folder: str) -> bool:
+    folder = nearest_existing(folder)
     return os.access(folder, os.W_OK) and not os.statvfs(folder).f_flag & os.ST_RDONLY
+
+
+def free(folder: str) -> int:
+    status = os.statvfs(nearest_existing(folder))
+    return status.f_bavail * status.f_frsize
 
 
 def inodes(folder: str) -> float:
     """Return the fraction of inodes that are free; 1.0 if the filesystem has no limit."""
-    while not os.path.isdir(folder):
-        folder = os.path.dirname(folder)
-    status = os.statvfs(folder)
+    status = os.statvfs(nearest_existing(folder))
     return status.f_favail / status.f_files if status.f_files else 1.0
 
 
 def fsync_seconds(folder: str) -> "float | None":
     """Return the second slowest of several fsyncs like etcd's, or None if the directory is not writable."""
-    while not os.path.isdir(folder):
-        folder = os.path.dirname(folder)
-    path = os.path.join(folder, f".hanse-preflight-{os.getpid()}")
+    path = os.path.join(nearest_existing(folder), f".hanse-preflight-{os.getpid()}")
     try:
         handle = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
     except OSError:
@@ -265,7 +240,6 @@ def devices() -> "list[dict[str, Any]]":
             "name": name,
             "mtu": int(text(f"/sys/class/net/{name}/mtu") or 0),
             "mac": text(f"/sys/class/net/{name}/address"),
-            "state": text(f"/sys/class/net/{name}/operstate").upper(),
         }
         for _, name in socket.if_nameindex()
     ]
@@ -371,17 +345,16 @@ def active_units() -> "list[str]":
     return [name for name, state in zip(FOREIGN_UNITS, states) if state in running]  # noqa: B905 - Python 3.9
 
 
-def remains() -> "list[str]":
+def remains(paths: "list[str]") -> "list[str]":
     """Return the paths that exist. A directory counts if it has visible entries: packages leave hidden placeholders."""
-    return [path for path in REMAINS if os.path.isfile(path) or glob.glob(f"{path}/*")]
+    return [path for path in paths if os.path.isfile(path) or glob.glob(f"{path}/*")]
 
 
 def controllers() -> "list[str]":
     unified = text("/sys/fs/cgroup/cgroup.controllers").split()
     if unified:
         return unified
-    lines = [line.split() for line in text("/proc/cgroups").splitlines()[1:]]
-    return [line[0] for line in lines if len(line) == 4 and line[3] == "1"]
+    return [row[0] for row in table("/proc/cgroups")[1:] if len(row) == 4 and row[3] == "1"]
 
 
 def main() -> None:
@@ -411,16 +384,8 @@ def main() -> None:
         "virtual": command("systemd-detect-virt").strip(),
         "cpus": len(os.sched_getaffinity(0)),
         "load": os.getloadavg()[0],
-        "uptime": float((text("/proc/uptime") or "0").split()[0]),
-        "memory_available": next(
-            (
-                int(line.split()[1]) * 1024
-                for line in text("/proc/meminfo").splitlines()
-                if line.startswith("MemAvailable")
-            ),
-            0,
-        ),
-        "filesystems": [line.split()[-1] for line in text("/proc/filesystems").splitlines()],
+        "memory_available": next((int(row[1]) * 1024 for row in table("/proc/meminfo") if "MemAvailable:" in row), 0),
+        "filesystems": [row[-1] for row in table("/proc/filesystems")],
         "namespaces": sorted(os.listdir("/proc/self/ns")),
         "controllers": controllers(),
         "seccomp": os.path.exists("/proc/sys/kernel/seccomp/actions_avail"),
@@ -445,7 +410,6 @@ def main() -> None:
         "iptables": saved_rules,
         "nftables": forwarding_tables(saved_rules),
         "fapolicyd": fapolicyd_rules() if "fapolicyd" in units else [],
-        "system_state": command("systemctl", "is-system-running").strip(),
         "failed_units": [
             line.split()[0]
             for line in command("systemctl", "list-units", "--state=failed", "--plain", "--no-legend").splitlines()
@@ -455,16 +419,9 @@ def main() -> None:
         "selinux": text("/sys/fs/selinux/enforce"),
         "selinux_unconfined_services": selinux_has_unconfined_services(),
         "reboot_required": os.path.exists("/run/reboot-required"),
-        "remains": remains(),
+        "remains": remains([*REMAINS, *request["installer_paths"]]),
     }
     print(json.dumps(result))  # noqa: T201 - the provisioner reads stdout
-
-
-def free(folder: str) -> int:
-    while not os.path.isdir(folder):
-        folder = os.path.dirname(folder)
-    status = os.statvfs(folder)
-    return status.f_bavail * status.f_frsize
 
 
 if __name__ == "__main__":

@@ -15,6 +15,7 @@ from inventory.model import HostSpec, PublicPorts
 from inventory.settings.export import bind_mounts
 from provisioner.errors import HostUnfitError, InventoryError
 from provisioner.execution.fan_out import for_each
+from provisioner.facts.ownership import SCRIPT_PATHS
 from provisioner.preflight import checks, examine_host, probe_peers
 from provisioner.preflight.check_network import ports_of
 from provisioner.preflight.model import Examined, Fleet, Reach, Result, Subject
@@ -66,6 +67,7 @@ async def _examine(run: Run, host: HostSpec) -> Examined:
         "files": [file.path for file in host.settings.files],
         "interface": facts.addresses.get(host.address, ""),
         "resolv_conf": facts.resolv_conf,
+        "installer_paths": SCRIPT_PATHS,
     }
     return Examined(await _run_script(transport, _EXAMINE, json.dumps(request)), seconds)
 

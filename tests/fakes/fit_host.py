@@ -19,7 +19,7 @@ FOLDERS = (
 )
 FIT: dict[str, Any] = {
     "kernel": "6.1.0-18-amd64", "hostname": "one", "uid": 0, "machine_id": "a" * 32, "product_uuid": "uuid-one",
-    "virtual": "kvm", "cpus": 2, "load": 0.2, "uptime": 900.0, "memory_available": 3 * GIB,
+    "virtual": "kvm", "cpus": 2, "load": 0.2, "memory_available": 3 * GIB,
     "filesystems": ["ext4", "overlay"], "namespaces": ["cgroup", "ipc", "mnt", "net", "pid", "user", "uts"],
     "controllers": ["cpu", "cpuset", "memory", "pids"], "seccomp": True,
     "settings": {"kernel/pid_max": "4194304", "net/ipv4/ip_local_port_range": "32768 60999",
@@ -27,10 +27,10 @@ FIT: dict[str, Any] = {
     "mounts": {folder: ["ext4", "rw,relatime"] for folder in FOLDERS}, "writable": dict.fromkeys(FOLDERS, True),
     "inodes": dict.fromkeys(FOLDERS, 0.9), "free": dict.fromkeys(FOLDERS, 10 * GIB), "fsync": {"/var/lib/etcd": 0.004},
     "links": {"veth": True, "bridge": True, "vxlan": True}, "nf_tables": True, "udp": {},
-    "devices": [{"name": "eth0", "mtu": 1500, "mac": "52:54:00:00:00:01", "state": "UP"}],
+    "devices": [{"name": "eth0", "mtu": 1500, "mac": "52:54:00:00:00:01"}],
     "routes": [["default", "eth0"], ["10.89.0.0/24", "eth0"]], "resolvers": ["10.0.0.1"],
     "units": ["systemd-timesyncd"],
-    "system_state": "running", "failed_units": [], "clock_synchronized": True, "selinux": "", "reboot_required": False,
+    "failed_units": [], "clock_synchronized": True, "selinux": "", "reboot_required": False,
     "mount_obstacles": [], "foreign_files": [], "iptables": {}, "nftables": [], "fapolicyd": [],
     "remains": [], "loadable_modules": [], "ufw": None, "firewalld": None, "selinux_unconfined_services": False,
 }  # fmt: skip
@@ -40,7 +40,7 @@ def examined(number: int) -> dict[str, Any]:
     """Return `FIT` for one of many hosts, whose identifiers differ."""
     own = {"hostname": f"stub-{number}", "machine_id": f"{number:032x}", "product_uuid": f"uuid-{number}"}
     mac = f"52:54:00:00:{number // 256:02x}:{number % 256:02x}"
-    return FIT | own | {"devices": [{"name": "lo", "mtu": 1500, "mac": mac, "state": "UP"}]}
+    return FIT | own | {"devices": [{"name": "lo", "mtu": 1500, "mac": mac}]}
 
 
 def fresh_facts(address: str, now: float) -> dict[str, Any]:

@@ -41,7 +41,7 @@ def subject(spec: ClusterSpec, number: int = 0, facts: dict[str, Any] | None = N
         free=dict.fromkeys(("/opt/hanse/releases", "/var/lib", "/var/lib/containerd", "/var/lib/etcd"), 10 * GIB),
     )  # fmt: skip
     own = {"hostname": host.name, "machine_id": str(number) * 32, "product_uuid": f"uuid-{number}"}
-    device = [{"name": "eth0", "mtu": 1500, "mac": f"52:54:00:00:00:0{number}", "state": "UP"}]
+    device = [{"name": "eth0", "mtu": 1500, "mac": f"52:54:00:00:00:0{number}"}]
     examined = copy.deepcopy(FIT) | own | {"devices": device} | data
     return Subject(spec, host, dataclasses.replace(known, **(facts or {})), Examined(examined, 0.01))
 
@@ -264,11 +264,14 @@ def test_examination_finds_what_would_stop_the_installation_of_data_directories_
 
 def test_examining_this_machine_returns_all_data_that_the_checks_need(spec: ClusterSpec) -> None:
     request = {"fsync": ["/var/lib/etcd"], "interface": "lo", "resolv_conf": "/etc/resolv.conf"}
+    request["installer_paths"] = [__file__, f"{__file__}.missing"]
     argv = [sys.executable, "-I", examine_host.__file__, json.dumps(request)]
     data = json.loads(subprocess.run(argv, capture_output=True, check=True, timeout=50).stdout)
     assert set(data) == set(FIT)
     assert data["machine_id"] is not None
     assert data["devices"]
+    assert data["memory_available"] > 0
+    assert set(data["remains"]) - set(examine_host.REMAINS) == {__file__}
     findings = run_checks(Fleet(spec, (dataclasses.replace(subject(spec), examined=Examined(data, 0.1)),)))
     assert all(result.why for result in findings)
 
