@@ -3,11 +3,13 @@ Inventory validation errors and their locations. They are collected so that all 
 """
 
 import difflib
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 Path = tuple[str | int, ...]
 """Keys and list indexes from the document root to a value."""
+Problems = Iterator[tuple[Path, str]]
+"""What a validation yields: the path and the message of each error."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +42,10 @@ class InvalidInventoryError(Exception):
     def __str__(self) -> str:
         lines = [f"{self.source}:{error}" if error.line else f"{self.source}: {error}" for error in self.faults]
         return "\n".join(lines)
+
+
+def field_errors(problems: Problems) -> list[FieldError]:
+    return [FieldError(path, message) for path, message in problems]
 
 
 def dotted(path: Path) -> str:

@@ -1,15 +1,15 @@
 """Load and validate node pools, from an inventory file or from command-line options. Pure."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
-from inventory.errors import FieldError, InvalidInventoryError, Path
+from inventory.errors import FieldError, InvalidInventoryError, Path, Problems, field_errors
 from inventory.load import checked_section
 from inventory.pool_fields import POOLS
 from inventory.pools.model import POOL_LABEL, Autoscaling, MachineSettings, NodePool
 from inventory.settings.build import merged_taints
 from inventory.sources.cloud import REGION_LABEL, TYPE_LABEL, ZONE_LABEL
-from inventory.validate import label_and_taint_errors
+from inventory.validate import label_and_taint_problems
 
 AUTOSCALING_KEYS = ("min", "max", "priority", "repair")
 _RESERVED_LABELS = (
@@ -55,28 +55,23 @@ def as_declared(pool: NodePool) -> dict[str, Any]:
 
 def checked_pools(declared: Mapping[str, Any], parent: Path) -> tuple[tuple[NodePool, ...], list[FieldError]]:
     """Return the pools, with their machines unresolved, from values that have the right format."""
-    errors: list[FieldError] = []
     pools = tuple(_pool(name, pool_fields) for name, pool_fields in declared.items())
-    for pool in pools:
-        path = (*parent, pool.name)
-        errors += _size_errors(declared[pool.name], path)
-        errors += label_and_taint_errors(pool.labels, pool.taints, path)
-        errors += [
-            FieldError((*path, "labels", key), "Hanse sets this label itself")
-            for key in pool.labels
-            if key in _RESERVED_LABELS
-        ]
-    return pools, errors
+    problems = (problem for pool in pools for problem in _problems(pool, declared[pool.name], (*parent, pool.name)))
+    return pools, field_errors(problems)
 
 
-def _size_errors(values: Mapping[str, Any], path: Path) -> Iterator[FieldError]:
+def _problems(pool: NodePool, values: Mapping[str, Any], path: Path) -> Problems:
     if "max" not in values:
         why = "this is a setting of autoscaled pools; also set `max`"
-        yield from (FieldError((*path, key), why) for key in AUTOSCALING_KEYS if key in values)
+        yield from (((*path, key), why) for key in AUTOSCALING_KEYS if key in values)
     elif "nodes" in values:
-        yield FieldError((*path, "nodes"), "the autoscaler sizes a pool that has `max`; use `min` instead")
+        yield (*path, "nodes"), "the autoscaler sizes a pool that has `max`; use `min` instead"
     elif values.get("min", 0) > values["max"]:
-        yield FieldError((*path, "min"), f"must not exceed `max`, which is {values['max']}")
+        yield (*path, "min"), f"must not exceed `max`, which is {values['max']}"
+    yield from label_and_taint_problems(pool.labels, pool.taints, path)
+    for key in pool.labels:
+        if key in _RESERVED_LABELS:
+            yield (*path, "labels", key), "Hanse sets this label itself"
 
 
 def _autoscaling(values: Mapping[str, Any]) -> Autoscaling:

@@ -1,11 +1,10 @@
 """Cross-field validation of the settings. Pure."""
 
 import re
-from collections.abc import Iterator
 from itertools import permutations
 from pathlib import PurePosixPath
 
-from inventory.errors import FieldError, Path
+from inventory.errors import Problems
 from inventory.model import ClusterSpec, HostSpec, PodNetwork, Role
 from inventory.node_settings_model import Runtime
 from inventory.settings.control_plane import audit_of
@@ -39,19 +38,17 @@ _MANAGED = (
     "/var/lib/hanse",
 )
 
-Problems = Iterator[tuple[Path, str]]
 
-
-def validate_settings(spec: ClusterSpec) -> list[FieldError]:
-    """Return all errors. An error that several hosts share is reported for the first of them."""
-    errors = [FieldError(path, why) for path, why in (*_control_plane(spec), *_network(spec))]
+def validate_settings(spec: ClusterSpec) -> Problems:
+    """An error that several hosts share is reported for the first of them."""
+    yield from _control_plane(spec)
+    yield from _network(spec)
     seen = set()
     for number, host in enumerate(spec.hosts):
         for path, why in (*_kubelet(spec, host), *_host(host)):
             if (path, why) not in seen:
                 seen.add((path, why))
-                errors.append(FieldError(("hosts", number, *path), why))
-    return errors
+                yield ("hosts", number, *path), why
 
 
 def _control_plane(spec: ClusterSpec) -> Problems:

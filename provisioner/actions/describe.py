@@ -17,7 +17,7 @@ import yaml
 from cluster.settings import REGION_LABEL, ZONE_LABEL
 from inventory import defaults, fields, topology
 from inventory.edits import Edits, edited, remaining_edits, without_empty
-from inventory.errors import FieldError, InvalidInventoryError
+from inventory.errors import FieldError, InvalidInventoryError, field_errors
 from inventory.load import checked_section, load_cluster
 from inventory.load_machines import load_machines, requested_machines, require_known_groups
 from inventory.model import (
@@ -34,7 +34,7 @@ from inventory.resolved import resolved_inventory
 from inventory.settings.service_accounts import issuers_to_remember, with_earlier_issuers
 from inventory.sources.cloud import cloud_cluster
 from inventory.sources.nspawn import local_cluster, local_federation
-from inventory.validate import validate_zone
+from inventory.validate import zone_problems
 from provisioner.actions.describe_cloud import NO_CLOUD, cloud_record
 from provisioner.actions.immutable_fields import reject_immutable_changes, require_numbers
 from provisioner.actions.inventory_file import (
@@ -311,7 +311,7 @@ def _dns_zone(home: ClusterHome, known: ClusterRecord | None, options: ClusterOp
                 why="the DNS names of its Services are created in that zone",
                 next_step="Specify one, e.g. --dns-zone=fed.example.com.",
             )
-        if errors := validate_zone(wanted):
+        if errors := field_errors(zone_problems(wanted)):
             raise InvalidInventoryError("command line", errors)
         return wanted
     if wanted and wanted != known.dns_zone:
