@@ -24,12 +24,12 @@ from typing import Any
 
 import psutil
 
+from cluster.process.file_trees import remove_tree
 from inventory.ansible_export import as_literal
 from provisioner.bundle.templates import Templates, project_files
 from provisioner.errors import HostUnfitError, HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import raise_together
 from provisioner.phase_status import current_phase
-from provisioner.remove_tree import remove_tree
 from provisioner.transports.base import COMMAND_TIMEOUT
 
 OnLine = Callable[[str, str], None]

@@ -4,6 +4,7 @@ import asyncio
 import contextvars
 import threading
 from collections.abc import Callable
+from concurrent.futures import Future
 from typing import TypeVar
 
 ResultT = TypeVar("ResultT")
@@ -15,25 +16,14 @@ async def in_background(work: Callable[[], ResultT]) -> ResultT:
 
     Use it for work that leaves no partial state, such as building the bundle, which can take minutes.
     """
-    loop = asyncio.get_running_loop()
-    ended: asyncio.Future[ResultT] = loop.create_future()
-
-    def deliver(result: ResultT | None, error: BaseException | None) -> None:
-        if ended.done():
-            return  # it was cancelled
-        if error is not None:
-            ended.set_exception(error)
-        else:
-            ended.set_result(result)  # type: ignore[arg-type]  # None is a valid result
+    ended: Future[ResultT] = Future()
+    ended.set_running_or_notify_cancel()  # so that a cancelled caller leaves it to the thread
 
     def run() -> None:
-        result, error = None, None
         try:
-            result = work()
-        except BaseException as raised:
-            error = raised
-        if not loop.is_closed():
-            loop.call_soon_threadsafe(deliver, result, error)
+            ended.set_result(work())
+        except BaseException as error:
+            ended.set_exception(error)
 
     threading.Thread(target=contextvars.copy_context().run, args=(run,), name="background", daemon=True).start()
-    return await ended
+    return await asyncio.wrap_future(ended)

@@ -35,13 +35,13 @@ import psutil
 from cluster import stored_formats
 from cluster.cli_support import home_layout
 from cluster.cli_support.operator_files import state_folder
+from cluster.process.file_trees import remove_tree
 from inventory.defaults import OLDEST, Defaults
 from inventory.edits import Edits
 from inventory.model import ZoneSettings
 from inventory.pools.model import NO_POOLS, NodePools, machine_from_json, pools_from_json
 from inventory.sources.cloud import CloudSettings, ExistingNetwork
 from provisioner.errors import ProvisionError
-from provisioner.remove_tree import remove_tree
 from provisioner.state_files import read_stored, write_stored
 
 CLUSTER, FEDERATION = "cluster", "federation"

@@ -3,7 +3,6 @@
 import contextlib
 import itertools
 import pathlib
-import shutil
 import stat
 
 import pytest
@@ -147,7 +146,7 @@ def test_interrupted_removal_leaves_no_partial_cluster(tmp_path: pathlib.Path, m
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patched:
-        patched.setattr(shutil, "rmtree", killed)
+        patched.setattr("provisioner.state.remove_tree", killed)
         with pytest.raises(KeyboardInterrupt):
             home.remove()
     assert (home.read_record(), cluster_names(tmp_path)) == (None, [])

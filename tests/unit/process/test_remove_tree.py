@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from provisioner.remove_tree import remove_tree
+from cluster.process.file_trees import remove_tree
 
 
 def test_concurrently_deleted_entries_are_ignored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
