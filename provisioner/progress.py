@@ -12,7 +12,7 @@ import os
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from typing import Any, Protocol, Self, TextIO
+from typing import Any, Self, TextIO
 
 from rich.console import Console
 from rich.live import Live
@@ -28,26 +28,11 @@ PROMPTING = threading.Lock()
 """Hold it while asking the user, so that no report of silence interrupts the question."""
 
 
-class Progress(Protocol):
-    """The interface through which phases report progress."""
+class Progress(abc.ABC):
+    """What phases report to. The subclasses show it, each for one kind of output."""
 
-    def line(self, text: str, host: str = "") -> None:
-        """Report one message."""
-
-    def phase(self, title: str) -> contextlib.AbstractContextManager[None]:
-        """Mark a phase as running for the duration of the block. Phases may overlap."""
-
-    def between_phases(self, callback: Callable[[], None]) -> contextlib.AbstractContextManager[None]:
-        """During the block, call `callback` when a phase starts and when it succeeds. Its errors fail the phase."""
-
-    def end(self) -> None:
-        """Summarize the phases and finish the display, so that later output appears below it."""
-
-
-class Display(abc.ABC):
-    """The part of `Progress` that is the same for all kinds of output."""
-
-    def __init__(self) -> None:
+    def __init__(self, out: TextIO | None = None) -> None:
+        self._out = out or sys.stdout
         self._start = self._last_output = monotonic()
         self._phases: list[PhaseStatus] = []
         self._callbacks: list[Callable[[], None]] = []
@@ -65,12 +50,14 @@ class Display(abc.ABC):
         self._finish()
 
     def line(self, text: str, host: str = "") -> None:
+        """Report one message."""
         current_phase().touch(host)
         self._warnings += _is_warning(text)
         self._show_line(text, host)
 
     @contextlib.contextmanager
     def phase(self, title: str) -> Iterator[None]:
+        """Mark a phase as running for the duration of the block. Phases may overlap."""
         status = PhaseStatus(title)
         self._phases.append(status)
         self._show_start(status)
@@ -86,6 +73,7 @@ class Display(abc.ABC):
 
     @contextlib.contextmanager
     def between_phases(self, callback: Callable[[], None]) -> Iterator[None]:
+        """During the block, call `callback` when a phase starts and when it succeeds. Its errors fail the phase."""
         self._callbacks.append(callback)
         try:
             yield
@@ -93,6 +81,7 @@ class Display(abc.ABC):
             self._callbacks.remove(callback)
 
     def end(self) -> None:
+        """Summarize the phases and finish the display, so that later output appears below it."""
         self._finish()
         phases, self._phases = self._phases, self._running()
         is_complete = not any(status.has_failed or status.ended is None for status in phases)
@@ -145,12 +134,8 @@ class Display(abc.ABC):
         """By default, output is not buffered."""
 
 
-class PlainProgress(Display):
+class PlainProgress(Progress):
     """Prints a line for each message and for the end of each phase."""
-
-    def __init__(self, out: TextIO | None = None) -> None:
-        super().__init__()
-        self._out = out or sys.stdout
 
     def _show_line(self, text: str, host: str) -> None:
         prefix = f"{host}: " if host else ""
@@ -164,14 +149,10 @@ class PlainProgress(Display):
             self._show_line(f"{display_title(status.title)}: {outcome}", "")
 
 
-class JsonProgress(Display):
+class JsonProgress(Progress):
     """
     Prints one JSON object per line. `event` is phase-started, -ended, -failed or line; `at` is seconds since start.
     """
-
-    def __init__(self, out: TextIO | None = None) -> None:
-        super().__init__()
-        self._out = out or sys.stdout
 
     def _show_line(self, text: str, host: str) -> None:
         self._event(self._out, "line", text=text, **({"host": host} if host else {}))
@@ -198,7 +179,7 @@ class JsonProgress(Display):
         self._write(out, json.dumps({"event": event, "at": round(monotonic() - self._start, 3), **values}))
 
 
-class LiveProgress(Display):
+class LiveProgress(Progress):
     """A live line for each phase with its duration, hosts and bytes, followed by the latest message."""
 
     def __init__(self, console: Console) -> None:

@@ -46,7 +46,7 @@ from provisioner.phases.connect import disconnect
 from provisioner.phases.distribution.from_hosts import ReleaseCopier
 from provisioner.phases.offsite.send import send_changed_state
 from provisioner.preflight.run import require_known
-from provisioner.progress import PROMPTING, Display, JsonProgress, LiveProgress, PlainProgress, Progress
+from provisioner.progress import PROMPTING, JsonProgress, LiveProgress, PlainProgress, Progress
 from provisioner.releases import runtime_archive
 from provisioner.run import Run
 from provisioner.state import (
@@ -405,7 +405,7 @@ def _current_verb() -> str:
     return " ".join(words)
 
 
-def _display(as_json: bool) -> Display:
+def _display(as_json: bool) -> Progress:
     if as_json:
         return JsonProgress()
     if sys.stderr.isatty() and sys.stdout.isatty() and os.environ.get("TERM") != "dumb":
