@@ -69,16 +69,14 @@ def to_bytes(config: Mapping[str, Any]) -> bytes:
     return yaml.safe_dump(dict(config), sort_keys=False).encode()
 
 
-def merge(existing: Mapping[str, Any], new_config: Mapping[str, Any], *, current: bool = True) -> Config:
-    """Add or replace the cluster, user and context in `existing`, optionally making it current. Keeps other entries."""
+def merge(existing: Mapping[str, Any], new_config: Mapping[str, Any]) -> Config:
+    """Add or replace the cluster, user and context in `existing`, and make it current. Keeps other entries."""
     merged = dict(existing) or {"apiVersion": "v1", "kind": "Config", "preferences": {}}
     for section in ("clusters", "users", "contexts"):
         names = {entry["name"] for entry in new_config[section]}
         kept = [entry for entry in merged.get(section) or [] if entry.get("name") not in names]
         merged[section] = [*kept, *new_config[section]]
-    if current:
-        merged["current-context"] = new_config["current-context"]
-    return merged
+    return merged | {"current-context": new_config["current-context"]}
 
 
 def without(existing: Mapping[str, Any], name: str) -> Config:
@@ -97,37 +95,29 @@ def user_file() -> Path:
     return Path(first).expanduser() if first else home_folder() / ".kube" / "config"
 
 
-def merge_into_file(path: Path, new_config: Mapping[str, Any], *, current: bool = True) -> bool:
-    """
-    Merge into a file and return whether it changed. If it is malformed, raises ProvisionError without changing it.
-    """
+def merge_into_file(path: Path, new_config: Mapping[str, Any]) -> None:
+    """Merge into a file. If it is malformed, raises ProvisionError without changing it."""
     existing = read(path)
-    merged = merge(existing, new_config, current=current)
-    if merged == existing:
-        return False
-    write_atomically(path, to_bytes(merged), mode=0o600)
-    return True
+    _write_changes(path, existing, merge(existing, new_config))
 
 
-def refresh_in_file(path: Path, new_config: Mapping[str, Any]) -> bool:
-    """Update the file only if it already has this context, and return whether it does. Keeps the current context."""
+def refresh_in_file(path: Path, new_config: Mapping[str, Any]) -> None:
+    """Update the file only if it already has this context. Keeps the current context."""
     existing = read(path)
-    if not any(entry.get("name") == new_config["current-context"] for entry in existing.get("contexts") or []):
-        return False
-    merged = {**merge(existing, new_config), "current-context": existing.get("current-context", "")}
-    if merged != existing:
-        write_atomically(path, to_bytes(merged), mode=0o600)
-    return True
+    if any(entry.get("name") == new_config["current-context"] for entry in existing.get("contexts") or []):
+        current = {"current-context": existing.get("current-context", "")}
+        _write_changes(path, existing, merge(existing, new_config) | current)
 
 
 def remove_from_file(path: Path, name: str) -> None:
     """Remove the named context, with its cluster and user, from a file."""
-    if not path.exists():
-        return
-    existing = read(path)
-    rest = without(existing, name)
-    if rest != existing:
-        write_atomically(path, to_bytes(rest), mode=0o600)
+    if existing := read(path):
+        _write_changes(path, existing, without(existing, name))
+
+
+def _write_changes(path: Path, existing: Config, wanted: Config) -> None:
+    if wanted != existing:
+        write_atomically(path, to_bytes(wanted), mode=0o600)
 
 
 def read(path: Path) -> Config:

@@ -28,10 +28,9 @@ def test_merging_keeps_other_clusters_and_unknown_fields(tmp_path: pathlib.Path)
     path = tmp_path / "config"
     path.write_bytes(kubeconfig.to_bytes({**config("work", "https://w"), "preferences": {"colors": True}}))
 
-    changed = kubeconfig.merge_into_file(path, config("hanse-dev", "https://d"))
+    kubeconfig.merge_into_file(path, config("hanse-dev", "https://d"))
 
     merged = kubeconfig.read(path)
-    assert changed
     assert [c["name"] for c in merged["clusters"]] == ["work", "hanse-dev"]
     assert merged["preferences"] == {"colors": True}
     assert merged["current-context"] == "hanse-dev"
@@ -41,8 +40,11 @@ def test_merging_keeps_other_clusters_and_unknown_fields(tmp_path: pathlib.Path)
 def test_merging_twice_writes_once(tmp_path: pathlib.Path) -> None:
     path = tmp_path / "deep" / "config"
 
-    assert kubeconfig.merge_into_file(path, config("hanse-dev", "https://d"))
-    assert not kubeconfig.merge_into_file(path, config("hanse-dev", "https://d"))
+    kubeconfig.merge_into_file(path, config("hanse-dev", "https://d"))
+    written = path.stat().st_ino
+    kubeconfig.merge_into_file(path, config("hanse-dev", "https://d"))
+
+    assert path.stat().st_ino == written
 
 
 def test_new_server_replaces_the_existing_entry() -> None:

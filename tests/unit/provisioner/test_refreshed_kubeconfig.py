@@ -19,7 +19,7 @@ def test_cluster_entry_is_updated_and_the_current_context_is_kept(tmp_path: path
     kubeconfig.merge_into_file(path, config("hanse-a", "old"))
     kubeconfig.merge_into_file(path, config("other", "theirs"))
 
-    assert kubeconfig.refresh_in_file(path, config("hanse-a", "new"))
+    kubeconfig.refresh_in_file(path, config("hanse-a", "new"))
 
     document = kubeconfig.read(path)
     assert {cluster["name"]: cluster["cluster"]["certificate-authority-data"] for cluster in document["clusters"]} == {
@@ -31,9 +31,9 @@ def test_cluster_entry_is_updated_and_the_current_context_is_kept(tmp_path: path
 
 def test_a_file_without_the_cluster_is_left_alone(tmp_path: pathlib.Path) -> None:
     path = tmp_path / "config"
-    assert not kubeconfig.refresh_in_file(path, config("hanse-a", "new"))
+    kubeconfig.refresh_in_file(path, config("hanse-a", "new"))
     assert not path.exists()
     kubeconfig.merge_into_file(path, config("other", "theirs"))
     before = path.read_bytes()
-    assert not kubeconfig.refresh_in_file(path, config("hanse-a", "new"))
+    kubeconfig.refresh_in_file(path, config("hanse-a", "new"))
     assert path.read_bytes() == before
