@@ -35,7 +35,7 @@ from inventory.settings.service_accounts import issuers_to_remember, with_earlie
 from inventory.sources.cloud import cloud_cluster
 from inventory.sources.nspawn import local_cluster, local_federation
 from inventory.validate import zone_problems
-from provisioner.actions.describe_cloud import NO_CLOUD, cloud_record
+from provisioner.actions.describe_cloud import NO_CLOUD, cloud_settings
 from provisioner.actions.immutable_fields import reject_immutable_changes, require_numbers
 from provisioner.actions.inventory_file import (
     InventoryFile,
@@ -352,25 +352,17 @@ def _static_record(home: ClusterHome, known: ClusterRecord | None, options: Clus
             inventory_name="command line",
             quorum_formed=known.quorum_formed if known else False,
         )
-    if options.inventory is None:
-        if known:
-            return dataclasses.replace(known, masters=options.masters, etcd_members=options.etcd_members)
+    if options.inventory is None and known is None:
         other = ", or addresses with --hosts" if home.kind == FEDERATION else ""
         raise InventoryError(
             "no hosts specified",
             why="provider static needs an inventory file",
             next_step=f"Specify one with --inventory FILE{other}. `provision inventory --schema` has the format.",
         )
-    return ClusterRecord(
-        absent=known.absent if known else (),
-        roles=known.roles if known else {},
-        quorum_formed=known.quorum_formed if known else False,
-        provider=Provider.STATIC,
-        masters=options.masters,
-        etcd_members=options.etcd_members,
-        inventory=options.inventory.text,
-        inventory_name=options.inventory.source,
-    )
+    record = known or ClusterRecord(provider=Provider.STATIC)
+    if file := options.inventory:
+        record = dataclasses.replace(record, inventory=file.text, inventory_name=file.source)
+    return dataclasses.replace(record, masters=options.masters, etcd_members=options.etcd_members)
 
 
 def _machines_record(
@@ -384,26 +376,28 @@ def _machines_record(
             why="the provider creates the machines and assigns their addresses",
             next_step="Use --nodes N, or --provider static.",
         )
-    if not provider.is_cloud:
-        return _local_record(home, known, options, networks)
-    if options.zone:
+    if provider.is_cloud and options.zone:
         raise InventoryError(
             "--zone is for local machines",
             why="a cloud cluster spans several zones",
             next_step="Specify them with --zones.",
         )
-    cloud_options = dataclasses.replace(options.cloud, region=options.region)
-    numbers = {"nodes": options.nodes, "masters": options.masters, "etcd_members": options.etcd_members}
-    return cloud_record(home, known, provider, cloud_options, **numbers)
+    record = known or ClusterRecord(provider=provider, nodes=1)
+    nodes = record.nodes if options.nodes is None else options.nodes + len(record.absent)
+    record = dataclasses.replace(record, nodes=nodes, masters=options.masters, etcd_members=options.etcd_members)
+    if provider.is_cloud:
+        cloud_options = dataclasses.replace(options.cloud, region=options.region)
+        return dataclasses.replace(record, cloud=cloud_settings(home, known, provider, cloud_options))
+    subnet = _local_subnet(home, known, networks)
+    region, zone = options.region or record.region, options.zone or record.zone
+    return dataclasses.replace(record, subnet=subnet, region=region, zone=zone)
 
 
-def _local_record(
-    home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions, networks: NetworkSettings
-) -> ClusterRecord:
+def _local_subnet(home: ClusterHome, known: ClusterRecord | None, networks: NetworkSettings) -> str:
     if known is None:
         require_programs()
-        known = ClusterRecord(provider=Provider.LOCAL, nodes=1, subnet=free_subnet(home, networks))
-    elif (current := describe_record(home, known).network).families == networks.families and (
+        return free_subnet(home, networks)
+    if (current := describe_record(home, known).network).families == networks.families and (
         current.service_networks != networks.service_networks or current.pod_networks != networks.pod_networks
     ):
         raise InventoryError(
@@ -411,14 +405,7 @@ def _local_record(
             why=f"it uses {current.service_cidr} for Services and {current.pod_cidr} for Pods",
             next_step=f"Choose another name, or run `{home.command('destroy')}` first.",
         )
-    return dataclasses.replace(
-        known,
-        nodes=known.nodes if options.nodes is None else options.nodes + len(known.absent),
-        masters=options.masters,
-        etcd_members=options.etcd_members,
-        region=options.region or known.region,
-        zone=options.zone or known.zone,
-    )
+    return known.subnet
 
 
 def free_subnet(home: ClusterHome, networks: NetworkSettings, *more: str) -> str:
@@ -504,7 +491,7 @@ def _provided_machines(
         key,
         masters=record.masters,
         etcd_members=record.etcd_members,
-        labels=_topology_labels(record),
+        labels=without_empty({REGION_LABEL: record.region, ZONE_LABEL: record.zone}),
         network=network,
         pools=record.pools,
     )
@@ -514,11 +501,6 @@ def _reject_second_etcd_disk(spec: ClusterSpec, record: ClusterRecord) -> None:
     if record.cloud and record.cloud.etcd_gib and any("etcd" in host.settings.data_directories for host in spec.hosts):
         error = FieldError(("data_directories", "etcd"), "this provider mounts a dedicated disk there; remove this key")
         raise InvalidInventoryError(_source(record.inventory_name), [error])
-
-
-def _topology_labels(record: ClusterRecord) -> dict[str, str]:
-    labels = {REGION_LABEL: record.region, ZONE_LABEL: record.zone}
-    return {key: value for key, value in labels.items() if value}
 
 
 def machine_provider(home: ClusterHome, record: ClusterRecord) -> MachineProvider:

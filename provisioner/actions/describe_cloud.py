@@ -1,4 +1,4 @@
-"""Turn command-line options into a cloud cluster's record."""
+"""Turn command-line options into the settings of a cloud cluster's machines."""
 
 import dataclasses
 import functools
@@ -26,58 +26,38 @@ NONE = "none"
 NO_CLOUD = CloudOptions()
 
 
-def cloud_record(
-    home: ClusterHome,
-    known: ClusterRecord | None,
-    provider: Provider,
-    options: CloudOptions,
-    *,
-    nodes: int | None,
-    masters: int | None,
-    etcd_members: int | None,
-) -> ClusterRecord:
-    """
-    Return the record. An existing cluster's location and machine type are immutable. Raises InventoryError, CloudError.
-    """
+def cloud_settings(
+    home: ClusterHome, known: ClusterRecord | None, provider: Provider, options: CloudOptions
+) -> CloudSettings:
+    """An existing cluster's location and machine type are immutable. Raises InventoryError, CloudError."""
     cloud = cloud_of(provider)
     _reject_unsupported_options(cloud, options)
     check_options(provider, cloud.options, options.provider_options)
     _require_networks([*options.admin_cidrs, *filter(None, [options.network])])
     options = dataclasses.replace(options, admin_cidrs=admin_networks(options.admin_cidrs))
-    if known is not None and known.cloud is not None:
-        settings = dataclasses.replace(
-            known.cloud,
-            profile=options.profile or known.cloud.profile,
-            provider_options=changed_options(cloud.options, known.cloud.provider_options, options.provider_options),
-        )
-        if options.control_role == NONE and settings.control_role == MADE and not _has_role(home):
-            settings = dataclasses.replace(settings, control_role="")
-        settings = _with_admins(home, cloud, settings, options)
-        if not known.quorum_formed and not _has_machines(home):
-            settings = _with_other_machines(cloud, settings, options)
-        else:
-            if options.instance_types[:1] == (settings.instance_type,):
-                settings = _with_fallback_types(cloud, settings, options.instance_types[1:])
-            if options.image not in ("", settings.image) and not cloud.image_exists(settings):
-                settings = _with_successor_image(cloud, settings, options.image)
-        _reject_immutable_changes(home, settings, options)
-        if options.control_role and not settings.control_role:
-            settings = dataclasses.replace(settings, control_role=_role(cloud, options), is_prepared=False)
-    else:
+    if known is None or known.cloud is None:
         if home.kind == FEDERATION and not options.control_role:  # a federation has no nodes or Services of its own
             options = dataclasses.replace(options, control_role=NONE)
-        settings = _new_settings(cloud, options)
-    wanted = nodes if nodes is not None else known.nodes if known else 1
-    return ClusterRecord(
-        provider=provider,
-        nodes=wanted + (len(known.absent) if known and nodes is not None else 0),
-        masters=masters if masters is not None else known.masters if known else None,
-        etcd_members=etcd_members if etcd_members is not None else known.etcd_members if known else None,
-        absent=known.absent if known else (),
-        roles=known.roles if known else {},
-        quorum_formed=known.quorum_formed if known else False,
-        cloud=settings,
+        return _new_settings(cloud, options)
+    settings = dataclasses.replace(
+        known.cloud,
+        profile=options.profile or known.cloud.profile,
+        provider_options=changed_options(cloud.options, known.cloud.provider_options, options.provider_options),
     )
+    if options.control_role == NONE and settings.control_role == MADE and not _has_role(home):
+        settings = dataclasses.replace(settings, control_role="")
+    settings = _with_admins(home, cloud, settings, options)
+    if not known.quorum_formed and not _has_machines(home):
+        settings = _with_other_machines(cloud, settings, options)
+    else:
+        if options.instance_types[:1] == (settings.instance_type,):
+            settings = _with_fallback_types(cloud, settings, options.instance_types[1:])
+        if options.image not in ("", settings.image) and not cloud.image_exists(settings):
+            settings = _with_successor_image(cloud, settings, options.image)
+    _reject_immutable_changes(home, settings, options)
+    if options.control_role and not settings.control_role:
+        settings = dataclasses.replace(settings, control_role=_role(cloud, options), is_prepared=False)
+    return settings
 
 
 def _new_settings(cloud: CloudDescriptor, options: CloudOptions) -> CloudSettings:
@@ -306,7 +286,6 @@ def _reject_immutable_changes(home: ClusterHome, current: CloudSettings, options
             tuple(sorted(options.subnets)),
             tuple(sorted(current.given.subnets.values())) if current.given else (),
         ),
-        "--admin-cidr": (tuple(sorted(options.admin_cidrs)), tuple(sorted(admin_networks(current.admin_cidrs)))),
         "--ssh-via": (options.ssh_via, "public" if current.is_public else "private"),
         "--control-role": (options.control_role if current.control_role else "", current.control_role),
     }

@@ -14,7 +14,7 @@ from provisioner.actions.cluster import claim_volumes
 from provisioner.actions.cluster.claim_volumes import Claimed, claimed, is_deletable
 from provisioner.actions.cluster.cloud import _hosts_without_capacity, next_placement_record
 from provisioner.actions.describe import ClusterOptions, DescribedCluster
-from provisioner.actions.describe_cloud import cloud_record
+from provisioner.actions.describe_cloud import cloud_settings
 from provisioner.cli import lifecycle
 from provisioner.cli.frame import ConnectionOptions
 from provisioner.errors import InventoryError
@@ -119,9 +119,7 @@ def test_aws_profile_can_be_changed_for_an_existing_cluster(tmp_path: pathlib.Pa
     home, known = ClusterHome(tmp_path, "prod"), ClusterRecord(provider="aws", nodes=5, cloud=SETTINGS)
 
     def profile(options: CloudOptions, provider: Provider = Provider.AWS) -> str:
-        record = cloud_record(home, known, provider, options, nodes=None, masters=None, etcd_members=None)
-        assert record.cloud is not None
-        return record.cloud.profile
+        return cloud_settings(home, known, provider, options).profile
 
     assert profile(CloudOptions(profile="ops")) == "ops"
     assert profile(CloudOptions()) == SETTINGS.profile
