@@ -15,6 +15,29 @@ from provisioner.state import ClusterRecord
 _NO_ROLE = "none"
 
 
+def cloud_options_in(section: Mapping[str, Any]) -> CloudOptions:
+    """Convert the keys of the section, which are also the names of the command-line options."""
+    return CloudOptions(
+        zones=tuple(section.get("zones", ())),
+        instance_types=comma_separated(section.get("instance_type", "")),
+        spot_workers=section.get("spot_workers", False),
+        image=section.get("image", ""),
+        profile=section.get("aws_profile", ""),
+        network=section.get("network", ""),
+        subnets=tuple(section.get("subnets", ())),
+        dns_name=section.get("dns_name", "").lower().removesuffix("."),
+        private=section.get("private") or "",
+        admin_cidrs=tuple(section.get("admin_cidrs", ())),
+        ssh_via=section.get("ssh_via") or "",
+        control_role=section.get("control_role", ""),
+        provider_options=section.get("provider_options", {}),
+    )
+
+
+def comma_separated(text: str) -> tuple[str, ...]:
+    return tuple(filter(None, map(str.strip, text.split(","))))
+
+
 def cloud_options_of(section: Mapping[str, Any], given: CloudOptions, current: CloudSettings | None) -> CloudOptions:
     """Return the section's cloud options, overridden by those from the command line. Raises InventoryError."""
     if current and current.spot_workers and section.get("spot_workers") is False and not given.spot_workers:
@@ -24,26 +47,9 @@ def cloud_options_of(section: Mapping[str, Any], given: CloudOptions, current: C
             next_step="Remove `machines.spot_workers`, or add a pool without `spot`.",
         )
     is_still_without_role = current is not None and not current.control_role and section.get("control_role") == _NO_ROLE
-    declared = CloudOptions(
-        zones=tuple(section.get("zones", ())),
-        instance_types=tuple(filter(None, section.get("instance_type", "").split(","))),
-        spot_workers=section.get("spot_workers", False),
-        image=section.get("image", ""),
-        profile=section.get("aws_profile", ""),
-        network=section.get("network", ""),
-        subnets=tuple(section.get("subnets", ())),
-        dns_name=section.get("dns_name", "").lower().removesuffix("."),
-        private=section.get("private", ""),
-        admin_cidrs=tuple(section.get("admin_cidrs", ())),
-        ssh_via=section.get("ssh_via", ""),
-        control_role="" if is_still_without_role else section.get("control_role", ""),
-    )
+    declared = cloud_options_in({**section, "control_role": ""} if is_still_without_role else section)
     overrides = {name: value for name, value in dataclasses.asdict(given).items() if value}
-    provider_options = {
-        key: str(value).lower() if isinstance(value, bool) else str(value)
-        for key, value in section.get("provider_options", {}).items()
-    }
-    overrides["provider_options"] = {**provider_options, **given.provider_options}
+    overrides["provider_options"] = {**declared.provider_options, **given.provider_options}
     return dataclasses.replace(declared, **overrides)
 
 

@@ -1,6 +1,5 @@
 """Options of `provision cluster` that select the location and type of cloud machines."""
 
-import dataclasses
 import os
 from collections.abc import Mapping
 from typing import Any
@@ -8,6 +7,7 @@ from typing import Any
 import click
 
 from cluster.cli_support.options import CLOUD_OPTIONS, combined
+from provisioner.actions.machines_section import cloud_options_in, comma_separated
 from provisioner.machines.cloud.options import CloudOptions
 
 cloud_options = combined(CLOUD_OPTIONS)
@@ -15,25 +15,17 @@ cloud_options = combined(CLOUD_OPTIONS)
 
 
 def machine_options(image: str, instance_type: str) -> CloudOptions:
-    types = tuple(filter(None, (kind.strip() for kind in instance_type.split(","))))
-    return CloudOptions(image=_image(image), instance_types=types)
+    return cloud_options_in({"image": _image(image), "instance_type": instance_type})
 
 
 def read_cloud_options(options: Mapping[str, Any]) -> CloudOptions:
-    return dataclasses.replace(
-        machine_options(options["image"], options["instance_type"]),
-        zones=tuple(filter(None, (zone.strip() for zone in options["zones"].split(",")))),
-        spot_workers=options["spot_workers"],
-        profile=options["aws_profile"],
-        network=options["network"],
-        private=options["private"] or "",
-        dns_name=options["dns_name"].lower().removesuffix("."),
-        subnets=tuple(filter(None, (subnet.strip() for subnet in options["subnets"].split(",")))),
-        admin_cidrs=tuple(options["admin_cidrs"]),
-        ssh_via=options["ssh_via"] or "",
-        control_role=options["control_role"],
-        provider_options=dict(map(_key_and_value, options["provider_options"])),
-    )
+    parsed = {
+        "image": _image(options["image"]),
+        "zones": comma_separated(options["zones"]),
+        "subnets": comma_separated(options["subnets"]),
+        "provider_options": dict(map(_key_and_value, options["provider_options"])),
+    }
+    return cloud_options_in({**options, **parsed})
 
 
 def _image(text: str) -> str:
