@@ -123,16 +123,6 @@ def spans_networks(spec: ClusterSpec) -> bool:
     return len(spec.hosts) > 1 and (len(networks) > 1 or any(host.public_address for host in spec.hosts))
 
 
-def with_monitoring(spec: ClusterSpec) -> ClusterSpec:
-    """Mark the first master as the Prometheus host, and mark the hosts whose metrics it scrapes."""
-    chosen = spec.with_role(Role.CONTROL_PLANE)[:1] if spec.monitoring else ()
-    hosts = tuple(
-        dataclasses.replace(host, monitors=host in chosen, measured=spec.monitoring is not None and host.has(Role.NODE))
-        for host in spec.hosts
-    )
-    return dataclasses.replace(spec, hosts=hosts)
-
-
 def validate_federation_size(hosts: int) -> list[FieldError]:
     """Validate the number of a federation's hosts. Its inventory may list more, which were removed."""
     if hosts in FEDERATION_SIZES:
@@ -183,26 +173,20 @@ def with_changes(spec: ClusterSpec, absent: Collection[str], roles: Mapping[str,
     return dataclasses.replace(spec, hosts=left)
 
 
-def with_ingress(spec: ClusterSpec, serves: bool) -> ClusterSpec:
-    """Add the ingress role to every node, or remove it from all."""
-    hosts = tuple(
-        dataclasses.replace(
-            host, roles=(host.roles - {Role.INGRESS}) | ({Role.INGRESS} if serves and host.has(Role.NODE) else set())
-        )
-        for host in spec.hosts
-    )
-    return dataclasses.replace(spec, hosts=hosts)
-
-
-def with_node_services(spec: ClusterSpec) -> ClusterSpec:
-    """Mark the nodes that ship logs and announce BGP routes, according to the cluster's settings."""
+def with_services(spec: ClusterSpec) -> ClusterSpec:
+    """Mark the hosts that run the optional services of the cluster's settings. The first master runs Prometheus."""
+    monitors = spec.with_role(Role.CONTROL_PLANE)[:1] if spec.monitoring else ()
     hosts = (
         dataclasses.replace(
             host,
-            ships_logs=bool(spec.logs.to) and host.has(Role.NODE),
-            tells_routes=spec.bgp is not None and host.has(Role.NODE),
+            roles=host.roles | {Role.INGRESS} if is_node and spec.network.ingress else host.roles - {Role.INGRESS},
+            monitors=host in monitors,
+            measured=is_node and spec.monitoring is not None,
+            ships_logs=is_node and bool(spec.logs.to),
+            tells_routes=is_node and spec.bgp is not None,
         )
         for host in spec.hosts
+        for is_node in [host.has(Role.NODE)]
     )
     return dataclasses.replace(spec, hosts=tuple(hosts))
 

@@ -461,8 +461,7 @@ def _spec_of(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
     if record.absent or record.roles:
         spec = topology.with_changes(spec, record.absent, record.roles)
         spec = topology.with_federation_roles(spec) if federation else spec  # they follow from the settings
-    spec = topology.with_ingress(spec, bool(spec.network.ingress))
-    return topology.with_node_services(topology.with_monitoring(spec))
+    return topology.with_services(spec)
 
 
 def _provided_machines(

@@ -6,7 +6,7 @@ from typing import Any
 
 from cluster.wording import pluralize
 from inventory.field import Change, fields_of_value
-from inventory.model import ClusterSpec, Role
+from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.settings.export import bind_mounts
 from provisioner.errors import InventoryError
 from provisioner.state import FEDERATION, ClusterHome
@@ -16,11 +16,11 @@ def reject_immutable_changes(home: ClusterHome, current: ClusterSpec, wanted: Cl
     """Raise InventoryError if `wanted` changes an immutable field."""
     _reject_changed_ip_families(home, current, wanted)
     _reject_changed_members(home, current, wanted)
-    _reject_changed_sharing(home, current, wanted)
-    _reject_changed_public_addresses(home, current, wanted)
     if current.quorum_formed and not current.federation:
         _reject_changed_settings(home, current, wanted)
-        _reject_changed_data_directories(home, current, wanted)
+    by_name = {host.name: host for host in wanted.hosts}
+    for host in current.hosts:
+        _reject_changed_host(home, current, host, by_name[host.name])
 
 
 def _reject_changed_settings(home: ClusterHome, current: Any, wanted: Any, prefix: str = "") -> None:
@@ -38,39 +38,29 @@ def _reject_changed_settings(home: ClusterHome, current: Any, wanted: Any, prefi
             _reject_changed_settings(home, old, new, f"{prefix}{name}.")
 
 
-def _reject_changed_data_directories(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:
-    before = {host.name: bind_mounts(host) for host in current.hosts}
-    for host in wanted.hosts:
-        if before.get(host.name, bind_mounts(host)) != bind_mounts(host):
-            raise InventoryError(
-                f"cannot change the data_directories of {host.name}",
-                why="the host's services have data in the current directories",
-                next_step=f"Restore the previous value, or run `provision nodes remove {home.name} {host.name}` and "
-                "add the host again with the new one.",
-            )
-
-
-def _reject_changed_sharing(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:
-    before = {host.name: host.shares_machine for host in current.hosts}
-    for host in wanted.hosts:
-        if before.get(host.name, host.shares_machine) != host.shares_machine:
-            raise InventoryError(
-                f"cannot change shares_machine of {host.name}",
-                why="the host's data would stay where it is installed now",
-                next_step=f"Restore the previous value, or run `{home.command('nodes replace')} {host.name}`.",
-            )
-
-
-def _reject_changed_public_addresses(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:
-    before = {host.name: host for host in current.with_role(Role.ETCD) if current.quorum_formed}
-    for host in wanted.hosts:
-        old = before.get(host.name, host)
-        if (old.public_address or host.public_address) and old.etcd_peer_url != host.etcd_peer_url:
-            raise InventoryError(
-                f"cannot change the public address of {host.name}",
-                why=f"the other etcd members know it as {old.etcd_peer_url}",
-                next_step=f"Restore the previous value, or run `{home.command('nodes replace')} {host.name}`.",
-            )
+def _reject_changed_host(home: ClusterHome, current: ClusterSpec, old: HostSpec, new: HostSpec) -> None:
+    replace_host = f"Restore the previous value, or run `{home.command('nodes replace')} {old.name}`."
+    if old.shares_machine != new.shares_machine:
+        raise InventoryError(
+            f"cannot change shares_machine of {old.name}",
+            why="the host's data would stay where it is installed now",
+            next_step=replace_host,
+        )
+    if not current.quorum_formed:
+        return
+    if old.has(Role.ETCD) and (old.public_address or new.public_address) and old.etcd_peer_url != new.etcd_peer_url:
+        raise InventoryError(
+            f"cannot change the public address of {old.name}",
+            why=f"the other etcd members know it as {old.etcd_peer_url}",
+            next_step=replace_host,
+        )
+    if bind_mounts(old) != bind_mounts(new):
+        raise InventoryError(
+            f"cannot change the data_directories of {old.name}",
+            why="the host's services have data in the current directories",
+            next_step=f"Restore the previous value, or run `provision nodes remove {home.name} {old.name}` and "
+            "add the host again with the new one.",
+        )
 
 
 def _reject_changed_ip_families(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:

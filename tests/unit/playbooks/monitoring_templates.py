@@ -27,7 +27,7 @@ ON = dataclasses.replace(OFF, monitoring=SETTINGS)
 
 def variables(*, monitored: bool) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
     """Return the cluster variables and each host's variables."""
-    spec = topology.with_monitoring(ON if monitored else OFF)
+    spec = topology.with_services(ON if monitored else OFF)
     context = ExportContext(release="r1", known_hosts="", pki={}, interfaces={})
     everyone = ansible_inventory(spec, context)["all"]
     return everyone["vars"], {name: host["hanse_host"] for name, host in everyone["hosts"].items()}

@@ -21,7 +21,7 @@ def run_of(folder: Path, count: int) -> Run:
     home = ClusterHome(folder, "dev")
     spec = dataclasses.replace(local_cluster("dev", count, "10.89.0.0/24", "/key"), monitoring=MonitoringSettings())
     return Run(
-        spec=topology.with_monitoring(topology.with_ingress(spec, True)),
+        spec=topology.with_services(dataclasses.replace(spec, network=dataclasses.replace(spec.network, ingress=True))),
         home=home,
         provider=ExistingMachines(),
         access=SshAccess(known_hosts=home.known_hosts),

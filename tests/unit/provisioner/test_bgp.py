@@ -7,7 +7,7 @@ import pytest
 
 from inventory.load import load_cluster
 from inventory.model import BgpRouter, BgpSettings
-from inventory.topology import with_node_services
+from inventory.topology import with_services
 from provisioner.bundle.versions import versions_in
 from provisioner.errors import ProvisionError
 from provisioner.facts.host_facts import BGP_UNIT, HostFacts, units_of
@@ -26,10 +26,10 @@ bgp: {asn: 64512, routers: [{address: 192.0.2.9, asn: 64500}]}
 
 
 def test_nodes_announce_to_the_configured_routers() -> None:
-    spec = with_node_services(load_cluster(TEXT, "f"))
+    spec = with_services(load_cluster(TEXT, "f"))
     assert spec.bgp == BgpSettings(asn=64512, routers=(BgpRouter(address="192.0.2.9", asn=64500),))
     assert [BGP_UNIT in units_of(host) for host in spec.hosts] == [False, True]
-    told_no_more = with_node_services(dataclasses.replace(spec, bgp=None)).hosts[1]
+    told_no_more = with_services(dataclasses.replace(spec, bgp=None)).hosts[1]
     assert BGP_UNIT not in units_of(told_no_more)
     assert BGP_UNIT in OPTIONAL_UNITS, "optional units are stopped when they are disabled"
 
@@ -39,7 +39,7 @@ def test_release_without_bird_is_rejected_for_upgrade_and_rollback(
 ) -> None:
     home = ClusterHome(tmp_path, "dev")
     access = SshAccess(known_hosts=home.known_hosts, accept_new_host_keys=False)
-    spec = with_node_services(load_cluster(TEXT, "f"))
+    spec = with_services(load_cluster(TEXT, "f"))
     run = Run(spec=spec, home=home, provider=ExistingMachines(), access=access, progress=JsonProgress())
     reported = {"kubernetes": "1.36.2"}
     releases = {"old": versions_in(reported, {}), "new": versions_in(reported, {"bird2": "2.0.12-7"})}

@@ -5,8 +5,9 @@ import pathlib
 
 import pytest
 
+from inventory.model import NetworkSettings
 from inventory.sources.nspawn import local_cluster
-from inventory.topology import with_ingress
+from inventory.topology import with_services
 from provisioner.actions.nodes import add
 from provisioner.bundle.model import UNBUILT
 from provisioner.facts.host_facts import NODE_UNITS, HostFacts, UnitFacts, units_of
@@ -20,7 +21,10 @@ from provisioner.transports.login import SshAccess
 async def test_a_host_has_joined_when_all_of_its_services_run(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    home, spec = ClusterHome(tmp_path, "dev"), with_ingress(local_cluster("dev", 2, "10.89.0.0/24", "/key"), True)
+    home, spec = (
+        ClusterHome(tmp_path, "dev"),
+        with_services(local_cluster("dev", 2, "10.89.0.0/24", "/key", network=NetworkSettings(ingress=True))),
+    )
     access = SshAccess(known_hosts=home.known_hosts, accept_new_host_keys=False)
     run = Run(spec=spec, home=home, provider=ExistingMachines(), access=access, progress=JsonProgress())
     host = spec.hosts[1]

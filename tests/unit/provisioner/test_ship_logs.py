@@ -14,7 +14,7 @@ from inventory.errors import InvalidInventoryError
 from inventory.load import load_cluster
 from inventory.model import ClusterSpec, LogSettings
 from inventory.sources.nspawn import local_cluster
-from inventory.topology import with_node_services
+from inventory.topology import with_services
 from provisioner.actions.describe import ClusterOptions, describe_options
 from provisioner.actions.inventory_file import InventoryFile
 from provisioner.actions.upgrade.steps import is_upgraded
@@ -36,7 +36,7 @@ HOSTS = "hosts: [{name: a, address: 192.0.2.1}]\n"
 
 def described(to: str) -> ClusterSpec:
     spec = local_cluster("dev", 2, "10.89.0.0/24", "/key")
-    return with_node_services(dataclasses.replace(spec, logs=LogSettings(to=to)))
+    return with_services(dataclasses.replace(spec, logs=LogSettings(to=to)))
 
 
 def running(folder: pathlib.Path, to: str, facts: HostFacts, *, has_program: bool = True) -> Run:
