@@ -7,7 +7,8 @@ Parsing is in yaml_tree.py, the field table in fields.py, and cross-field valida
 import dataclasses
 import ipaddress
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from types import NoneType
 from typing import Any
 
 from inventory import fields, topology
@@ -79,27 +80,22 @@ def load_cluster(
     if "machines" in values:
         errors.append(FieldError(("machines",), "a cluster has either `hosts` or `machines`, and cannot change that"))
     errors += [FieldError((key,), _NO_POOLS) for key in ("pools", "node_autoscaler") if key in values]
-    spec = None
-    if not errors:
-        errors += settings.reference_errors(values, is_federation=federation is not None)
-    if not errors:
-        spec = build_spec(values, name)
-        if federation:
-            errors += [
-                FieldError(("hosts", number, "roles"), _NO_ROLES)
-                for number, host in enumerate(spec.hosts)
-                if host.roles - topology.ONLY_ETCD
-            ]
-            spec = topology.with_federation_roles(dataclasses.replace(spec, federation=federation))
-            errors += validate(spec)
-        else:
-            errors += topology.validate_counts(len(spec.hosts), masters, etcd_members)
-        if not errors and not federation:
-            spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
-            errors += validate(spec)
+    if errors := errors or settings.reference_errors(values, is_federation=federation is not None):
+        raise InvalidInventoryError(source, with_positions(errors, document))
+    spec = dataclasses.replace(build_spec(values, name), federation=federation)
+    if federation:
+        errors = [
+            FieldError(("hosts", number, "roles"), _NO_ROLES)
+            for number, host in enumerate(spec.hosts)
+            if host.roles - topology.ONLY_ETCD
+        ]
+        spec = topology.with_federation_roles(spec)
+        errors += validate(spec)
+    elif not (errors := topology.validate_counts(len(spec.hosts), masters, etcd_members)):
+        spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
+        errors = validate(spec)
     if errors:
         raise InvalidInventoryError(source, with_positions(errors, document))
-    assert spec is not None  # noqa: S101 - without errors, the spec was built
     return spec
 
 
@@ -129,16 +125,6 @@ def checked_section(value: Any, known: Mapping[str, Field]) -> tuple[dict[str, A
     return checker.section(value, known, ()), checker.faults
 
 
-def section_faults(section: str, given: Mapping[str, str]) -> list[FieldError]:
-    """Validate the format of fields that were not given in a file. Empty values mean the default."""
-    known = fields.CLUSTER[section].section or {}
-    checker = _Checker()
-    for name, value in given.items():
-        if value:
-            checker.section({name: value}, {name: known[name]}, (section,))
-    return checker.faults
-
-
 class _Checker:
     """Checks parsed values against the field table, fills in defaults and collects all errors."""
 
@@ -151,8 +137,7 @@ class _Checker:
             return {}
         for key in value:
             if key not in known:
-                hint = did_you_mean(key, known) or f"; valid keys are {', '.join(known)}"
-                self.faults.append(FieldError((*path, key), f"unknown key{hint}"))
+                self._unknown_key(key, known, path)
         checked: dict[str, Any] = {}
         for key, field in known.items():
             if field.switch and value.get(key) is False:
@@ -192,8 +177,7 @@ class _Checker:
         for key, item in value.items():
             key_path = (*path, key)
             if field.choices and key not in field.choices:
-                hint = did_you_mean(key, field.choices) or f"; valid keys are {', '.join(field.choices)}"
-                self.faults.append(FieldError(key_path, f"unknown key{hint}"))
+                self._unknown_key(key, field.choices, path)
             else:
                 self._text(key, field, key_path)
             if field.kind == "map":
@@ -218,48 +202,11 @@ class _Checker:
             value = f"{value:g}"  # 1.36 without quotes
         if not isinstance(value, str):
             return self._wrong_kind(value, field.kind, path)
-        self._text(value, field, path)
+        return self._text(value, field, path)
+
+    def _text(self, value: str, field: Field, path: Path) -> str:
+        self.faults += [FieldError(path, why) for why in _format_problems(value, field)]
         return value
-
-    def _text(self, value: str, field: Field, path: Path) -> None:
-        if _CONTROL_CHARACTER.search(value):
-            self.faults.append(FieldError(path, f"{value!r} contains a line break or another control character"))
-        elif field.kind in ("address", "addresses", "networks") and "%" in value:
-            self.faults.append(FieldError(path, f'"{value}" has an IPv6 zone, which is not supported'))
-        elif field.kind == "address":
-            self._address(value, path)
-        elif field.kind == "addresses":
-            self._families([self._address(address, path) for address in value.split(",")], value, path)
-        elif field.kind == "networks":
-            self._families([self._network(network, path) for network in value.split(",")], value, path)
-        elif field.choices and value not in field.choices:
-            hint = did_you_mean(value, field.choices) or f"; allowed values are {', '.join(field.choices)}"
-            self.faults.append(FieldError(path, f'unknown value "{value}"{hint}'))
-        elif field.pattern and not re.fullmatch(field.pattern, value):
-            self.faults.append(FieldError(path, not_allowed(value, field.pattern, field.pattern_help)))
-
-    def _address(self, value: str, path: Path) -> int:
-        """Validate an IP address and return its version, or 0 if it is invalid."""
-        try:
-            return ipaddress.ip_address(value).version
-        except ValueError:
-            self.faults.append(FieldError(path, f'"{value}" is not an IP address'))
-            return 0
-
-    def _network(self, value: str, path: Path) -> int:
-        try:
-            return ipaddress.ip_network(value).version
-        except ValueError as error:
-            self.faults.append(FieldError(path, f'"{value}" is not a network: {error}'))
-            return 0
-
-    def _families(self, versions: list[int], value: str, path: Path) -> None:
-        if 0 not in versions and len(set(versions)) < len(versions):
-            self.faults.append(
-                FieldError(
-                    path, f'"{value}" has two values of the same IP family; specify one value, or one IPv4 and one IPv6'
-                )
-            )
 
     def _string_list(self, value: Any, field: Field, path: Path) -> list[str]:
         if not isinstance(value, list) or not all(isinstance(word, str) for word in value):
@@ -278,17 +225,39 @@ class _Checker:
                 self.faults.append(FieldError((*path, key), f"expected a string, got {text!r}; put it in quotes"))
         return value
 
+    def _unknown_key(self, key: str, known: Collection[str], path: Path) -> None:
+        hint = did_you_mean(key, known) or f"; valid keys are {', '.join(known)}"
+        self.faults.append(FieldError((*path, key), f"unknown key{hint}"))
+
     def _wrong_kind(self, value: Any, kind: str, path: Path) -> None:
-        shown = (
-            "nothing"
-            if value is None
-            else repr(value)
-            if not isinstance(value, dict | list)
-            else "a list"
-            if isinstance(value, list)
-            else "a mapping"
-        )
+        shown = {NoneType: "nothing", list: "a list", dict: "a mapping"}.get(type(value)) or repr(value)
         self.faults.append(FieldError(path, f"expected {_KIND_NAMES[kind]}, got {shown}"))
+
+
+def _format_problems(value: str, field: Field) -> Iterator[str]:
+    if _CONTROL_CHARACTER.search(value):
+        yield f"{value!r} contains a line break or another control character"
+    elif field.kind in ("address", "addresses", "networks"):
+        yield from _ip_problems(value, field.kind)
+    elif field.choices and value not in field.choices:
+        hint = did_you_mean(value, field.choices) or f"; allowed values are {', '.join(field.choices)}"
+        yield f'unknown value "{value}"{hint}'
+    elif field.pattern and not re.fullmatch(field.pattern, value):
+        yield not_allowed(value, field.pattern, field.pattern_help)
+
+
+def _ip_problems(value: str, kind: str) -> Iterator[str]:
+    if "%" in value:
+        yield f'"{value}" has an IPv6 zone, which is not supported'
+        return
+    parts, versions = [value] if kind == "address" else value.split(","), []
+    for part in parts:
+        try:
+            versions.append((ipaddress.ip_network(part) if kind == "networks" else ipaddress.ip_address(part)).version)
+        except ValueError as error:
+            yield f'"{part}" is not a network: {error}' if kind == "networks" else f'"{part}" is not an IP address'
+    if len(set(versions)) < len(versions) == len(parts):
+        yield f'"{value}" has two values of the same IP family; specify one value, or one IPv4 and one IPv6'
 
 
 def build_spec(values: Mapping[str, Any], name: str) -> ClusterSpec:

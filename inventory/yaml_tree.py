@@ -19,8 +19,6 @@ MAX_ALIASES = 100
 
 Value = str | int | float | bool | None | list["Value"] | dict[str, "Value"]
 
-_SCALAR_KINDS = {"int": int, "float": float, "bool": bool, "null": type(None), "str": str}
-
 
 @dataclass(slots=True)
 class Document:
@@ -143,15 +141,12 @@ class _Builder:
     def _scalar(self, node: yaml.Node, path: Path) -> Value:
         kind = node.tag.rpartition(":")[2]
         text = str(node.value)
-        if kind not in _SCALAR_KINDS:
-            # Treat dates and custom tags as strings.
-            return text
-        if kind == "str":
-            return text
         if kind == "null":
             return None
         if kind == "bool":
             return text.lower() in ("true", "yes", "on")
+        if kind not in ("int", "float"):
+            return text  # also for dates and custom tags
         try:
             return int(text.replace("_", ""), 0) if kind == "int" else float(text.replace("_", ""))
         except ValueError:

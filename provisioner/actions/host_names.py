@@ -14,7 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from inventory.load import section_faults
+from inventory.fields import SSH
+from inventory.load import checked_section
 from inventory.model import HostSpec, SshSettings
 from inventory.sources.ssh_config import SshConfigError, look_up
 from inventory.yaml_tree import parse
@@ -74,7 +75,8 @@ class _Resolver:
         needs_address = address is None or (_is_name(address) and target == address)
         if not isinstance(target, str) or not (_is_name(target) or needs_address):
             return host
-        if section_faults("ssh", {key: value for key, value in ssh.items() if key != "address" and key in _SSH_FIELDS}):
+        login = {key: value for key, value in ssh.items() if value and key != "address" and key in SSH}
+        if checked_section(login, SSH)[1]:
             return host
         if _is_name(target):
             configured, target = self._alias(host["name"], target)
@@ -116,7 +118,7 @@ class _Resolver:
         return str(min(ipaddress.IPv4Address(entry[4][0]) for entry in address_infos))
 
     def _discover(self, name: str, target: str, ssh: Mapping[str, Any]) -> str:
-        settings = SshSettings(**{key: value for key, value in ssh.items() if key in _SSH_FIELDS and value is not None})
+        settings = SshSettings(**{key: value for key, value in ssh.items() if key in SSH and value is not None})
         if address := self._known.get((name, target, settings.port)):
             return address
         if self._access is None:
@@ -124,9 +126,6 @@ class _Resolver:
         key = settings.key and str(self._folder / Path(settings.key).expanduser())
         settings = with_own_login(dataclasses.replace(settings, key=key, address=""))
         return local_address(HostSpec(name=name, address=target, ssh=settings), self._access)
-
-
-_SSH_FIELDS = {field.name for field in dataclasses.fields(SshSettings)}
 
 
 def _is_name(value: Any) -> bool:
