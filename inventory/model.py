@@ -15,7 +15,7 @@ from inventory.defaults import OLDEST, Defaults
 from inventory.field import Change, setting
 from inventory.hardening_model import HardeningSettings
 from inventory.node_settings_model import NodeSettings
-from inventory.patterns import DNS_NAME_PATTERN, ENDPOINT, FILE_NAME
+from inventory.patterns import DNS_NAME_PATTERN, FILE_NAME, HTTP_URL
 from inventory.settings_model import AutoscalerSettings, ClusterSettings
 from inventory.snapshot_times import LONGEST
 
@@ -248,14 +248,7 @@ class OffsiteSettings:
     credentials: Annotated[
         str, setting("AWS credentials file with an access key, in the profile `default` or its only one.", **FILE_NAME)
     ]
-    endpoint: Annotated[
-        str,
-        setting(
-            "URL of an S3-compatible server. Defaults to Amazon S3.",
-            pattern=rf"https?://{ENDPOINT}(/[-A-Za-z0-9._/]*)?",
-            pattern_help="an http or https URL without a password",
-        ),
-    ] = ""
+    endpoint: Annotated[str, setting("URL of an S3-compatible server. Defaults to Amazon S3.", **HTTP_URL)] = ""
     region: Annotated[
         str, setting("The bucket's region.", pattern=r"[A-Za-z]([-A-Za-z0-9]*[A-Za-z0-9])?", pattern_help="a region")
     ] = "us-east-1"

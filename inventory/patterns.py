@@ -12,6 +12,14 @@ ENDPOINT: Final = r"([a-z0-9]([-a-z0-9.]*[a-z0-9])?|\[[0-9a-f:]+\])(:[0-9]{1,5})
 """HOST or HOST:PORT."""
 
 FILE_NAME: Final[Mapping[str, Any]] = {"pattern": r".+", "pattern_help": "a file name"}
+HTTP_URL: Final[Mapping[str, Any]] = {
+    "pattern": rf"https?://{ENDPOINT}(/[-A-Za-z0-9._/]*)?",
+    "pattern_help": "an http or https URL without a password",
+}
+ISSUER_URL: Final[Mapping[str, Any]] = {
+    "pattern": rf"https://{ENDPOINT}(/[-A-Za-z0-9._~/]*)?",
+    "pattern_help": "an https URL without a query",
+}
 HOST_PATH: Final[Mapping[str, Any]] = {
     "pattern": r"(/(?!\.\.?(/|$))[-A-Za-z0-9_.@+]+)+",
     "pattern_help": "a plain absolute path",

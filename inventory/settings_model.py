@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Annotated
 
 from inventory.field import Change, Field, setting
-from inventory.patterns import ENDPOINT, FILE_NAME, LABEL_PATTERN
+from inventory.patterns import ENDPOINT, FILE_NAME, HTTP_URL, ISSUER_URL, LABEL_PATTERN
 from inventory.service_options.flags import (
     CONTROL_PLANE_FLAGS,
     DEFAULT_ADMISSION_PLUGINS,
@@ -17,7 +17,6 @@ from inventory.service_options.flags import (
 PLANE = "control_plane"
 
 _LEVELS = ("privileged", "baseline", "restricted")
-_URL, _URL_WORDS = rf"https://{ENDPOINT}(/[-A-Za-z0-9._~/]*)?", "an https URL without a query"
 
 Flags = Mapping[str, Mapping[str, str]]
 """Service -> flag name without dashes -> value."""
@@ -29,8 +28,7 @@ class Registry:
         tuple[str, ...],
         setting(
             "Mirrors to try, in order, before the registry. A mirror's `ca` and login are those of its own entry.",
-            pattern=rf"https?://{ENDPOINT}(/[-A-Za-z0-9._/]*)?",
-            pattern_help="an http or https URL without a password",
+            **HTTP_URL,
         ),
     ] = ()
     ca: Annotated[str, setting("File with the CA certificate that verifies the registry.", **FILE_NAME)] = ""
@@ -172,29 +170,17 @@ class PodSecurity:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ServiceAccounts:
     issuer: Annotated[
-        str,
-        setting(
-            "The issuer of new tokens. Defaults to `https://kubernetes.default.svc.DOMAIN`.",
-            pattern=_URL,
-            pattern_help=_URL_WORDS,
-        ),
+        str, setting("The issuer of new tokens. Defaults to `https://kubernetes.default.svc.DOMAIN`.", **ISSUER_URL)
     ] = ""
     accepted_issuers: Annotated[
         tuple[str, ...] | None,
         setting(
-            "Issuers to accept besides `issuer` and the default one. Defaults to all earlier issuers.",
-            pattern=_URL,
-            pattern_help=_URL_WORDS,
+            "Issuers to accept besides `issuer` and the default one. Defaults to all earlier issuers.", **ISSUER_URL
         ),
     ] = None
     """None if the inventory does not say, in which case the cluster's earlier issuers stay accepted."""
     jwks_uri: Annotated[
-        str,
-        setting(
-            "Where you publish the keys. With `issuer`, it defaults to `ISSUER/openid/v1/jwks`.",
-            pattern=_URL,
-            pattern_help=_URL_WORDS,
-        ),
+        str, setting("Where you publish the keys. With `issuer`, it defaults to `ISSUER/openid/v1/jwks`.", **ISSUER_URL)
     ] = ""
     audiences: Annotated[
         tuple[str, ...],
