@@ -93,7 +93,7 @@ def fields_of(section: type) -> Mapping[str, Field]:
 def arguments_of(section: type, values: Mapping[str, Any]) -> dict[str, Any]:
     """Convert the checked values of a dataclass's inventory keys to the types of its attributes."""
     return {
-        attribute.name: _converted(value, annotation)
+        attribute.name: _converted(value, annotation, build)
         for attribute, annotation, field in _settings(section)
         if (value := (values.get(field.within, {}) if field.within else values).get(attribute.name)) is not None
     }
@@ -103,6 +103,13 @@ def build(section: type[SectionT], values: Mapping[str, Any]) -> SectionT:
     return section(**arguments_of(section, values))
 
 
+def from_json(record: type[SectionT], stored: Mapping[str, Any]) -> SectionT:
+    """Reverse `dataclasses.asdict`. Raises TypeError, ValueError or AttributeError if the data is malformed."""
+    types = {name: _without_none(annotation) for name, annotation in record.__annotations__.items()}
+    present = {name: value for name, value in stored.items() if value is not None}
+    return record(**{name: _converted(value, types.get(name), from_json) for name, value in present.items()})
+
+
 @functools.cache
 def _settings(section: type) -> list[tuple[dataclasses.Field[Any], Any, Field]]:
     """Return each attribute that is a setting, its type without `None`, and its `setting()`."""
@@ -110,9 +117,12 @@ def _settings(section: type) -> list[tuple[dataclasses.Field[Any], Any, Field]]:
     for attribute in dataclasses.fields(section):
         if get_origin(attribute.type) is Annotated:
             annotation, field = get_args(attribute.type)
-            is_optional = get_origin(annotation) is UnionType
-            settings.append((attribute, get_args(annotation)[0] if is_optional else annotation, field))
+            settings.append((attribute, _without_none(annotation), field))
     return settings
+
+
+def _without_none(annotation: Any) -> Any:
+    return get_args(annotation)[0] if get_origin(annotation) is UnionType else annotation
 
 
 def _item_type(annotation: Any) -> Any:
@@ -134,14 +144,14 @@ def _kind(annotation: Any) -> str:
     return "section" if has_sections else {bool: "boolean", int: "integer"}.get(annotation, "string")
 
 
-def _converted(value: Any, annotation: Any) -> Any:
+def _converted(value: Any, annotation: Any, construct: Callable[[Any, Any], Any]) -> Any:
     if get_origin(annotation) is tuple:
-        return tuple(_converted(item, _item_type(annotation)) for item in value)
+        return tuple(_converted(item, _item_type(annotation), construct) for item in value)
     if get_origin(annotation) is Mapping:
-        return {name: _converted(item, _item_type(annotation)) for name, item in value.items()}
+        return {name: _converted(item, _item_type(annotation), construct) for name, item in value.items()}
     if _is_enum(annotation):
         return annotation(value)
-    return build(annotation, value) if isinstance(annotation, type) and is_dataclass(annotation) else value
+    return construct(annotation, value) if is_dataclass(annotation) else value
 
 
 def fields_of_value(section: object) -> Mapping[str, Field]:

@@ -38,9 +38,10 @@ from cluster.cli_support.operator_files import state_folder
 from cluster.process.file_trees import remove_tree
 from inventory.defaults import OLDEST, Defaults
 from inventory.edits import Edits
+from inventory.field import from_json
 from inventory.model import ZoneSettings
-from inventory.pools.model import NO_POOLS, NodePools, machine_from_json, pools_from_json
-from inventory.sources.cloud import CloudSettings, ExistingNetwork
+from inventory.pools.model import NO_POOLS, NodePools
+from inventory.sources.cloud import CloudSettings
 from provisioner.errors import ProvisionError
 from provisioner.state_files import read_stored, write_stored
 
@@ -281,29 +282,8 @@ def current_command() -> str:
 
 
 def record_of(reported: Any) -> ClusterRecord:
-    """Build a record from JSON. Raises TypeError or AttributeError if it is malformed."""
-    roles = {host: tuple(host_roles) for host, host_roles in (reported.get("roles") or {}).items()}
-    served: dict[str, Any] = {
-        key: tuple(value) if isinstance(value, list) else value for key, value in (reported.get("served") or {}).items()
-    }
-    cloud: dict[str, Any] = {
-        key: tuple(value) if isinstance(value, list) else value for key, value in (reported.get("cloud") or {}).items()
-    }
-    existing_network = cloud.get("given")
-    if machines := cloud.get("machine_of_host"):
-        cloud["machine_of_host"] = {host: machine_from_json(machine) for host, machine in machines.items()}
-    read = {
-        "absent": tuple(reported.get("absent") or ()),
-        "defaults": Defaults(**reported.get("defaults", {})),
-        "earlier_issuers": tuple(reported.get("earlier_issuers") or ()),
-        "pools": pools_from_json(reported.get("pools") or {}),
-        "roles": roles,
-        "served": ZoneSettings(**served),
-        "cloud": CloudSettings(**{**cloud, "given": ExistingNetwork(**existing_network) if existing_network else None})
-        if cloud
-        else None,
-    }
-    return ClusterRecord(**{**reported, **read})
+    """Build a record from JSON. Raises TypeError, ValueError or AttributeError if it is malformed."""
+    return from_json(ClusterRecord, reported)
 
 
 def hanse_home() -> Path:

@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any
 
 POOL_LABEL = "hanse.io/pool"
 
@@ -101,29 +100,3 @@ class NodePools:
 
 
 NO_POOLS = NodePools()
-
-
-def machine_from_json(stored: Mapping[str, Any]) -> MachineSettings:
-    return MachineSettings(**_with_tuples(stored))
-
-
-def pools_from_json(stored: Mapping[str, Any]) -> NodePools:
-    """Reverse `dataclasses.asdict`. Raises TypeError, KeyError or ValueError if the data is malformed."""
-
-    def converted(fields: Mapping[str, Any]) -> dict[str, Any]:
-        machines = {key: machine_from_json(fields[key]) for key in ("requested", "machine") if key in fields}
-        limits = {"autoscaling": Autoscaling(**fields["autoscaling"])} if fields.get("autoscaling") else {}
-        return {**_with_tuples(fields), **machines, **limits}
-
-    return NodePools(
-        pools=tuple(NodePool(**converted(pool)) for pool in stored.get("pools", ())),
-        members=tuple(
-            PoolMember(**converted({**member, "state": MemberState(member["state"])}))
-            for member in stored.get("members", ())
-        ),
-        created=stored.get("created", 0),
-    )
-
-
-def _with_tuples(stored: Mapping[str, Any]) -> dict[str, Any]:
-    return {key: tuple(value) if isinstance(value, list) else value for key, value in stored.items()}
