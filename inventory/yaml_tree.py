@@ -16,6 +16,7 @@ MAX_BYTES = 1024 * 1024
 MAX_DEPTH = 32
 MAX_VALUES = 100_000
 MAX_ALIASES = 100
+_TOO_DEEP = f"values are nested more than {MAX_DEPTH} deep"
 
 Value = str | int | float | bool | None | list["Value"] | dict[str, "Value"]
 
@@ -77,7 +78,7 @@ def _unsafe(text: str) -> FieldError | None:
             elif isinstance(event, yaml.DocumentStartEvent):
                 documents += 1
             if depth > MAX_DEPTH:
-                return FieldError((), f"values are nested more than {MAX_DEPTH} deep", *location)
+                return FieldError((), _TOO_DEEP, *location)
             if aliases > MAX_ALIASES:
                 return FieldError((), f"there are more than {MAX_ALIASES} aliases", *location)
             if documents > 1:
@@ -90,7 +91,8 @@ def _unsafe(text: str) -> FieldError | None:
 def _syntax_error(error: Exception) -> FieldError:
     if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
         message = " ".join(part for part in (error.context, error.problem) if part)
-        return FieldError((), f"invalid YAML: {message}", error.problem_mark.line + 1, error.problem_mark.column + 1)
+        message = _TOO_DEEP if "maximum nesting depth" in message else f"invalid YAML: {message}"  # libyaml's own limit
+        return FieldError((), message, error.problem_mark.line + 1, error.problem_mark.column + 1)
     return FieldError((), f"invalid YAML: {error}", 1, 1)
 
 
