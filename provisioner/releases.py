@@ -17,7 +17,6 @@ been installed on the operator's machine.
 import contextlib
 import os
 import shutil
-import tempfile
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -384,12 +383,8 @@ def _link_or_copy(source: Path, target: Path) -> None:
     with contextlib.suppress(OSError):  # the cache may be on another file system
         os.link(source, target)
         return
-    with (
-        source.open("rb") as content,
-        tempfile.NamedTemporaryFile(dir=target.parent, prefix=f".{target.name}.", delete=False) as out,
-    ):
-        shutil.copyfileobj(content, out)
-    Path(out.name).replace(target)
+    partial = target.with_name(f".{target.name}.{os.getpid()}")
+    shutil.copyfile(source, partial).replace(target)
 
 
 def _write(home: ClusterHome, state: ReleaseState) -> None:

@@ -16,11 +16,18 @@ from inventory.model import ClusterSpec, HostSpec, PodNetwork, Role
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
-from provisioner.facts.host_facts import BGP_UNIT, INGRESS_UNITS, NODE_EXPORTER_UNIT, NODE_UNITS, RUNTIME_UNITS
+from provisioner.facts.host_facts import (
+    BGP_UNIT,
+    INGRESS_UNITS,
+    LOG_SHIPPER_UNIT,
+    NODE_EXPORTER_UNIT,
+    NODE_UNITS,
+    RUNTIME_UNITS,
+)
 from provisioner.operations.units import require_working, restart_units, start_units, stop_units
 from provisioner.phases.settings.images import preload_images
 from provisioner.phases.settings.node_metadata import node_change
-from provisioner.phases.ship_logs import start_log_shippers
+from provisioner.phases.ship_logs import drop_backlog
 from provisioner.plan import units_to_restart, units_to_start, units_to_stop
 from provisioner.polling import still_pending
 from provisioner.run import Run
@@ -66,22 +73,36 @@ async def start_node_services(run: Run) -> None:
     await start_log_shippers(run)
 
 
+async def start_log_shippers(run: Run) -> None:
+    """Start the required log shippers and stop the others."""
+    await _bring_up(run, (LOG_SHIPPER_UNIT,))
+
+
 async def _bring_up(run: Run, units: Sequence[str]) -> None:
     async def one(host: HostSpec) -> None:
-        facts, transport = run.facts_of(host), run.transport(host)
-        if unwanted := units_to_stop(host, facts, units):
-            if set(unwanted) & set(INGRESS_UNITS):
-                await _forget_ingress(transport)
-            await stop_units(transport, tuple(reversed(unwanted)))
-        if changed := units_to_restart(host, facts, units):
-            run.progress.line(f"restart {', '.join(changed)}", host.name)
-            await restart_units(transport, changed)
-        if idle := units_to_start(host, facts, units):
-            await start_units(transport, idle)
-        if PROXY_UNIT in (*changed, *idle):
+        transport, unwanted = run.transport(host), units_to_stop(host, run.facts_of(host), units)
+        if set(unwanted) & set(INGRESS_UNITS):
+            await _forget_ingress(transport)
+        if LOG_SHIPPER_UNIT in unwanted:
+            await drop_backlog(transport)
+        if PROXY_UNIT in await reconcile_units(run, host, units):
             await require_working(transport, PROXY_UNIT)
 
     await for_each(run.spec.with_role(Role.NODE), one)
+
+
+async def reconcile_units(run: Run, host: HostSpec, units: Sequence[str]) -> list[str]:
+    """Stop, restart and start these units as the host's facts require. Return those that have started anew."""
+    facts = run.facts_of(host)
+    if unwanted := units_to_stop(host, facts, units):
+        run.progress.line(f"stop {', '.join(unwanted)}", host.name)
+        await stop_units(run.transport(host), tuple(reversed(unwanted)))
+    if changed := units_to_restart(host, facts, units):
+        run.progress.line(f"restart {', '.join(changed)}", host.name)
+        await restart_units(run.transport(host), changed)
+    if idle := units_to_start(host, facts, units):
+        await start_units(run.transport(host), idle)
+    return [*changed, *idle]
 
 
 async def _forget_ingress(transport: Transport) -> None:

@@ -1,4 +1,4 @@
-"""Run log shippers on the nodes if the cluster has a log receiver. Otherwise stop them and delete their backlog."""
+"""Check that a release has the log shipper, and clean up after it. join_nodes.py starts and stops it."""
 
 from pathlib import PurePosixPath
 
@@ -7,11 +7,9 @@ from inventory.model import HostSpec
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import LOG_SHIPPER_UNIT
-from provisioner.operations.units import restart_units, start_units, stop_units
-from provisioner.plan import units_to_restart, units_to_start, units_to_stop
 from provisioner.run import Run
+from provisioner.transports.base import Transport
 
-UNITS = (LOG_SHIPPER_UNIT,)
 HELD = settings.POD_LOG_DIR / ".log-shipper"
 """Links to unsent logs, which would fill the disk without a shipper."""
 _END = f"systemctl stop {LOG_SHIPPER_UNIT}.service; rm -rf {HELD} {settings.LOG_SHIPPER_DIR}"
@@ -41,19 +39,6 @@ async def require_log_shipper(run: Run, release: str) -> None:
     await for_each(run.spec.hosts, one)
 
 
-async def start_log_shippers(run: Run) -> None:
-    """Start the required log shippers and stop the others."""
-
-    async def one(host: HostSpec) -> None:
-        facts, transport = run.facts_of(host), run.transport(host)
-        if units_to_stop(host, facts, UNITS):
-            run.progress.line(f"stop {LOG_SHIPPER_UNIT}", host.name)
-            await transport.run(["sh", "-c", _END])
-            await stop_units(transport, UNITS)
-        elif units_to_restart(host, facts, UNITS):
-            run.progress.line(f"restart {LOG_SHIPPER_UNIT}", host.name)
-            await restart_units(transport, UNITS)
-        elif units_to_start(host, facts, UNITS):
-            await start_units(transport, UNITS)
-
-    await for_each(run.spec.hosts, one)
+async def drop_backlog(transport: Transport) -> None:
+    """Stop the host's log shipper and delete what it has not sent."""
+    await transport.run(["sh", "-c", _END])

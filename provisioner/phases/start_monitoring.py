@@ -11,7 +11,7 @@ from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import PROMETHEUS_UNIT
 from provisioner.operations.api_probe import operator_tls
 from provisioner.operations.prometheus_probe import readiness
-from provisioner.operations.units import restart_units, start_units, stop_units
+from provisioner.phases.join_nodes import reconcile_units
 from provisioner.plan import units_to_restart, units_to_start, units_to_stop
 from provisioner.polling import still_pending
 from provisioner.run import Run
@@ -45,18 +45,8 @@ async def start_monitoring(run: Run) -> None:
     """Start, restart or stop Prometheus. Raises ProvisionError if it does not respond in time."""
 
     async def one(host: HostSpec) -> None:
-        facts, transport = run.facts_of(host), run.transport(host)
-        if unwanted := units_to_stop(host, facts, (PROMETHEUS_UNIT,)):
-            run.progress.line(f"stop {', '.join(unwanted)}", host.name)
-            await stop_units(transport, unwanted)
-        if units_to_restart(host, facts, (PROMETHEUS_UNIT,)):
-            run.progress.line(f"restart {PROMETHEUS_UNIT}", host.name)
-            await restart_units(transport, (PROMETHEUS_UNIT,))
-        elif units_to_start(host, facts, (PROMETHEUS_UNIT,)):
-            await start_units(transport, (PROMETHEUS_UNIT,))
-        else:
-            return
-        await _wait_ready(run, host)
+        if await reconcile_units(run, host, (PROMETHEUS_UNIT,)):
+            await _wait_ready(run, host)
 
     await for_each(run.spec.hosts, one)
 

@@ -34,13 +34,13 @@ from provisioner.phases.join_nodes import (
     label_nodes,
     missing_labels,
     not_ready,
+    start_log_shippers,
     start_node_services,
     start_runtime,
     wait_nodes_ready,
 )
 from provisioner.phases.operator_files import store_new_files
 from provisioner.phases.push_bundle import ReleaseSender, push_bundle
-from provisioner.phases.ship_logs import start_log_shippers
 from provisioner.phases.validate_hosts import validate_hosts
 from provisioner.preflight.results import errors_of, warnings_of
 from provisioner.preflight.run import preflight

@@ -22,8 +22,9 @@ from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.facts.host_facts import FRESH, HostFacts, UnitFacts, units_of
 from provisioner.machines.existing import ExistingMachines
+from provisioner.phases.join_nodes import start_log_shippers
 from provisioner.phases.operator_files import read_operator_files
-from provisioner.phases.ship_logs import require_log_shipper, start_log_shippers
+from provisioner.phases.ship_logs import require_log_shipper
 from provisioner.progress import JsonProgress
 from provisioner.run import Run
 from provisioner.state import ClusterHome
