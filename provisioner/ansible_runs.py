@@ -106,13 +106,14 @@ class Ansible:
         self, inventory: Mapping[str, Any], on_line: OnLine | None = None, templates: Templates | None = None
     ) -> dict[str, HostResult]:
         """
-        Run the playbook on an inventory in Ansible's JSON format, and return the result for each host.
+        Run the playbook on an inventory in Ansible's JSON format, and return the result for each host in `all.hosts`.
 
         `on_line` is called when a task changes a host. `templates` provides site.yml. Raises ProvisionError if
         Ansible itself failed or skipped a host; use `raise_failed` for failed tasks.
         """
         self._on_line = on_line or self._on_line
-        self._results |= {name: HostResult() for name in _host_names(inventory)}
+        phase, hosts = current_phase(), list(inventory["all"]["hosts"])
+        self._results |= {name: HostResult() for name in hosts}
         partial = self.folder / "hosts.new"
         with contextlib.suppress(FileNotFoundError):  # Ansible has already exited; the error is raised below
             partial.write_text(json.dumps(as_literal(inventory)))
@@ -120,7 +121,6 @@ class Ansible:
             partial.rename(self._inventory)
         if self._is_hook:
             self._results.setdefault("localhost", HostResult())
-        phase, hosts = current_phase(), list(_host_names(inventory))
         phase.expect(hosts)
         try:
             await asyncio.wait([self._ended], timeout=COMMAND_TIMEOUT)
@@ -307,16 +307,6 @@ def _end_connections(folder: Path) -> None:
         except subprocess.TimeoutExpired:  # the connection then ends when it has been idle for a minute
             process.kill()
             process.wait()
-
-
-def _host_names(inventory: Mapping[str, Any]) -> set[str]:
-    """Return all host names in an inventory, at any depth of groups."""
-    names: set[str] = set()
-    for group in inventory.values():
-        if isinstance(group, Mapping):
-            names |= set(group.get("hosts") or {})
-            names |= _host_names(group.get("children") or {})
-    return names
 
 
 def _collect(event: Mapping[str, Any], results: Mapping[str, HostResult], on_line: OnLine) -> None:

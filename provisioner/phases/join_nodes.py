@@ -193,41 +193,33 @@ async def label_nodes(client: ApiClient, spec: ClusterSpec, previous: ClusterSpe
             node = await client.get(resources.NODES, host.name)
             try:
                 if patch := node_change(node, host, before.get(host.name)).patch:
-                    await client.patch(resources.NODES, host.name, patch)
+                    node = await client.patch(resources.NODES, host.name, patch)
                 break
             except Conflict:
                 if not attempts_left:
                     raise
-    for name, labels in (await _missing(client, spec)).items():
-        await client.patch(resources.NODES, name, {"metadata": {"labels": labels}})
+        if labels := _missing_own_labels(node, host):
+            await client.patch(resources.NODES, host.name, {"metadata": {"labels": labels}})
 
 
 async def missing_labels(client: ApiClient, spec: ClusterSpec) -> list[str]:
     """Describe each change that `label_nodes` would make."""
-    steps = []
-    for name, labels in (await _missing(client, spec)).items():
+    steps, nodes = [], {node["metadata"]["name"]: node for node in await _read_nodes(client, spec)}
+    for host in spec.with_role(Role.NODE):
+        labels = _missing_own_labels(nodes.get(host.name, {}), host)
         if CONTROL_PLANE_LABEL in labels:
-            steps.append(f"label Node {name} as control plane")
+            steps.append(f"label Node {host.name} as control plane")
         if vouching.LABEL in labels:
-            steps.append(f"label Node {name} with its verified address")
-    hosts = {host.name: host for host in spec.with_role(Role.NODE)}
-    for node in await _read_nodes(client, spec):
-        if host := hosts.get(node["metadata"]["name"]):
-            steps += node_change(node, host).descriptions
+            steps.append(f"label Node {host.name} with its verified address")
+        if host.name in nodes:
+            steps += node_change(nodes[host.name], host).descriptions
     return steps
 
 
-async def _missing(client: ApiClient, spec: ClusterSpec) -> dict[str, dict[str, str]]:
-    """Return Node name -> its missing labels."""
-    nodes = await _read_nodes(client, spec)
-    labels_by_node = {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes}
-    by_host = {}
-    for host in spec.with_role(Role.NODE):
-        wanted = {vouching.LABEL: vouching.address_label(*host.addresses)}
-        if host.has(Role.CONTROL_PLANE):
-            wanted[CONTROL_PLANE_LABEL] = ""
-        if incomplete := {
-            key: value for key, value in wanted.items() if labels_by_node.get(host.name, {}).get(key) != value
-        }:
-            by_host[host.name] = incomplete
-    return by_host
+def _missing_own_labels(node: Object, host: HostSpec) -> dict[str, str]:
+    """Return the labels that the Node lacks, of those that kubelets may not set on themselves."""
+    present = node.get("metadata", {}).get("labels") or {}
+    wanted = {vouching.LABEL: vouching.address_label(*host.addresses)}
+    if host.has(Role.CONTROL_PLANE):
+        wanted[CONTROL_PLANE_LABEL] = ""
+    return {key: value for key, value in wanted.items() if present.get(key) != value}

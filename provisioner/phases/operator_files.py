@@ -19,7 +19,14 @@ from cluster.process.atomic_file import write_atomically
 from inventory.model import ClusterSpec, HostSpec
 from inventory.settings.host_file import stored_name
 from provisioner.errors import InventoryError
-from provisioner.phases.settings.files import local_path, read_file, read_settings_files, runtime_classes, unusable
+from provisioner.phases.settings.files import (
+    local_path,
+    read_bytes,
+    read_file,
+    read_settings_files,
+    runtime_classes,
+    unusable,
+)
 from provisioner.phases.settings.images import wanted_archives
 from provisioner.state import ClusterHome
 
@@ -48,7 +55,7 @@ def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
             raise unusable(path, f"an addon file must be named NAME{' or NAME'.join(SUFFIXES)}", "Rename it")
         if name in files:
             raise unusable(path, "another addon has that file name", "Give one of them another name")
-        files[name] = _read(path)
+        files[name] = read_bytes(path)
         try:
             read_manifests(files[name])
         except ManifestError as error:
@@ -62,7 +69,7 @@ def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
             ) from error
         for name, file in (("credentials", spec.logs.credentials), ("ca.crt", spec.logs.ca)):
             if file:
-                files[f"{LOGS}/{name}"] = _read(Path(file))
+                files[f"{LOGS}/{name}"] = read_bytes(Path(file))
     return files
 
 
@@ -94,13 +101,6 @@ def _manifests(path: Path, *, recursive: bool) -> list[tuple[Path, Path]]:
 def _is_manifest(path: Path) -> bool:
     """Return whether the file name is one that masters apply; they ignore other files."""
     return path.suffix in SUFFIXES and not path.name.startswith(".")
-
-
-def _read(path: Path) -> bytes:
-    try:
-        return path.read_bytes()
-    except OSError as error:
-        raise unusable(path, str(error.strerror), "Check the path and its mode") from error
 
 
 def pending_operator_files(files: Mapping[str, bytes] | None, folder: Path) -> list[str]:

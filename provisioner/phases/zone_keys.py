@@ -7,8 +7,8 @@ They are read from the operator's files, stored with the certificates, and sent 
 from collections.abc import Mapping
 from pathlib import Path
 
-from provisioner.errors import InventoryError
 from provisioner.phases.operator_files import file_changes, keep_files
+from provisioner.phases.settings.files import read_bytes
 
 UPDATE_KEY, TRANSFER_KEY, CREDENTIALS = "zone-update.key", "zone-transfer.key", "zone-credentials"
 """TSIG keys for RFC 2136 updates and zone transfers, and an AWS shared credentials file."""
@@ -17,15 +17,7 @@ ZONE_KEYS = (UPDATE_KEY, TRANSFER_KEY, CREDENTIALS)
 
 def read_zone_keys(files: Mapping[str, Path]) -> dict[str, bytes]:
     """Read the key files. Raises InventoryError."""
-    keys = {}
-    for name, path in files.items():
-        try:
-            keys[name] = path.read_bytes()
-        except OSError as error:
-            raise InventoryError(
-                f"cannot read {path}", why=str(error.strerror), next_step="Check the path and its mode, then run again."
-            ) from error
-    return keys
+    return {name: read_bytes(path) for name, path in files.items()}
 
 
 def pending_zone_keys(keys: Mapping[str, bytes] | None, pki: Path) -> list[str]:

@@ -66,14 +66,18 @@ def runtime_classes(spec: ClusterSpec) -> bytes:
 
 
 def read_file(path: Path) -> bytes:
-    try:
-        with path.open("rb") as file:
-            data = file.read(MAX_FILE_BYTES + 1)
-    except OSError as error:
-        raise unusable(path, str(error.strerror), "Check the path and its mode") from error
+    data = read_bytes(path, MAX_FILE_BYTES + 1)
     if len(data) > MAX_FILE_BYTES:
         raise unusable(path, f"it is larger than {MAX_FILE_BYTES // 1024**2} MiB", "Copy it to the hosts another way")
     return data
+
+
+def read_bytes(path: Path, limit: int = -1) -> bytes:
+    try:
+        with path.open("rb") as file:
+            return file.read(limit)
+    except OSError as error:
+        raise unusable(path, str(error.strerror), "Check the path and its mode") from error
 
 
 def unusable(path: Path, why: str, fix: str) -> InventoryError:

@@ -1,7 +1,6 @@
 """Read image archives in the formats of `docker save` and OCI, optionally compressed with gzip."""
 
 import gzip
-import hashlib
 import json
 import tarfile
 import zlib
@@ -10,8 +9,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from provisioner.bundle.download import file_sha256
 from provisioner.phases.settings.files import unusable
-from provisioner.transports.base import CHUNK_SIZE, file_chunks
+from provisioner.transports.base import CHUNK_SIZE
 
 _SAVE = "Create it with `docker save IMAGE:TAG` or `podman save IMAGE:TAG`"
 
@@ -25,24 +25,16 @@ class ImageArchive:
 
     def chunks(self) -> Iterator[bytes]:
         """Yield the uncompressed archive."""
-        with self.path.open("rb") as file:
-            is_compressed = file.read(2) == b"\x1f\x8b"
-        if not is_compressed:
-            yield from file_chunks(self.path)
-            return
-        with gzip.open(self.path) as unpacked:
-            while chunk := unpacked.read(CHUNK_SIZE):
+        with gzip.open(self.path) if _is_compressed(self.path) else self.path.open("rb") as file:
+            while chunk := file.read(CHUNK_SIZE):
                 yield chunk
 
 
 def read_archive(path: Path) -> ImageArchive:
     """Read an archive's checksum and image names. Raises InventoryError."""
     try:
-        with path.open("rb") as file:
-            is_compressed = file.read(2) == b"\x1f\x8b"
-            file.seek(0)
-            digest = hashlib.file_digest(file, "sha256").hexdigest()
-        with tarfile.open(path, "r:gz") if is_compressed else tarfile.open(path, "r:") as archive:
+        digest = file_sha256(path)
+        with tarfile.open(path, "r:gz") if _is_compressed(path) else tarfile.open(path, "r:") as archive:
             names = _image_names(archive)
     except OSError as error:
         raise unusable(path, error.strerror or str(error), "Check the path and its mode") from error
@@ -51,6 +43,11 @@ def read_archive(path: Path) -> ImageArchive:
     if not names:
         raise unusable(path, "it contains no image with a name", _SAVE)
     return ImageArchive(path, digest, tuple(dict.fromkeys(names)))
+
+
+def _is_compressed(path: Path) -> bool:
+    with path.open("rb") as file:
+        return file.read(2) == b"\x1f\x8b"
 
 
 def full_name(name: str) -> str:

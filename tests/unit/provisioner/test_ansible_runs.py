@@ -13,8 +13,6 @@ from provisioner.ansible_runs import HostResult, raise_failed
 from provisioner.errors import HostUnfitError, HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import SeveralHostsError
 
-INVENTORY = {"all": {"hosts": {"a": {}}, "children": {"etcd": {"hosts": {"b": {}}}}}}
-
 
 def collect(*events: dict[str, Any]) -> dict[str, HostResult]:
     results = {name: HostResult() for name in ("a", "b")}
@@ -25,10 +23,6 @@ def collect(*events: dict[str, Any]) -> dict[str, HostResult]:
 
 def ended(host: str, kind: str = "runner_on_ok", **res: Any) -> dict[str, Any]:
     return {"event": kind, "event_data": {"host": host, "task": "Install", "res": res}}
-
-
-def test_hosts_of_every_group_are_found() -> None:
-    assert ansible_runs._host_names(INVENTORY) == {"a", "b"}
 
 
 def test_changed_paths_are_collected_per_host() -> None:

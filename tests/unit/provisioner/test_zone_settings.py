@@ -69,5 +69,5 @@ def test_keys_are_stored_once_and_removed_when_omitted(home: ClusterHome, tmp_pa
 
 
 def test_a_key_that_cannot_be_read_is_named(tmp_path: Path) -> None:
-    with pytest.raises(InventoryError, match=r"cannot read .*nowhere"):
+    with pytest.raises(InventoryError, match=r"cannot use .*nowhere"):
         read_zone_keys({UPDATE_KEY: tmp_path / "nowhere"})
