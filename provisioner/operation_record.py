@@ -1,19 +1,22 @@
 """
 The operation record: what each unfinished operation needs to resume, and which commands may start in the meantime.
 
-See decisions/0031-one-operation-record.md. Commands that can find all their remaining work on the hosts have no entry.
+See decisions/0031-one-operation-record.md.
 """
 
 import dataclasses
-from collections.abc import Callable, Collection
-from dataclasses import dataclass
+import json
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar, TypeVar, get_type_hints
 
+from cluster.clock import utc_now
 from cluster.stored_formats import OPERATION_FILES, OPERATIONS, Content
 from provisioner.errors import ProvisionError
-from provisioner.state import CLUSTER, RECONCILE, ClusterHome, ClusterRecord, record_of
-from provisioner.state_files import read_stored, write_stored
+from provisioner.invocation import typed_command
+from provisioner.state import CLUSTER, OPERATIONS_FILE, RECONCILE, ClusterHome, ClusterRecord, record_of
+from provisioner.state_files import encode_stored, read_stored, write_stored
 
 _REPAIRS = ("etcd", "state", "machines", "start", "stop", "backup", "restore", "certs rotate", "nodes accept-key")
 """Commands and groups that an operation may need before it can resume, or that only save data."""
@@ -50,6 +53,10 @@ class Operation:
     """Whether only repairs may run until it is finished."""
     replaces_hosts: ClassVar[bool] = False
     """Whether other unfinished work is obsolete, because its hosts are given up."""
+    typed: str = field(default="", kw_only=True, compare=False)
+    """The command line that last recorded it."""
+    since: str = field(default="", kw_only=True, compare=False)
+    """The start time in RFC 3339 UTC; empty if it is unknown."""
 
     @property
     def is_ended_by_reconcile(self) -> bool:
@@ -59,9 +66,8 @@ class Operation:
     def summary(self, home: ClusterHome) -> str:
         raise NotImplementedError
 
-    def resume_command(self, home: ClusterHome, typed: str = "") -> str:
-        """`typed` is the command line in the ledger, if it has one."""
-        return getattr(self, "command", "") or typed or home.command(self.verb)
+    def resume_command(self, home: ClusterHome) -> str:
+        return getattr(self, "command", "") or home.command(self.verb)
 
     def needed_hosts(self, masters: Collection[str]) -> set[str]:
         """Return the hosts that must be up before an exclusive operation resumes."""
@@ -103,7 +109,7 @@ class Adoption(Operation):
     def summary(self, home: ClusterHome) -> str:
         return f"cluster {home.name} is partially adopted"
 
-    def resume_command(self, home: ClusterHome, typed: str = "") -> str:
+    def resume_command(self, home: ClusterHome) -> str:
         return self.command or f"{home.command(self.verb)} --inventory=FILE"
 
     def blocks(self, verb: str) -> bool:
@@ -131,9 +137,9 @@ class Move(Operation):
     def summary(self, home: ClusterHome) -> str:
         return "the move to new hosts is unfinished"
 
-    def resume_command(self, home: ClusterHome, typed: str = "") -> str:
+    def resume_command(self, home: ClusterHome) -> str:
         inventory = f" --inventory={self.after.inventory_name}" if self.inventory else ""
-        return typed or f"{home.command('etcd restore')} {self.snapshot} --on-new-hosts{inventory}"
+        return self.typed or f"{home.command('etcd restore')} {self.snapshot} --on-new-hosts{inventory}"
 
     def blocks(self, verb: str) -> bool:
         return not self.is_restored and super().blocks(verb)
@@ -164,9 +170,10 @@ class Restore(Operation):
     def needed_hosts(self, masters: Collection[str]) -> set[str]:
         return {*masters} - {*self.without}
 
-    def resume_command(self, home: ClusterHome, typed: str = "") -> str:
+    def resume_command(self, home: ClusterHome) -> str:
         source = f"--from-data-dir {self.salvaged}" if self.salvaged else self.snapshot
-        return typed or " ".join([home.command(self.verb), source, *(f"--without {host}" for host in self.without)])
+        without = "".join(f" --without {host}" for host in self.without)
+        return self.typed or f"{home.command(self.verb)} {source}{without}"
 
 
 @dataclass(frozen=True)
@@ -228,7 +235,7 @@ class CaRotation(Operation):
     def summary(self, home: ClusterHome) -> str:
         return self.stage.effect if self.whole else f"the rotation was interrupted before completing stage {self.stage}"
 
-    def resume_command(self, home: ClusterHome, typed: str = "") -> str:
+    def resume_command(self, home: ClusterHome) -> str:
         return home.command(self.verb) + (" --rollback" if self.back and not self.whole else "")
 
     def next_step(self, command: str) -> str:
@@ -293,44 +300,105 @@ class VersionChange(Operation):
     def summary(self, home: ClusterHome) -> str:
         return f"the {'upgrade' if self.raises else 'rollback'} to Kubernetes {self.target} is unfinished"
 
-    def resume_command(self, home: ClusterHome, typed: str = "") -> str:
+    def resume_command(self, home: ClusterHome) -> str:
         return home.command(self.verb) + ("" if self.raises else " --back")
+
+
+class RunKind(StrEnum):
+    """The verbs of the plans that find their remaining work on the hosts, in the order in which to resume them."""
+
+    UPGRADE = "upgrade"
+    SPARE_KEYS = "spare keys"
+    """Not a plan: several Secret encryption keys are in use, as after a restore."""
+    CONVERGENCE = "converge"
+    WORKER_REMOVAL = "nodes remove"
+    OS_UPDATE = "os-update"
+    MEMBER_REPLACEMENT = "etcd replace"
+    ETCD_REPAIR = "etcd repair"
+    SECRET_KEY_ROTATION = "rotate-key"  # noqa: S105 - a verb
+    RENEWAL = "certs rotate"
+    LOGIN_KEY_ROTATION = "nodes rotate-key"
+
+    def is_ended_by(self, verb: str) -> bool:
+        """Return whether a successful plan with this verb leaves nothing to resume."""
+        other = {
+            RunKind.SPARE_KEYS: RunKind.SECRET_KEY_ROTATION,
+            RunKind.MEMBER_REPLACEMENT: Restore.verb,  # it gives every member new data
+            RunKind.ETCD_REPAIR: Restore.verb,
+            RunKind.RENEWAL: RunKind.CONVERGENCE,  # it installs the certificates too
+        }
+        return verb in (self, other.get(self))
+
+
+@dataclass(frozen=True)
+class OpenRun:
+    """A plan that has changed something and has not succeeded yet. It blocks no command and pauses nothing."""
+
+    what: str = ""
+    """What it does, e.g. `remove node-3`. It is only displayed."""
+    command: str = ""
+    """The command line that resumes it; empty for `provision cluster`."""
+    since: str = ""
+    inventory: str = ""
+    """The value of --inventory in that command."""
+    going: tuple[str, ...] = ()
+    """The hosts that it removes."""
+    needed: tuple[str, ...] = ()
+    """Those of them that must be up."""
+
+
+@dataclass(frozen=True)
+class OperationRecord:
+    operations: Mapping[str, Operation]
+    """By `Operation.key`."""
+    runs: Mapping[RunKind, OpenRun] | None = None
+    """None until they are taken from the files of an earlier version. See actions/open_runs.py."""
 
 
 KINDS = (Adoption, Move, Restore, MasterChange, Joining, VersionChange, CaRotation)
 """In the order in which to resume them."""
 Kind = TypeVar("Kind", bound=Operation)
+_RUNS = "runs"
 _FROM_JSON: dict[Any, Callable[[Any], Any]] = {ClusterRecord: record_of, tuple[str, ...]: tuple}
 
 
 def read_operation(home: ClusterHome, kind: type[Kind]) -> Kind | None:
-    operation = _read(home).get(kind.key)
+    operation = read_operations(home).operations.get(kind.key)
     return operation if isinstance(operation, kind) else None
 
 
 def record_operation(home: ClusterHome, operation: Operation) -> None:
     """Add the operation, or replace the one of its kind. The caller holds the lock."""
-    _write(home, _read(home) | {operation.key: operation})
+    stored = read_operations(home)
+    since = stored.operations.get(operation.key, operation).since or utc_now().isoformat()
+    operations = {
+        **stored.operations,
+        operation.key: dataclasses.replace(operation, typed=typed_command(), since=since),
+    }
+    write_operations(home, OperationRecord(operations, stored.runs))
 
 
 def end_operation(home: ClusterHome, *kinds: type[Operation]) -> None:
-    operations = _read(home)
-    remaining = {key: operation for key, operation in operations.items() if not isinstance(operation, kinds)}
-    if remaining != operations:
-        _write(home, remaining)
+    stored = read_operations(home)
+    remaining = {key: operation for key, operation in stored.operations.items() if not isinstance(operation, kinds)}
+    if remaining != stored.operations:
+        write_operations(home, OperationRecord(remaining, stored.runs))
 
 
 def end_reconciled_operations(home: ClusterHome) -> None:
     """End the operations that a successful `provision cluster` has finished or undone."""
-    end_operation(home, *(type(operation) for operation in _read(home).values() if operation.is_ended_by_reconcile))
+    operations = read_operations(home).operations.values()
+    end_operation(home, *(type(operation) for operation in operations if operation.is_ended_by_reconcile))
 
 
-def unfinished_operations(home: ClusterHome, hosts: Collection[str] = ()) -> list[Operation]:
+def unfinished_operations(
+    home: ClusterHome, hosts: Collection[str] = (), stored: OperationRecord | None = None
+) -> list[Operation]:
     """Return the operations in the order in which to resume them. `hosts` are the names in the cluster record."""
     record = home.read_record()
     if record is not None and record.destroying:
         return [Destruction()]
-    operations = _read(home)
+    operations = dict((stored or read_operations(home)).operations)
     joining = operations.get(Joining.key)
     if isinstance(joining, Joining) and not set(joining.coming).intersection(hosts):
         del operations[Joining.key]  # the hosts never entered the cluster record, or were removed again
@@ -355,38 +423,54 @@ def require_may_start(home: ClusterHome, verb: str, command: str = "", hosts: Co
             )
 
 
-def _read(home: ClusterHome) -> dict[str, Operation]:
+def without_runs(files: Mapping[str, bytes]) -> dict[str, bytes]:
+    """Return the files of a state for a copy that has no ledger either, so that a run does not make it outdated."""
+    others = dict(files)
+    content = json.loads(others.pop(OPERATIONS_FILE, b"{}"))
+    content.pop(_RUNS, None)
+    if content.keys() - {"format", "hanse"}:
+        others[OPERATIONS_FILE] = encode_stored(content)
+    return others
+
+
+def read_operations(home: ClusterHome) -> OperationRecord:
     """Read the record, and the separate files of earlier versions that it has not replaced yet."""
-    operations: dict[str, Operation] = {}
-    for name, format_ in (*OPERATION_FILES.items(), (home.operations.name, OPERATIONS)):
+    record = OperationRecord({})
+    for name, format_ in (*OPERATION_FILES.items(), (OPERATIONS_FILE, OPERATIONS)):
         next_step = "Restore the file from a backup of the cluster's directory."
-        operations |= read_stored(home.path / name, format_, _parse, next_step=next_step) or {}
-    return operations
+        if found := read_stored(home.path / name, format_, _parse, next_step=next_step):
+            record = OperationRecord({**record.operations, **found.operations}, found.runs)
+    return record
 
 
-def _parse(content: Content) -> dict[str, Operation]:
-    kinds: dict[str, Any] = {kind.key: kind for kind in KINDS}
-    operations = {}
-    for key, values in content.items():
-        types = {field.name: field.type for field in dataclasses.fields(kinds[key])}
-        converters: dict[str, Any] = {name: _FROM_JSON.get(type_, type_) for name, type_ in types.items()}
-        operations[key] = kinds[key](**{name: converters[name](value) for name, value in values.items()})
-    return operations
-
-
-def _write(home: ClusterHome, operations: dict[str, Operation]) -> None:
+def write_operations(home: ClusterHome, record: OperationRecord) -> None:
     # Earlier versions would overlook the operations. The current format of the cluster record makes them stop.
-    if (record := home.read_record()) is not None:
-        home.write_record(record)
+    if record.operations and (cluster := home.read_record()) is not None:
+        home.write_record(cluster)
     if separate_files := [path for name in OPERATION_FILES if (path := home.path / name).exists()]:
-        _store(home, _read(home))  # first, so that no crash loses an operation or brings back one that has ended
+        _store(home, read_operations(home))  # first, so that no crash loses an operation or brings back an ended one
         for path in separate_files:
             path.unlink()
-    if operations:
-        _store(home, operations)
+    if record.operations or record.runs is not None:
+        _store(home, record)
     else:
         home.operations.unlink(missing_ok=True)
 
 
-def _store(home: ClusterHome, operations: dict[str, Operation]) -> None:
-    write_stored(home.operations, OPERATIONS, {key: dataclasses.asdict(entry) for key, entry in operations.items()})
+def _parse(content: Content) -> OperationRecord:
+    kinds, runs = {kind.key: kind for kind in KINDS}, content.get(_RUNS)
+    return OperationRecord(
+        {key: _entry(kinds[key], values) for key, values in content.items() if key != _RUNS},
+        None if runs is None else {RunKind(kind): _entry(OpenRun, values) for kind, values in runs.items()},
+    )
+
+
+def _entry(kind: Any, values: Content) -> Any:
+    types = get_type_hints(kind)
+    return kind(**{name: _FROM_JSON.get(types[name], types[name])(value) for name, value in values.items()})
+
+
+def _store(home: ClusterHome, record: OperationRecord) -> None:
+    content = dataclasses.asdict(record)
+    runs = {} if record.runs is None else {_RUNS: content[_RUNS]}
+    write_stored(home.operations, OPERATIONS, content["operations"] | runs)

@@ -48,9 +48,10 @@ from provisioner.state_files import read_stored, write_stored
 CLUSTER, FEDERATION = "cluster", "federation"
 RECONCILE = "cluster"
 """The verb of `provision cluster` and `provision federation init`."""
+OPERATIONS_FILE = "changing.json"
 _HALF_WRITTEN = re.compile(r"\..+\.[a-z0-9_]{8}")
 """Matches the temporary file names of `write_atomically` and `tempfile`."""
-_OF_SNAPSHOTS = ("snapshots", "pki", "highest-revision", "changing.json")
+_OF_SNAPSHOTS = ("snapshots", "pki", "highest-revision", OPERATIONS_FILE)
 """The entries needed to restore a snapshot later, and to finish a rotation of the kept CAs."""
 _FOLDERS = {CLUSTER: "clusters", FEDERATION: home_layout.FEDERATION_HOSTS}
 
@@ -127,7 +128,7 @@ class ClusterHome:
         self.snapshots = self.path / "snapshots"
         self.machines = self.path / "machines"
         self.releases = self.path / "releases"
-        self.operations = self.path / "changing.json"
+        self.operations = self.path / OPERATIONS_FILE
         self.untested = self.path / "untested"
         self.checkpoint: Callable[[], None] = lambda: None
         """Uploads a shared state. Actions and phases do it; call it also before a new key leaves this machine."""

@@ -63,4 +63,8 @@ def append_line(path: Path, line: str) -> None:
 
 def write_stored(path: Path, format_: Format, content: Mapping[str, Any], *, mode: int = 0o600) -> None:
     """Write a state file atomically. Raises OSError."""
-    write_atomically(path, json.dumps(with_version_header(format_, content), indent=1).encode() + b"\n", mode=mode)
+    write_atomically(path, encode_stored(with_version_header(format_, content)), mode=mode)
+
+
+def encode_stored(content: Content) -> bytes:
+    return json.dumps(content, indent=1).encode() + b"\n"

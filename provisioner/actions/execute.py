@@ -1,4 +1,4 @@
-"""Execute a command's plan: one run in the ledger, with its progress display. Every plan passes through `execute`."""
+"""Execute a command's plan: one run in the ledger and the operation record. Every plan passes through `execute`."""
 
 import asyncio
 import contextlib
@@ -6,11 +6,13 @@ from collections.abc import Awaitable, Callable, Iterator
 
 from cluster.clock import monotonic
 from cluster.stored_formats import LEDGER, header_line
+from provisioner.actions.open_runs import begin_run, end_runs, typed_run
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import EntryCallback, Step, execute_plan
 from provisioner.execution.ledger import HOST_LEDGER, Entry, Event, Ledger, line_of
+from provisioner.operation_record import OpenRun, RunKind
 from provisioner.phase_status import PhaseStatus, current_phase
 from provisioner.phase_titles import display_title
 from provisioner.run import Run
@@ -30,6 +32,7 @@ async def execute(
     *,
     phase: str = "",
     undo: Callable[[ProvisionError, Ledger], Awaitable[None]] | None = None,
+    open_run: OpenRun | None = None,
 ) -> None:
     """
     Execute the plan. The caller holds the cluster lock. Raises ProvisionError.
@@ -39,6 +42,7 @@ async def execute(
         phase: Shows the entire plan as this phase, with a line for each action, and lets a failure stop only the
             actions that follow it. Without it, each action shows its own phase, and the first failure ends them all.
         undo: Runs after a failure, as part of the same run. It may raise another error instead.
+        open_run: What to record until the plan has succeeded; by default, that the current command resumes it.
     """
     plan = builder.plan
     ledger = Ledger(run.home.ledger, plan.verb)
@@ -47,7 +51,16 @@ async def execute(
         for action in plan
         if action.id in builder.phases
     }
-    on_entry = log_actions(run) if phase else _save_state(run.home)
+    log = log_actions(run) if phase else _save_state(run.home)
+    unrecorded = next((kind for kind in RunKind if kind == plan.verb), None)
+
+    async def on_entry(entry: Entry) -> None:
+        nonlocal unrecorded
+        if unrecorded and entry.event == "begun" and entry.action != "snapshot":  # which changes nothing
+            begin_run(run.home, unrecorded, open_run or typed_run(description))
+            unrecorded = None
+        await log(entry)
+
     with run.progress.phase(phase) if phase else contextlib.nullcontext(), ledger.running(description):
         try:
             await execute_plan(plan, steps, ledger, on_entry=on_entry, cancel_on_failure=not phase)
@@ -55,6 +68,7 @@ async def execute(
             if undo:
                 await undo(failure, ledger)
             raise
+        end_runs(run.home, verb=plan.verb)
 
 
 def log_actions(run: Run) -> EntryCallback:

@@ -37,9 +37,11 @@ from provisioner.actions.describe import DescribedCluster, describe_record, mach
 from provisioner.actions.host_names import with_addresses
 from provisioner.actions.inventory_file import InventoryFile, home_for, read_inventory
 from provisioner.actions.maintenance import announced, is_disruptive
+from provisioner.actions.open_runs import end_runs
 from provisioner.actions.team_state import locked_state, refresh_state
 from provisioner.cli.secret_input import ASK_PASS, secret_in_file, ssh_password
 from provisioner.errors import InventoryError, ProvisionError
+from provisioner.invocation import typed_command
 from provisioner.operation_record import require_may_start
 from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.connect import disconnect
@@ -372,10 +374,12 @@ def working_on(
             if changes:
                 require_may_start(home, _current_verb(), command, [host.name for host in cluster.spec.hosts])
             renew_due_kubeconfig(home, progress, connection, has_lock=changes)
-            is_dry = click.get_current_context().params.get("dry_run")
-            uploads = changes and not is_dry and cluster.spec.etcd.offsite is not None
-            verb = _current_verb() if changes and not is_dry and is_disruptive(_current_verb()) else ""
+            applies = changes and not click.get_current_context().params.get("dry_run")
+            uploads = applies and cluster.spec.etcd.offsite is not None
+            verb = _current_verb() if applies and is_disruptive(_current_verb()) else ""
             yield (work := CommandContext(home, cluster, progress, connection, as_json, uploads, resume, verb))
+            if applies:  # it may have found nothing left to do, and executed no plan
+                end_runs(home, command=typed_command() or None)
             resume()
             work.upload_state()
 

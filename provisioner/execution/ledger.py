@@ -1,8 +1,8 @@
 """
 The ledger: a JSON Lines log of what each run did and when. Entries are on disk before the action starts.
 
-The operator's machine has one file per cluster, and each host keeps its own entries. It feeds reports, status and the
-support bundle. Whether an action is done is decided by probes, never by the ledger.
+The operator's machine has one file per cluster, and each host keeps its own entries. It feeds reports and the support
+bundle. Whether an action is done is decided by probes, never by the ledger.
 """
 
 import contextlib
@@ -18,7 +18,7 @@ from typing import Literal
 
 from cluster.clock import utc_now
 from cluster.stored_formats import LEDGER, migrate_lines, missing_header
-from provisioner.execution.invocation import typed_command
+from provisioner.invocation import typed_command
 from provisioner.state_files import append_line, known_format
 
 Event = Literal["run-begun", "run-ended", "run-failed", "begun", "done", "failed", "held-already"]

@@ -1,7 +1,7 @@
 """Group ledger entries into runs and their steps. Pure."""
 
 import datetime as dt
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Literal
 
@@ -9,12 +9,6 @@ from provisioner.execution.ledger import Entry
 
 Outcome = Literal["done", "failed", "held already", "cut off"]
 _ENDS: dict[str, Outcome] = {"done": "done", "failed": "failed", "held-already": "held already"}
-
-_SUPERSEDES: Mapping[str, tuple[str, ...]] = {
-    "etcd restore": ("etcd replace", "etcd repair"),  # a restore gives every member new data
-    "converge": ("certs rotate",),  # it installs the certificates too
-}
-"""Command -> other commands that no longer need resuming once it has finished."""
 
 
 @dataclass(slots=True)
@@ -77,23 +71,6 @@ def runs_in(entries: Iterable[Entry]) -> list[RecordedRun]:
         for step in run.steps:
             step.ended = run.ended if step.outcome == "cut off" else step.ended
     return list(runs.values())
-
-
-def open_runs(runs: Iterable[RecordedRun]) -> dict[str, RecordedRun]:
-    """
-    Return, per command, the first unfinished run that made changes since its last success, with the latest command
-    line.
-    """
-    by_verb: dict[str, RecordedRun] = {}
-    for run in runs:
-        if run.outcome == "done":
-            for verb in (run.verb, *_SUPERSEDES.get(run.verb, ())):
-                by_verb.pop(verb, None)
-        elif run.verb in by_verb:
-            by_verb[run.verb].command = run.command or by_verb[run.verb].command
-        elif any(step.outcome != "held already" and step.action != "snapshot" for step in run.steps):
-            by_verb[run.verb] = run
-    return by_verb
 
 
 def _finish_step(run: RecordedRun, entry: Entry, at: dt.datetime) -> None:

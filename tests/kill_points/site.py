@@ -151,4 +151,7 @@ def _below(folder: Path, skipped: tuple[str, ...]) -> list[Path]:
 def _is_half(path: Path) -> bool:
     endings = (".part", ".partial", ".new", ".tmp")
     begun = path.name.startswith(".") or path.name.startswith("building-")
-    return path.name.endswith(endings) or begun or path.name == "changing.json"
+    if path.name == "changing.json":
+        record = json.loads(path.read_text())
+        return bool(record.get("runs") or record.keys() - {"format", "hanse", "runs"})
+    return path.name.endswith(endings) or begun

@@ -5,6 +5,7 @@ Each is a function that prepares the command for a healthy cluster and returns i
 with or without a fault.
 """
 
+import json
 import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -13,6 +14,7 @@ from typing import Any
 
 from cluster.snapshots.keep import parsed
 from provisioner.actions.scaling.worker import apply_option
+from provisioner.operation_record import MasterChange
 from provisioner.pools.scaling import Scaling, fingerprint
 from provisioner.state import ClusterHome
 from tests.operators.admission import POD_RESTRICTIONS
@@ -180,12 +182,17 @@ def add_masters(team: Team) -> Sequence[str]:
     return ["nodes", "add", team.cluster, "--control-plane", *(_new_hosts(team, [MASTER] * 2) or ["--count=2"])]
 
 
+def operation_record(team: Team) -> dict[str, Any]:
+    path = team.site.state(team.operator) / "changing.json"
+    return json.loads(path.read_text()) if path.exists() else {}
+
+
 @command(failpoints=100, weight=0.5, when=lambda team: not _has_three_masters(team), causes_fault=True)
 def undo_adding_masters(team: Team) -> Sequence[str]:
     adding = add_masters(team)
     hosts = {action["host"] for action in team.succeed(*adding, "--dry-run").events[-1]["actions"]}
     is_killed = team.run(adding, team.chance.randint(1, 150)).exit_code == KILLED
-    if is_killed and not (team.site.state(team.operator) / "changing.json").exists():
+    if is_killed and MasterChange.key not in operation_record(team):
         return ()  # there is nothing to undo
     return ["nodes", "remove", team.cluster, *sorted(hosts - {"", *team.hosts()})]
 

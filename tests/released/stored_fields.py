@@ -169,7 +169,9 @@ def _write_cluster_state(home: ClusterHome) -> None:
 
 
 def _write_unfinished_work(home: ClusterHome) -> None:
-    operation_record._store(home, {kind.key: example(kind) for kind in operation_record.KINDS})
+    operations = {kind.key: example(kind) for kind in operation_record.KINDS}
+    runs = example(Mapping[operation_record.RunKind, operation_record.OpenRun])
+    operation_record._store(home, operation_record.OperationRecord(operations, runs))
     claim_volumes.record_claims(home.path / "claims.json", {ANY: example(claim_volumes.Claimed)})
 
 

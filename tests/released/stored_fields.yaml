@@ -316,15 +316,21 @@ MOVE:
   - .workloads[][2] str
   - .workloads[][3] str
 OPERATIONS:
-  format: 7
+  format: 8
   fields:
   - .adoption.command str
+  - .adoption.since str
   - .adoption.stage start|trust|sign|drop|retire
+  - .adoption.typed str
   - .ca_rotation.back bool
+  - .ca_rotation.since str
   - .ca_rotation.stage start|trust|sign|drop|retire
+  - .ca_rotation.typed str
   - .ca_rotation.whole bool
   - .joining.coming[] str
   - .joining.command str
+  - .joining.since str
+  - .joining.typed str
   - .master_change.after.absent[] str
   - .master_change.after.cloud.address_of_host.* str
   - .master_change.after.cloud.address_range str
@@ -439,6 +445,8 @@ OPERATIONS:
   - .master_change.command str
   - .master_change.dead[] str
   - .master_change.going[] str
+  - .master_change.since str
+  - .master_change.typed str
   - .move.after.absent[] str
   - .move.after.cloud.address_of_host.* str
   - .move.after.cloud.address_range str
@@ -661,19 +669,31 @@ OPERATIONS:
   - .move.before.zone str
   - .move.inventory str
   - .move.is_restored bool
+  - .move.since str
   - .move.snapshot str
+  - .move.typed str
   - .restore.floor int
   - .restore.has_replaced_data bool
   - .restore.id str
   - .restore.salvaged str
+  - .restore.since str
   - .restore.snapshot str
+  - .restore.typed str
   - .restore.without[] str
+  - .runs.upgrade|spare keys|converge|nodes remove|os-update|etcd replace|etcd repair|rotate-key|certs rotate|nodes rotate-key.command str
+  - .runs.upgrade|spare keys|converge|nodes remove|os-update|etcd replace|etcd repair|rotate-key|certs rotate|nodes rotate-key.going[] str
+  - .runs.upgrade|spare keys|converge|nodes remove|os-update|etcd replace|etcd repair|rotate-key|certs rotate|nodes rotate-key.inventory str
+  - .runs.upgrade|spare keys|converge|nodes remove|os-update|etcd replace|etcd repair|rotate-key|certs rotate|nodes rotate-key.needed[] str
+  - .runs.upgrade|spare keys|converge|nodes remove|os-update|etcd replace|etcd repair|rotate-key|certs rotate|nodes rotate-key.since str
+  - .runs.upgrade|spare keys|converge|nodes remove|os-update|etcd replace|etcd repair|rotate-key|certs rotate|nodes rotate-key.what str
   - .version_change.higher str
   - .version_change.lower str
   - .version_change.raises bool
   - .version_change.release str
   - .version_change.release_before str
+  - .version_change.since str
   - .version_change.stage lower|raise-servers|raise-clients|higher|lower-clients|lower-servers
+  - .version_change.typed str
 RELEASE:
   format: 4
   fields:

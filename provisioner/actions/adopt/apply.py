@@ -47,8 +47,8 @@ from provisioner.execution.actions import Action, ActionPlan, hash_inputs
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import run_once
 from provisioner.execution.fan_out import for_each
-from provisioner.execution.invocation import typed_command
 from provisioner.facts.host_facts import ETCD_UNIT
+from provisioner.invocation import typed_command
 from provisioner.operation_record import Adoption, Stage, VersionChange, end_operation, read_operation, record_operation
 from provisioner.operations import etcd
 from provisioner.phases import ca_generations

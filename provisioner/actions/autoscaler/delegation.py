@@ -10,6 +10,7 @@ from inventory.model import ClusterSpec
 from provisioner.actions.autoscaler import credentials
 from provisioner.errors import ProvisionError
 from provisioner.machines.ssh_keys import ensure_operator_key
+from provisioner.operation_record import without_runs
 from provisioner.sharing import archive, replicas
 from provisioner.sharing.archive import Files
 from provisioner.state import ClusterHome
@@ -33,7 +34,7 @@ def delegated_files(home: ClusterHome) -> dict[str, bytes]:
     members = {f"pki/hosts/{member.name}" for member in record.pools.members} if record else set()
     return {
         name: content
-        for name, content in archive.read_files(home).items()
+        for name, content in without_runs(archive.read_files(home)).items()
         if "/".join(name.split("/")[:3]) in members or any(fnmatchcase(name, pattern) for pattern in _DELEGATED)
     }
 

@@ -16,14 +16,15 @@ from inventory.model import HostSpec
 from provisioner.actions.certs.status import require_valid_authorities
 from provisioner.actions.execute import execute
 from provisioner.actions.kubeconfig_files import refresh_kubeconfig
+from provisioner.actions.open_runs import open_runs
 from provisioner.actions.write_files import files_step
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.actions import Action, ActionPlan, Approval, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_and_check
 from provisioner.execution.fan_out import failures_in, raise_together
-from provisioner.execution.ledger import read_entries
 from provisioner.facts.ownership import raise_if_foreign
+from provisioner.operation_record import RunKind
 from provisioner.phases.connect import connect_hosts, locked_hosts, skewed_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import (
@@ -33,7 +34,6 @@ from provisioner.phases.issue_certificates import (
     leaf_files,
     pending_certificates,
 )
-from provisioner.report.runs import open_runs, runs_in
 from provisioner.run import Run
 
 VERB = "certs rotate"
@@ -75,7 +75,7 @@ async def renew_certificates(run: Run, *, only_due: bool, should_execute: Approv
     if (failures and not only_due) or (skewed and 2 * len(skewed) >= len(reachable)):
         raise_together(failures, len(run.spec.hosts))
     now = utc_now()
-    resumes = VERB in open_runs(runs_in(read_entries(run.home.ledger)))
+    resumes = RunKind.RENEWAL in open_runs(run.home)
     if only_due and not resumes and not pending_certificates(run.spec, pki, now):
         should_execute(ActionPlan(VERB, run.spec.name))
         return 0

@@ -25,6 +25,7 @@ from provisioner.actions.describe import DescribedCluster, describe_record, with
 from provisioner.actions.execute import execute
 from provisioner.actions.hooks import hook_action, run_hook
 from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
+from provisioner.actions.open_runs import end_runs
 from provisioner.actions.settings.roll_out import plan_settings, with_staged_files
 from provisioner.background import in_background
 from provisioner.bundle.model import UNBUILT, Bundle
@@ -33,9 +34,9 @@ from provisioner.execution.actions import Action, Change
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import run_once
 from provisioner.execution.fan_out import raise_together
-from provisioner.execution.ledger import Ledger, read_entries
 from provisioner.facts.host_facts import units_of
 from provisioner.machines.base import MachineState
+from provisioner.operation_record import RunKind
 from provisioner.phase_titles import display_title
 from provisioner.phases.apply_addons import apply_addons
 from provisioner.phases.configure_hosts import configure_hosts, expecting_files, read_recorded, wanted_inputs
@@ -63,7 +64,6 @@ from provisioner.plan import PHASES, Observed, Phase, hosts_of, make_plan, needi
 from provisioner.preflight.results import errors_of, warnings_of
 from provisioner.preflight.run import preflight
 from provisioner.releases import keep_release
-from provisioner.report.runs import open_runs, runs_in
 from provisioner.run import Run
 from provisioner.state import ClusterRecord
 
@@ -137,8 +137,7 @@ class Convergence:
 
     def __post_init__(self) -> None:
         run = self.run
-        self._ledger = Ledger(run.home.ledger, "converge")
-        self.builder = PlanBuilder(self._ledger.verb, run.spec.name)
+        self.builder = PlanBuilder(RunKind.CONVERGENCE, run.spec.name)
         running = [name for name, state in self.observed.machines.items() if state is MachineState.RUNNING]
         self._uninspected = [name for name in running if name not in run.facts]
         """The hosts that are unreachable until the network is changed."""
@@ -241,9 +240,8 @@ class Convergence:
                     await self._check_hosts()
             await self._lock()
             await execute(self.run, self.builder, f"{verb} {name}")
-        elif self._ledger.verb in open_runs(runs_in(read_entries(self._ledger.path))):
-            with self._ledger.running(f"confirm that {name} is up to date"):
-                pass  # the interrupted run's work has since completed on its own
+        else:  # the work of an interrupted run has since completed on its own
+            end_runs(self.run.home, verb=RunKind.CONVERGENCE)
 
     async def record_result(self) -> None:
         """Store the release and the kubeconfig of the running cluster."""

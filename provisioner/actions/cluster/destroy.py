@@ -16,7 +16,7 @@ from provisioner.cloud_disks.prepare import revoke_credentials
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.facts.ownership import ForeignHostError
 from provisioner.machines.cloud.machines import CloudMachines
-from provisioner.operation_record import KINDS, CaRotation, MasterChange, end_operation, read_operation
+from provisioner.operation_record import CaRotation, MasterChange, OperationRecord, read_operation, write_operations
 from provisioner.phases.clean_hosts import clean_hosts
 from provisioner.phases.connect import try_connect_hosts
 from provisioner.run import Run
@@ -57,7 +57,8 @@ async def destroy_cluster(
     if run.home.kind == CLUSTER:
         await asyncio.to_thread(unschedule, run.home)
     # The keys may be kept for the snapshots, and their rotation with them.
-    end_operation(run.home, *(kind for kind in KINDS if kind is not CaRotation))
+    rotation = read_operation(run.home, CaRotation)
+    write_operations(run.home, OperationRecord({rotation.key: rotation} if rotation else {}))
     await asyncio.to_thread(functools.partial(run.home.remove, snapshots=purge))
 
 

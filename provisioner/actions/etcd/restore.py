@@ -21,6 +21,7 @@ from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.describe import describe_record
 from provisioner.actions.etcd.restore_release import Releasing
 from provisioner.actions.execute import execute
+from provisioner.actions.open_runs import begin_run
 from provisioner.actions.write_files import are_written, record_missed_change, write_files
 from provisioner.bundle.model import Bundle
 from provisioner.errors import InventoryError
@@ -29,7 +30,7 @@ from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, FEDERATION_LATE_UNITS, FEDERATION_UNITS
-from provisioner.operation_record import Restore, end_operation, read_operation, record_operation
+from provisioner.operation_record import OpenRun, Restore, RunKind, end_operation, read_operation, record_operation
 from provisioner.operations import etcd, etcd_guard
 from provisioner.operations.units import kill_unit, start_units, stop_units
 from provisioner.phases.connect import connect_hosts, locked_hosts
@@ -277,7 +278,9 @@ class Restoration:
     async def _add_retired_keys(self) -> None:
         """Add the retired keys after the active one. `provision secrets rotate-key` removes them again."""
         pki = self._run.home.pki
-        write_keys(pki, with_retired(pki, read_keys(pki)))
+        if len(keys := with_retired(pki, read_keys(pki))) > 1:
+            begin_run(self._run.home, RunKind.SPARE_KEYS, OpenRun())
+        write_keys(pki, keys)
         await gather_facts(self._run, self._masters)
         await write_files(self._run, self._masters)
 

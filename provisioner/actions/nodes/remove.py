@@ -11,17 +11,20 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.node_autoscaler.local_data import DataHolder
 from inventory.model import HostSpec, Role
+from inventory.pools.model import MemberState
 from inventory.topology import with_changes
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.describe import describe_record
 from provisioner.actions.execute import execute
 from provisioner.actions.hooks import AROUND_DRAIN, with_hooks
 from provisioner.actions.nodes.master_taints import master_taint_step
+from provisioner.actions.open_runs import typed_run
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step
 from provisioner.machines.base import MachineState
+from provisioner.operation_record import OpenRun
 from provisioner.operations import drain, node_traffic, node_volumes
 from provisioner.operations.node_taints import taint_actions
 from provisioner.phases.clean_hosts import clean_hosts, forget_hosts
@@ -52,7 +55,7 @@ class Removal:
             data: Host name -> the claims whose data is lost with it.
             drain_timeout: Seconds to wait for Pods to be evicted.
         """
-        self._run, self._record, self._client = run, record, admin_client(run)
+        self._run, self._record, self._client, self._dead = run, record, admin_client(run), dead
         self._names = [host.name for host in leaving]
         self.builder = PlanBuilder("nodes remove", run.spec.name)
         remaining = dataclasses.replace(run, spec=describe_record(run.home, record))
@@ -72,9 +75,19 @@ class Removal:
             ProvisionError: Disruption budgets block eviction, or a host cannot be cleaned. The same command resumes.
         """
         async with self._client:
-            await execute(self._run, self.builder, f"remove {', '.join(self._names)}", phase="Remove nodes")
+            open_run = self._open_run()
+            await execute(self._run, self.builder, open_run.what, phase="Remove nodes", open_run=open_run)
         self._run.home.write_record(self._record)
         await forget_hosts(self._run, self._names)
+
+    def _open_run(self) -> OpenRun:
+        names, record = tuple(self._names), self._run.home.read_record()
+        what, members = f"remove {', '.join(names)}", record.pools.members if record else ()
+        # The commands for pools mark a member first, and find out themselves whether its machine is lost.
+        marked = [member for member in members if member.name in names and member.state is not MemberState.READY]
+        is_autoscaled = any(member.cause for member in marked)
+        run = OpenRun(what) if is_autoscaled else typed_run(what)
+        return dataclasses.replace(run, going=names, needed=() if self._dead or marked else names)
 
 
 def lost_claims(names: Sequence[str]) -> Difference:

@@ -21,6 +21,7 @@ from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.topology import CONTROL_PLANE_TAINT
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.execute import execute
+from provisioner.actions.open_runs import resume_with_stored_inventory
 from provisioner.actions.write_files import are_written, group_by_release, write_files
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, Change
@@ -246,6 +247,7 @@ class _RollOut:
             yield
         except ProvisionError as error:
             self.after.progress.line(f"{FAILED}: {error.what}", host.name)
+            resume_with_stored_inventory(self.before.home)
             failure = await self._undo(self._changed, error)
             failure.host = host.name
             raise failure from error

@@ -63,7 +63,7 @@ def _reminders(status: ClusterStatus, installed_release: str) -> Iterator[Advice
         reason = "Some certificates expire unless a command renews them, and this machine has no timer for that."
         yield Advice(f"{status.command('certs rotate')} --timer install", reason, finding="renewal-timer")
     if status.backup_problems:
-        yield Advice(status.command("backup list"), " ".join(status.backup_problems))
+        yield Advice("kubectl describe backupschedules --all-namespaces", " ".join(status.backup_problems))
     yield from left_behind(status)
 
 

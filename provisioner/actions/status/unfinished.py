@@ -1,38 +1,19 @@
-"""
-Find unfinished operations for `provision status`, with their start time and the command that resumes them.
+"""Describe the entries of the operation record for `provision status`, with the commands that resume them."""
 
-The operation record takes precedence. For other commands the ledger is used, in which each run records
-its command line.
-"""
-
+import datetime as dt
 import os
-from collections.abc import Collection, Iterable
+import shlex
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 
 from inventory.model import Role
 from provisioner.actions.describe import describe_record
-from provisioner.actions.settings.roll_out import FAILED as SETTINGS_FAILED
-from provisioner.actions.status.logged_operations import WorkerRemoval, operation_of
-from provisioner.actions.upgrade.state import UpgradeState, describe_upgrade as upgrade_message
+from provisioner.actions.open_runs import open_record
+from provisioner.actions.upgrade.state import UpgradeState, describe_upgrade, summarize_upgrade
 from provisioner.actions.write_files import hosts_that_missed_a_change
-from provisioner.execution.invocation import is_command, option_value, without_option
-from provisioner.execution.ledger import read_entries
-from provisioner.operation_record import Move, Operation, VersionChange, unfinished_operations
-from provisioner.phases.encryption_keys import active_keys
+from provisioner.operation_record import OpenRun, Operation, Restore, RunKind, VersionChange, unfinished_operations
 from provisioner.pools.record import unfinished_pools
-from provisioner.report.runs import RecordedRun, open_runs, runs_in
 from provisioner.state import ClusterHome
-
-_BY_LEDGER = (
-    "converge",
-    "nodes remove",
-    "os-update",
-    "etcd replace",
-    "etcd repair",
-    "rotate-key",
-    "certs rotate",
-    "nodes rotate-key",
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,99 +55,75 @@ def unfinished_work(
         present: Hosts whose Nodes are schedulable, which means that their removal was abandoned.
         lacks_release: Whether this machine cannot get the release of the upgrade, and can only roll it back.
     """
-    history = runs_in(read_entries(home.ledger))
-    runs = open_runs(history)
-    record = home.read_record()
+    record, stored = home.read_record(), open_record(home)
     specs = describe_record(home, record).hosts if record else ()
     hosts = {host.name for host in specs}
     masters = {host.name for host in specs if host.serves_api or host.has(Role.ETCD)}
-    operations = unfinished_operations(home, hosts)
+    operations, runs = unfinished_operations(home, hosts, stored), stored.runs or {}
     if upgrade is not None:  # the same command resumes both
         operations = [operation for operation in operations if not isinstance(operation, VersionChange)]
-    unfinished = [_of_operation(home, operation, runs.values(), masters) for operation in operations]
+    unfinished = [_of_operation(home, operation, masters) for operation in operations]
     if any(operation.replaces_hosts for operation in operations):
         return unfinished[:1]
     verbs = {operation.verb for operation in operations}
-    if upgrade is not None and "etcd restore" not in verbs:  # a restore may install its own release
-        command = f"{home.command('upgrade')}{' --back' if upgrade.back or lacks_release else ''}"
-        missing = " Resuming requires `provision bundle import` of that release." if lacks_release else ""
-        unfinished.append(_unfinished_with_message(upgrade_message(upgrade) + missing, command, runs.get("upgrade")))
-    if "rotate-key" not in runs and len(active_keys(home.pki)) > 1:
+    if upgrade is not None and Restore.verb not in verbs:  # a restore may install its own release
+        unfinished.append(_of_upgrade(home, upgrade, runs.get(RunKind.UPGRADE, OpenRun()).since, lacks_release))
+    if RunKind.SPARE_KEYS in runs and RunKind.SECRET_KEY_ROTATION not in runs:
         command = home.command("secrets rotate-key")
         summary = "Several Secret encryption keys are in use"
-        unfinished.append(Unfinished(f"{summary}: `{command}` removes all but one.", command, summary=f"{summary}."))
+        unfinished.append(_unfinished(summary, command, next_step=f"`{command}` removes all but one"))
     if record is not None and record.quorum_formed:
         unfinished += [
-            _unfinished(f"A change of pool {pool} is unfinished", f"{home.command('pools update')} {pool}", None)
+            _unfinished(f"A change of pool {pool} is unfinished", f"{home.command('pools update')} {pool}")
             for pool in unfinished_pools(home.name, record)
         ]
-    for verb in _BY_LEDGER:
-        if (run := runs.get(verb)) is None:
+    for kind in RunKind:
+        if (run := runs.get(kind)) is None or kind in (RunKind.UPGRADE, RunKind.SPARE_KEYS):
             continue
-        logged = operation_of(run)
-        if isinstance(logged, WorkerRemoval) and ("nodes" in verbs or logged.is_abandoned(hosts, present)):
-            continue
-        if verb == "converge" and unfinished:
+        if kind is RunKind.CONVERGENCE and unfinished:
             continue  # resuming the other operation also converges
-        command = run.command or _command(home, verb)
-        if verb == "converge" and SETTINGS_FAILED in next(last.why for last in reversed(history) if last.verb == verb):
-            command = home.reconcile_command  # the record has the settings that worked
-        summary, possible = f"A run to {run.what} did not finish", _without_missing_inventory(command)
-        instead = f"its inventory file is not here, so `{possible}` applies the stored one"
-        work = _unfinished(summary, possible, run, "" if possible == command else instead)
-        unfinished.append(_with_hosts(work, logged, masters) if logged else work)
+        # A removal is abandoned if all its hosts take Pods again, or one has left the cluster in another way.
+        if kind is RunKind.WORKER_REMOVAL and ("nodes" in verbs or {*run.going} <= {*present} or {*run.going} - hosts):
+            continue
+        unfinished.append(_of_run(home, kind, run, masters))
     if not unfinished and (missed := sorted(hosts & hosts_that_missed_a_change(home))):
-        unfinished.append(_unfinished(f"A change did not reach {', '.join(missed)}", home.reconcile_command, None))
+        unfinished.append(_unfinished(f"A change did not reach {', '.join(missed)}", home.reconcile_command))
     return unfinished
 
 
-def _without_missing_inventory(command: str) -> str:
-    """Leave out a file that is not on this machine. The command then applies the stored inventory."""
-    path = option_value(command, "--inventory")
-    return command if path is None or _is_readable(path) else without_option(command, "--inventory")
+def _of_operation(home: ClusterHome, operation: Operation, masters: Collection[str]) -> Unfinished:
+    command, summary = operation.resume_command(home), operation.summary(home)
+    work = _unfinished(f"{summary[0].upper()}{summary[1:]}", command, operation.since, operation.next_step(command))
+    return (
+        _exclusive(work, operation.needed_hosts(masters), operation.leaving_hosts()) if operation.is_exclusive else work
+    )
 
 
-def _is_readable(path: str) -> bool:
-    return path != "/dev/stdin" and os.access(path, os.R_OK)
+def _of_upgrade(home: ClusterHome, upgrade: UpgradeState, since: str, lacks_release: bool) -> Unfinished:
+    command = f"{home.command('upgrade')}{' --back' if upgrade.back or lacks_release else ''}"
+    missing = " Resuming requires `provision bundle import` of that release." if lacks_release else ""
+    started = since and f" Started {_minute(since)}."
+    return Unfinished(f"{describe_upgrade(upgrade)}{missing}{started}", command, since, summarize_upgrade(upgrade))
 
 
-def _of_operation(
-    home: ClusterHome, operation: Operation, runs: Iterable[RecordedRun], masters: Collection[str]
-) -> Unfinished:
-    run = next((run for run in reversed(list(runs)) if _has_started(run.command, operation)), None)
-    command, summary = operation.resume_command(home, run.command if run else ""), operation.summary(home)
-    summary = f"{summary[0].upper()}{summary[1:]}"
-    return _with_hosts(_unfinished(summary, command, run, operation.next_step(command)), operation, masters)
+def _of_run(home: ClusterHome, kind: RunKind, run: OpenRun, masters: Collection[str]) -> Unfinished:
+    command, next_step = run.command or home.reconcile_command, ""
+    if run.inventory and (run.inventory == "/dev/stdin" or not os.access(run.inventory, os.R_OK)):
+        command = command.replace(f" {shlex.quote(f'--inventory={run.inventory}')}", "")
+        next_step = f"its inventory file is not here, so `{command}` applies the stored one"
+    work = _unfinished(f"A run to {run.what} did not finish", command, run.since, next_step)
+    is_exclusive = kind in (RunKind.WORKER_REMOVAL, RunKind.MEMBER_REPLACEMENT)
+    return _exclusive(work, {*masters, *run.needed}, run.needed) if is_exclusive else work
 
 
-def _has_started(command: str, operation: Operation) -> bool:
-    is_move = isinstance(operation, Move) and option_value(command, "--on-new-hosts") is not None
-    return is_move or is_command(command, operation.verb)
+def _exclusive(work: Unfinished, needed: Collection[str], leaving: Collection[str]) -> Unfinished:
+    return replace(work, is_exclusive=True, needed_hosts=tuple(sorted(needed)), leaving_hosts=tuple(sorted(leaving)))
 
 
-def _with_hosts(work: Unfinished, operation: Operation, masters: Collection[str]) -> Unfinished:
-    needed, leaving = sorted(operation.needed_hosts(masters)), sorted(operation.leaving_hosts())
-    return replace(work, is_exclusive=operation.is_exclusive, needed_hosts=tuple(needed), leaving_hosts=tuple(leaving))
+def _unfinished(summary: str, command: str, since: str = "", next_step: str = "") -> Unfinished:
+    started = since and f", started {_minute(since)}"
+    return Unfinished(f"{summary}{started}: {next_step or f'`{command}` resumes it'}.", command, since, f"{summary}.")
 
 
-def _unfinished(summary: str, command: str, run: RecordedRun | None, next_step: str = "") -> Unfinished:
-    since, began = (f", started {_minute(run)}", run.began.isoformat()) if run else ("", "")
-    said = f"{summary}{since}: {next_step or f'`{command}` resumes it'}."
-    return Unfinished(said, command, began, f"{summary}.")
-
-
-def _unfinished_with_message(message: str, command: str, run: RecordedRun | None) -> Unfinished:
-    """Wrap a message that already explains how to resume."""
-    since = f" Started {_minute(run)}." if run else ""
-    return Unfinished(f"{message}{since}", command, run.began.isoformat() if run else "", f"{message.split('. ')[0]}.")
-
-
-def _minute(run: RecordedRun) -> str:
-    return f"{run.began:%Y-%m-%d %H:%M} UTC"
-
-
-def _command(home: ClusterHome, verb: str) -> str:
-    """Return the command for a run that did not record its command line."""
-    if verb == "converge":
-        return home.reconcile_command
-    return home.command({"rotate-key": "secrets rotate-key"}.get(verb, verb))
+def _minute(since: str) -> str:
+    return f"{dt.datetime.fromisoformat(since):%Y-%m-%d %H:%M} UTC"

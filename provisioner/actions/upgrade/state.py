@@ -35,9 +35,12 @@ def upgrade_state(home: ClusterHome, kept: ReleaseState | None, releases: Mappin
     return UpgradeState(kept.going_to, kept.current.digest, paused_after, done, waiting, ways, kept.back)
 
 
+def summarize_upgrade(state: UpgradeState) -> str:
+    progress = f"is paused after {state.paused_after}" if state.paused_after else "did not finish"
+    return f"The {'rollback' if state.back else 'upgrade'} to {state.going_to} {progress}."
+
+
 def describe_upgrade(state: UpgradeState) -> str:
     """Describe the progress and the commands that resume or revert the upgrade."""
-    progress = f"is paused after {state.paused_after}" if state.paused_after else "did not finish"
     done, others = ", ".join(state.there) or "no host", ", ".join(state.waiting) or "the last steps"
-    kind = "rollback" if state.back else "upgrade"
-    return f"The {kind} to {state.going_to} {progress}. Done: {done}; remaining: {others}. Run {state.ways}."
+    return f"{summarize_upgrade(state)} Done: {done}; remaining: {others}. Run {state.ways}."

@@ -15,6 +15,7 @@ import secrets
 from typing import Literal
 
 from cluster.process.atomic_file import write_atomically
+from provisioner.operation_record import without_runs
 from provisioner.sharing import archive
 from provisioner.sharing.archive import Archive, Files, StateKey
 from provisioner.snapshots.keys import private_key
@@ -58,7 +59,7 @@ def keys_digest(files: Files) -> str:
 
 def state_digest(files: Files) -> str:
     """Return a hash that ignores logs, observations, and the certificates that a restore issues again."""
-    needed = {name: files[name] for name in files if _is_key(name) or name.startswith(_NEEDED)}
+    needed = {name: data for name, data in without_runs(files).items() if _is_key(name) or name.startswith(_NEEDED)}
     # A machine adds a checksum when it gets an archive, as a recovery does.
     releases = json.loads(files.get(_RELEASES, b"{}"), object_hook=lambda entry: entry | {"checksums": None})
     return archive.digest(needed | {_RELEASES: json.dumps(releases).encode()})[:16]
@@ -69,7 +70,7 @@ def _is_key(name: str) -> bool:
 
 
 def encrypt_state(home: ClusterHome, files: Files) -> bytes:
-    without_log = {name: content for name, content in files.items() if not name.startswith(home.ledger.name)}
+    without_log = {name: data for name, data in without_runs(files).items() if not name.startswith(home.ledger.name)}
     return archive.encrypt(Archive(home.kind, home.name, without_log), _key(private_key(home.pki), os.urandom(16)))
 
 

@@ -211,7 +211,7 @@ def test_an_upgrade_and_its_rollback_converge_after_a_kill_at_each_step(site, re
 
     def begin(command, failpoint):
         exit_code = team.run(command, failpoint).exit_code
-        if exit_code == KILLED and not (site.state(0) / "changing.json").exists():  # it was still inspecting the hosts
+        if exit_code == KILLED and "version_change" not in commands.operation_record(team):  # it was still inspecting
             team.succeed(*command)
         return exit_code
 

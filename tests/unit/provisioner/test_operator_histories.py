@@ -9,10 +9,13 @@ import pytest
 
 from cluster.clock import utc_now
 from cluster.snapshots.seal import SnapshotLabel, sealed
+from provisioner.actions.open_runs import begin_run
 from provisioner.bundle.architectures import Architecture
 from provisioner.errors import InventoryError
+from provisioner.operation_record import OpenRun, RunKind
 from provisioner.snapshots.keys import PUBLIC_FILE
 from provisioner.snapshots.s3 import S3Folder
+from provisioner.state import ClusterHome
 from tests.machines.short_lived import renewed
 from tests.operators.admission import POD_RESTRICTIONS
 from tests.operators.commands import COMMANDS, OFFSITE_URL, take_snapshot
@@ -193,6 +196,49 @@ def test_a_removed_host_is_reported_until_it_is_added_again_with_its_own_files(t
         team.succeed(*add)
 
         assert site.fingerprint()["host-2:/etc/motd"] == b"hello"
+
+
+def unfinished_commands(team):
+    return [work["command"] for work in team.run(["status", team.cluster]).events[-1]["unfinished"]]
+
+
+def test_a_removal_by_a_killed_autoscaler_is_resumed_without_its_internal_option(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, [Step("autoscale")], size=(1, 0))
+        assert team.run(COMMANDS["autoscale"].prepare(team), f"after {team.workers()[0]}/cordon").exit_code == KILLED
+
+        assert unfinished_commands(team) == ["provision pools update sim auto", "provision cluster sim"]
+        follow_advice(team)
+
+
+def test_a_run_is_recorded_from_its_first_change_until_the_keys_that_it_leaves_are_removed(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [], size=(1, 0))
+        take_snapshot(team)
+        rotate = ["secrets", "rotate-key", "sim"]
+        for failpoint, unfinished in (("before add/key", []), ("begun add/key", ["provision secrets rotate-key sim"])):
+            assert team.run(rotate, failpoint).exit_code == KILLED
+            (site.state(0) / "ledger").unlink()
+            assert unfinished_commands(team) == unfinished
+        team.succeed(*rotate)
+        assert unfinished_commands(team) == []
+
+        team.succeed("etcd", "restore", "sim", team.snapshot.path, "--yes")
+        assert unfinished_commands(team) == ["provision secrets rotate-key sim"]
+        team.succeed(*rotate)
+        assert unfinished_commands(team) == []
+
+
+def test_a_command_that_finds_nothing_left_to_do_ends_its_run(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [], size=(1, 0))
+        begin_run(ClusterHome(site.home(0), "sim"), RunKind.ETCD_REPAIR, OpenRun("repair", "provision etcd repair sim"))
+
+        with mock.patch("provisioner.cli.etcd.repair_etcd", return_value=True):  # it executes no plan
+            team.succeed("etcd", "repair", "sim", "--dry-run")
+            assert unfinished_commands(team) == ["provision etcd repair sim"]
+            team.succeed("etcd", "repair", "sim")
+        assert unfinished_commands(team) == []
 
 
 def test_an_inventory_that_shrinks_a_pool_asks_first(tmp_path):

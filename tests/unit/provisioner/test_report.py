@@ -18,10 +18,11 @@ from provisioner.execution.actions import Action
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import run_once
 from provisioner.execution.fan_out import for_each
-from provisioner.execution.ledger import Entry, Event, Ledger, read_entries
+from provisioner.execution.ledger import Entry, Event, read_entries
 from provisioner.progress import PlainProgress
 from provisioner.report.page import render
 from provisioner.report.runs import runs_in
+from provisioner.state import ClusterHome
 
 
 def entry(second: float, event: Event, *, run: str = "r1", **more: str) -> Entry:
@@ -95,10 +96,10 @@ def test_secrets_are_redacted() -> None:
     assert "redacted" in page
 
 
-async def join_nodes(ledger, work):
-    builder = PlanBuilder(ledger.verb, "dev")
+async def join_nodes(home, work):
+    builder = PlanBuilder("converge", "dev")
     builder.add(Action("Join nodes", "Join nodes"), run_once(work), phase="Join nodes")
-    await execute(mock.Mock(home=mock.Mock(ledger=ledger.path), progress=PlainProgress()), builder, "converge dev")
+    await execute(mock.Mock(home=home, progress=PlainProgress()), builder, "converge dev")
 
 
 def test_the_command_writes_one_file(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -106,21 +107,21 @@ def test_the_command_writes_one_file(tmp_path: pathlib.Path, monkeypatch: pytest
     folder = tmp_path / "home" / "clusters" / "dev"
     folder.mkdir(parents=True)
     (folder / "cluster.json").write_text(json.dumps({"provider": "local", "nodes": 1, "subnet": "10.89.0.0/24"}))
-    ledger = Ledger(folder / "ledger", "converge")
-    asyncio.run(join_nodes(ledger, lambda: asyncio.sleep(0)))
+    home = ClusterHome(tmp_path / "home", "dev")
+    asyncio.run(join_nodes(home, lambda: asyncio.sleep(0)))
 
     done = CliRunner().invoke(provision, ["report", "dev", "--output", str(tmp_path / "page.html")])
 
     assert done.exit_code == 0, done.stderr
     assert "Join nodes" in (tmp_path / "page.html").read_text()
-    assert [record.event for record in read_entries(ledger.path)] == ["run-begun", "begun", "done", "run-ended"]
+    assert [record.event for record in read_entries(home.ledger)] == ["run-begun", "begun", "done", "run-ended"]
     rejected = CliRunner().invoke(provision, ["report", "dev", "--output", "/proc/no/page.html"])
     assert rejected.exit_code == 1
     assert "cannot write /proc/no/page.html" in rejected.stderr
 
 
 async def test_phases_are_recorded_for_each_of_their_hosts(tmp_path):
-    ledger = Ledger(tmp_path / "ledger", "converge")
+    home = ClusterHome(tmp_path, "dev")
     hosts = [HostSpec(name=f"dev-{number}", address=f"127.0.0.{number}") for number in (1, 2)]
 
     async def start(host):
@@ -128,9 +129,9 @@ async def test_phases_are_recorded_for_each_of_their_hosts(tmp_path):
             raise ProvisionError("cannot start", why="the disk is full", next_step="Free space.")
 
     with pytest.raises(ProvisionError):
-        await join_nodes(ledger, lambda: for_each(hosts, start))
+        await join_nodes(home, lambda: for_each(hosts, start))
 
-    [run] = runs_in(read_entries(ledger.path))
+    [run] = runs_in(read_entries(home.ledger))
     assert [(step.host, step.outcome) for step in run.steps] == [("", "failed"), ("dev-1", "done"), ("dev-2", "failed")]
     assert "the disk is full" in run.steps[2].why
     assert "<span>dev-1</span>" in render("dev", [run])

@@ -7,15 +7,26 @@ from typing import Any
 
 import pytest
 
-from provisioner.actions.settings import roll_out
+from provisioner.actions.open_runs import begin_run, end_runs, resume_with_stored_inventory
+from provisioner.actions.scaling.apply import pause_reason
 from provisioner.actions.status.model import ClusterStatus, HostStatus
+from provisioner.actions.status.overview import summarize
 from provisioner.actions.status.text import status_lines
 from provisioner.actions.status.unfinished import unfinished_work
 from provisioner.actions.upgrade.state import describe_upgrade, upgrade_state
 from provisioner.bundle.model import Bundle
-from provisioner.execution.ledger import Ledger, read_entries
-from provisioner.operation_record import CaRotation, Joining, MasterChange, Restore, Stage, record_operation
-from provisioner.phases.encryption_keys import make_key, write_keys
+from provisioner.execution.ledger import Ledger
+from provisioner.operation_record import (
+    CaRotation,
+    Joining,
+    MasterChange,
+    OpenRun,
+    Restore,
+    RunKind,
+    Stage,
+    record_operation,
+    require_may_start,
+)
 from provisioner.releases import begin_upgrade, earlier_release, end_upgrade, keep_release, read_release_state
 from provisioner.state import ClusterHome, ClusterRecord
 
@@ -37,13 +48,20 @@ def test_stopped_machine_is_reported_with_its_fix(kind: str, command: str) -> No
     ]
 
 
+@pytest.fixture
+def home(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> ClusterHome:
+    for module in ("operation_record", "actions.open_runs"):
+        monkeypatch.setattr(f"provisioner.{module}.utc_now", lambda: BEGAN)
+    home = ClusterHome(tmp_path, "c")
+    home.write_record(RECORD)
+    return home
+
+
 def said(home: ClusterHome, **known: Any) -> list[str]:
     return [entry.said for entry in unfinished_work(home, **known)]
 
 
-def test_unfinished_operations_are_listed_with_their_resume_command(tmp_path: pathlib.Path) -> None:
-    home = ClusterHome(tmp_path, "c")
-    home.write_record(RECORD)
+def test_unfinished_operations_are_listed_with_their_resume_command(home: ClusterHome) -> None:
     record_operation(home, Joining("provision nodes add c", ("rejected",)))
     assert said(home) == []
 
@@ -60,9 +78,9 @@ def test_unfinished_operations_are_listed_with_their_resume_command(tmp_path: pa
         ),
     )
     record_operation(home, CaRotation(Stage.TRUST, whole=False))
-    write_keys(home.pki, [make_key("key2"), make_key("key1")])
+    begin_run(home, RunKind.SPARE_KEYS, OpenRun())
 
-    assert said(home) == [
+    assert [line.replace(", started 2026-01-02 03:04 UTC", "") for line in said(home)] == [
         "An etcd restore is unfinished: `provision etcd restore c s.db --without c-3` resumes it.",
         "Masters of cluster c are being changed: `provision nodes replace c c-2` resumes it.",
         "Nodes c-2, c-3 did not finish joining c: `provision nodes add c` resumes it.",
@@ -73,79 +91,93 @@ def test_unfinished_operations_are_listed_with_their_resume_command(tmp_path: pa
     assert said(home) == ["Cluster c is partially destroyed: `provision destroy c` resumes it."]
 
 
-def cut_off(home: ClusterHome, verb: str, what: str, typed: str) -> None:
+def cut_off(home: ClusterHome, verb: str, what: str, typed: str, **arguments: Any) -> None:
     """Record a run of this command that made a change and was killed."""
-    ledger = Ledger(home.ledger, verb, clock=lambda: BEGAN)
-    ledger.write("run-begun", what=what, command=f"provision {typed}")
-    ledger.write("begun", action="c-3/drain", host="c-3", what="evict its Pods")
+    begin_run(home, RunKind(verb), OpenRun(what, f"provision {typed}", **arguments))
 
 
 @pytest.mark.parametrize(
     ("verb", "what", "typed"),
     [
         ("converge", "converge c", "cluster c --nodes=3"),
-        ("nodes remove", "remove c-3", "nodes remove c c-3"),
+        ("nodes remove", "take c-3 away", "nodes remove c c-3"),
         ("os-update", "bring packages to 4 hosts", "os-update c"),
         ("etcd replace", "replace c-2", "etcd replace c c-2"),
         ("etcd repair", "repair etcd", "etcd repair c"),
         ("rotate-key", "rotate the Secret encryption key", "secrets rotate-key c"),
     ],
 )
-def test_killed_run_is_reported_until_the_same_command_succeeds(
-    tmp_path: pathlib.Path, verb: str, what: str, typed: str
+def test_killed_run_is_reported_until_its_plan_or_its_command_succeeds(
+    home: ClusterHome, verb: str, what: str, typed: str
 ) -> None:
-    home = ClusterHome(tmp_path, "c")
-    home.write_record(RECORD)
-    cut_off(home, verb, what, typed)
+    keep_release(home, Bundle("old"))
+    success: dict[str, Any]
+    for success in ({"verb": verb}, {"command": f"provision {typed}"}):
+        cut_off(home, verb, what, typed, going=("c-3",))
+        end_runs(home, verb="nodes add", command="provision nodes add c")
 
-    assert said(home) == [
-        f"A run to {what} did not finish, started 2026-01-02 03:04 UTC: `provision {typed}` resumes it."
-    ]
-    [entry] = unfinished_work(home)
-    assert (entry.command, entry.since) == (f"provision {typed}", "2026-01-02T03:04:00+00:00")
+        assert said(home) == [
+            f"A run to {what} did not finish, started 2026-01-02 03:04 UTC: `provision {typed}` resumes it."
+        ]
+        [entry] = unfinished_work(home)
+        assert (entry.command, entry.since) == (f"provision {typed}", "2026-01-02T03:04:00+00:00")
+        assert pause_reason(home, RECORD) == ""
+        require_may_start(home, "upgrade")
 
-    with Ledger(home.ledger, verb).running(what):
-        pass
+        end_runs(home, **success)
+        assert said(home) == []
+
+
+def test_ledger_is_not_read_once_the_record_has_runs(home: ClusterHome) -> None:
+    cut_off(home, "etcd repair", "repair etcd", "etcd repair c")
+    end_runs(home, verb="etcd restore")
+    Ledger(home.ledger, "os-update").write("begun", action="c-3/drain")
+
     assert said(home) == []
 
 
-def test_failed_change_of_settings_is_not_advised_again(tmp_path: pathlib.Path) -> None:
-    home = ClusterHome(tmp_path, "c")
-    home.write_record(RECORD)
-    cut_off(home, "converge", "converge c", "cluster c --inventory=bad.yaml")
-    Ledger(home.ledger, "converge").write("run-failed", why=f"c-1: {roll_out.FAILED} and were rolled back")
+def test_failed_change_of_settings_is_not_advised_again(home: ClusterHome) -> None:
+    cut_off(home, "converge", "converge c", f"cluster c --inventory={__file__}", inventory=__file__)
+    resume_with_stored_inventory(home)
 
     assert [entry.command for entry in unfinished_work(home)] == ["provision cluster c"]
 
 
-def test_uncordoned_host_is_no_longer_reported_as_being_removed(tmp_path: pathlib.Path) -> None:
-    home = ClusterHome(tmp_path, "c")
-    home.write_record(RECORD)
-    cut_off(home, "nodes remove", "remove c-3", "nodes remove c c-3")
+def test_inventory_that_is_not_on_this_machine_is_left_out(home: ClusterHome) -> None:
+    cut_off(home, "converge", "converge c", "cluster c '--inventory=my hosts.yaml' --merge", inventory="my hosts.yaml")
 
-    Ledger(home.ledger, "nodes remove", run=next(read_entries(home.ledger)).run).write(
-        "done", action="c-1/free", host="c-1"
-    )
-
-    assert said(home, present=["c-3"]) == [], "the state of the master does not matter"
+    assert [entry.command for entry in unfinished_work(home)] == ["provision cluster c --merge"]
 
 
-def test_host_that_was_replaced_is_no_longer_reported_as_being_removed(tmp_path: pathlib.Path) -> None:
-    home = ClusterHome(tmp_path, "c")
+def test_uncordoned_host_is_no_longer_reported_as_being_removed(home: ClusterHome) -> None:
+    cut_off(home, "nodes remove", "remove c-3", "nodes remove c c-3", going=("c-3",))
+
+    assert said(home, present=["c-3"]) == []
+
+
+def test_host_that_was_replaced_is_no_longer_reported_as_being_removed(home: ClusterHome) -> None:
     home.write_record(dataclasses.replace(RECORD, absent=("c-3",)))
-    cut_off(home, "nodes remove", "remove c-3", "nodes remove c c-3")
+    cut_off(home, "nodes remove", "remove c-3", "nodes remove c c-3", going=("c-3",))
 
     assert said(home) == []
 
 
-def test_killed_run_that_changed_nothing_is_not_reported(tmp_path: pathlib.Path) -> None:
-    home = ClusterHome(tmp_path, "c")
-    home.write_record(RECORD)
-    ledger = Ledger(home.ledger, "os-update")
-    ledger.write("run-begun", what="bring packages to 4 hosts")
-    ledger.write("begun", action="snapshot", what="take a snapshot of etcd")
+def test_hosts_with_different_versions_get_a_line_each() -> None:
+    versions = {"c-1": {"kubernetes": "1.37.0", "kubelet": "1.36.2"}, "c-2": {"kubernetes": "1.36.2"}}
+    hosts = [HostStatus(name, "192.0.2.1", ["node"], "running", components=own) for name, own in versions.items()]
 
-    assert said(home) == []
+    assert status_lines(ClusterStatus("c", "cluster", "local", True, [], hosts))[4:] == [
+        "Components on c-1: Kubernetes 1.37.0, kubelet 1.36.2",
+        "Components on c-2: Kubernetes 1.36.2",
+    ]
+
+
+def test_overview_reminds_of_the_renewal_timer_until_that_is_acknowledged() -> None:
+    status = ClusterStatus("c", "cluster", "local", True, [], [], lacks_renewal_timer=True)
+
+    assert [advice.command for advice in summarize(status, "").advice] == ["provision certs rotate c --timer install"]
+    status.acknowledged["renewal-timer"] = "2030-01-01"
+    assert summarize(status, "").advice == ()
 
 
 def begun(home: ClusterHome, digest: str, *, back: bool = False) -> str:

@@ -1,4 +1,4 @@
-"""The ledger records the command line that resumes a run."""
+"""The operation record has the command line that resumes a run."""
 
 import shlex
 
@@ -6,7 +6,7 @@ import click
 import pytest
 
 from provisioner.cli import provision
-from provisioner.execution.invocation import typed_command
+from provisioner.invocation import typed_command
 
 
 def typed_again(command: str) -> str:
@@ -40,3 +40,8 @@ def test_command_is_recorded_in_resumable_form(command: str, again: str) -> None
 
 def test_nothing_is_recorded_outside_a_command() -> None:
     assert typed_command() == ""
+
+
+def test_nothing_is_recorded_for_a_command_that_another_one_invokes() -> None:
+    with click.Context(click.Command("outer")) as context:
+        assert context.invoke(click.Command("inner", callback=typed_command)) == ""

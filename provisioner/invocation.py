@@ -11,9 +11,9 @@ _PER_RUN_PARAMETERS = frozenset({"as_json", "digest", "dry_run", "sure"})
 
 
 def typed_command() -> str:
-    """Return the command line, e.g. `provision nodes remove ops ops-4`, or "" outside a `provision` command."""
+    """Return the command line, e.g. `provision nodes remove ops ops-4`, or "" if no user has typed this command."""
     context = click.get_current_context(silent=True)
-    if context is None:
+    if context is None or (context.parent and not isinstance(context.parent.command, click.Group)):
         return ""
     values = [
         (parameter, context.params.get(parameter.name or ""))
@@ -37,19 +37,10 @@ def typed_command() -> str:
     return " ".join([path, *map(shlex.quote, [*arguments, *options])])
 
 
-def is_command(command: str, verb: str) -> bool:
-    """Return whether a result of `typed_command` is this command or belongs to this group."""
-    words = f"{command.partition(' ')[2]} ".removeprefix("-m provisioner ").removeprefix("federation ")
-    return words.startswith(f"{verb} ")
-
-
-def option_value(command: str, option: str) -> str | None:
-    """Return the value of an option in a result of `typed_command`: "" for a flag, and None if it is absent."""
-    return dict(word.partition("=")[::2] for word in shlex.split(command)).get(option)
-
-
-def without_option(command: str, option: str) -> str:
-    return shlex.join(word for word in shlex.split(command) if word.partition("=")[0] != option)
+def typed_inventory() -> str:
+    """Return the path that the current command has got with --inventory, or ""."""
+    context = click.get_current_context(silent=True)
+    return str((context and context.params.get("inventory")) or "")
 
 
 def _as_tuple(value: object) -> tuple[object, ...]:
