@@ -52,46 +52,27 @@ class Phase(StrEnum):
     START_MONITORING = "Start monitoring"
 
 
-class PhaseDefinition(NamedTuple):
-    """A phase's dependencies, and which units it starts on which hosts."""
+class Services(NamedTuple):
+    """Which units a phase starts, on the hosts where they belong."""
 
-    after: tuple[Phase, ...] = ()
-    """The phase starts as soon as these phases are done."""
-    roles: frozenset[Role] = frozenset()
-    """The phase is skipped if no host has one of these roles. If empty, it always runs."""
+    roles: set[Role]
+    """The phase is skipped if no host has one of these roles."""
     units: tuple[str, ...] = ()
-    """The units to start, on the hosts where they belong."""
 
 
-PHASES: Mapping[Phase, PhaseDefinition] = {
-    Phase.PUSH_BUNDLE: PhaseDefinition(),
-    Phase.CONFIGURE_HOSTS: PhaseDefinition((Phase.PUSH_BUNDLE,)),
-    # The runtime has no other dependency, and importing images is slow. Its units are planned under JOIN_NODES.
-    Phase.START_RUNTIME: PhaseDefinition((Phase.CONFIGURE_HOSTS,), frozenset({Role.NODE})),
-    Phase.START_ETCD: PhaseDefinition((Phase.CONFIGURE_HOSTS,), frozenset({Role.ETCD}), (ETCD_UNIT,)),
-    Phase.START_CONTROL_PLANE: PhaseDefinition(
-        (Phase.START_ETCD,), frozenset({Role.CONTROL_PLANE, Role.FEDERATION}), SERVING_UNITS
-    ),
-    Phase.JOIN_NODES: PhaseDefinition(
-        (Phase.START_CONTROL_PLANE,),
-        frozenset({Role.NODE}),
-        (*RUNTIME_UNITS, *NODE_UNITS, *OPTIONAL_UNITS),
-    ),
-    Phase.APPLY_ADDONS: PhaseDefinition((Phase.START_CONTROL_PLANE,)),
-    Phase.START_NAME_SERVERS: PhaseDefinition(
-        (Phase.APPLY_ADDONS,), frozenset({Role.FEDERATION}), FEDERATION_LATE_UNITS
-    ),
-    # The add-ons include Prometheus' RBAC rules.
-    Phase.START_MONITORING: PhaseDefinition(
-        (Phase.APPLY_ADDONS, Phase.JOIN_NODES), frozenset({Role.CONTROL_PLANE}), (PROMETHEUS_UNIT,)
-    ),
+SERVICES: Mapping[Phase, Services] = {
+    Phase.START_RUNTIME: Services({Role.NODE}),  # a dry run lists its units under JOIN_NODES
+    Phase.START_ETCD: Services({Role.ETCD}, (ETCD_UNIT,)),
+    Phase.START_CONTROL_PLANE: Services({Role.CONTROL_PLANE, Role.FEDERATION}, SERVING_UNITS),
+    Phase.JOIN_NODES: Services({Role.NODE}, (*RUNTIME_UNITS, *NODE_UNITS, *OPTIONAL_UNITS)),
+    Phase.START_NAME_SERVERS: Services({Role.FEDERATION}, FEDERATION_LATE_UNITS),
+    Phase.START_MONITORING: Services({Role.CONTROL_PLANE}, (PROMETHEUS_UNIT,)),
 }
-"""The phases that run once the hosts are checked and have certificates, each after its dependencies."""
 
 
 def hosts_of(phase: Phase, spec: ClusterSpec) -> list[HostSpec]:
     """Return the hosts on which the phase starts services."""
-    return [host for host in spec.hosts if host.roles & PHASES[phase].roles]
+    return [host for host in spec.hosts if host.roles & SERVICES[phase].roles]
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +113,7 @@ class Observed:
 
 
 def make_plan(spec: ClusterSpec, observed: Observed) -> tuple[Change, ...]:
-    """Return all changes in phase order; empty if the cluster is up to date."""
+    """Return all changes; empty if the cluster is up to date."""
     changes: list[Change] = []
     for host in spec.hosts:
         state = observed.machines.get(host.name, MachineState.RUNNING)
@@ -157,26 +138,18 @@ def make_plan(spec: ClusterSpec, observed: Observed) -> tuple[Change, ...]:
             what = "compare the roles' files; none differs"
             changes.append(Change(Phase.CONFIGURE_HOSTS, what, host.name, is_routine=True))
     changes += [Change(Phase.START_RUNTIME, text, name) for name, texts in observed.images.items() for text in texts]
-    for phase in PHASES:
+    for phase in SERVICES:
         for host in hosts_of(phase, spec):
             changes += [Change(phase, text, host.name) for text in _unit_changes(phase, host, observed)]
-    changes += [
-        Change(Phase.JOIN_NODES, f"stop {unit}", host.name)
-        for host in spec.with_role(Role.NODE)
-        for unit in units_to_stop(host, observed.of(host), OPTIONAL_UNITS)
-    ]
-    changes += [
-        Change(Phase.START_NAME_SERVERS, f"stop {unit}", host.name)
-        for host in spec.with_role(Role.FEDERATION)
-        for unit in units_to_stop(host, observed.of(host), FEDERATION_LATE_UNITS)
-    ]
-    changes += [Change(Phase.APPLY_ADDONS, text) for text in observed.api]
-    changes += [
-        Change(Phase.START_MONITORING, f"stop {unit}", host.name)
-        for host in spec.hosts
-        for unit in units_to_stop(host, observed.of(host), (PROMETHEUS_UNIT,))
-    ]
-    return tuple(changes)
+    for phase, hosts, optional in (
+        (Phase.JOIN_NODES, spec.with_role(Role.NODE), OPTIONAL_UNITS),
+        (Phase.START_NAME_SERVERS, spec.with_role(Role.FEDERATION), FEDERATION_LATE_UNITS),
+        (Phase.START_MONITORING, spec.hosts, (PROMETHEUS_UNIT,)),
+    ):
+        for host in hosts:
+            unwanted = units_to_stop(host, observed.of(host), optional)
+            changes += [Change(phase, f"stop {unit}", host.name) for unit in unwanted]
+    return (*changes, *(Change(Phase.APPLY_ADDONS, text) for text in observed.api))
 
 
 def needing_release(spec: ClusterSpec, observed: Observed) -> list[HostSpec]:
@@ -210,7 +183,7 @@ def units_to_stop(host: HostSpec, facts: HostFacts, units: Sequence[str]) -> lis
 
 
 def _unit_changes(phase: Phase, host: HostSpec, observed: Observed) -> list[str]:
-    units, facts = PHASES[phase].units, observed.of(host)
+    units, facts = SERVICES[phase].units, observed.of(host)
     if expected := observed.file_changes.get(host.name):
         facts = _with_inputs(facts, expected.inputs)
     elif facts.release and facts.release != observed.release:

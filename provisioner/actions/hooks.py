@@ -10,7 +10,7 @@ from inventory.sources.kubespray import CLUSTER_GROUPS, ROLE_GROUPS
 from provisioner.ansible_runs import start_ansible
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.execution.actions import Action, Change
-from provisioner.execution.execute import Step
+from provisioner.execution.execute import Step, run_once
 from provisioner.phases.connect import connect_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.run import Run
@@ -92,19 +92,17 @@ def with_hooks(
     if not run.spec.hooks.get(before) and not run.spec.hooks.get(after):
         return step
     require_playbooks(run.spec, (before or after).partition("_")[2])
-    has_run = False
 
-    async def do() -> None:
-        nonlocal has_run
+    @run_once
+    async def once() -> None:
         await run_hook(run, before, [host])
         await step.do()
         await run_hook(run, after, [host])
-        has_run = True
 
     async def done() -> bool:
-        return (has_run or (unless is not None and await unless())) and await step.done()
+        return (await once.done() or (unless is not None and await unless())) and await step.done()
 
-    return Step(do, done)
+    return Step(once.do, done)
 
 
 def _inventory(run: Run, hook: str, hosts: Sequence[HostSpec], name: Callable[[Path], str]) -> dict[str, Any]:

@@ -9,18 +9,21 @@ import dataclasses
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
+from inventory.model import HostSpec
 from provisioner.actions import user_kubeconfigs
-from provisioner.actions.cluster.apply import Convergence, RunFactory, converging
+from provisioner.actions.cluster.apply import Convergence, RunFactory, converging, plan_hosts
 from provisioner.actions.cluster.cloud import planned_network
-from provisioner.actions.cluster.cloud_secret import CLOUD_CREDENTIALS, secret_action, store_secret
-from provisioner.actions.cluster.disks import CLOUD_DISKS, disks_action, prepare_disks
-from provisioner.actions.cluster.traffic import TEST_TRAFFIC, require_traffic, traffic_action
+from provisioner.actions.cluster.cloud_secret import has_secret, secret_action, store_secret
+from provisioner.actions.cluster.disks import are_disks_prepared, disks_action, prepare_disks
+from provisioner.actions.cluster.observe import has_result
+from provisioner.actions.cluster.traffic import require_traffic, traffic_action
 from provisioner.actions.describe import DescribedCluster, describe_record
 from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.bundle.build import expected_digest
 from provisioner.bundle.model import UNBUILT
 from provisioner.execution.actions import Action, ActionPlan, Change, hash_inputs
-from provisioner.execution.execute import run_once
+from provisioner.execution.builder import PlanBuilder
+from provisioner.execution.execute import Step, run_and_check, run_once
 from provisioner.first_boot_keys import replace_first_boot_keys, with_first_boot_key
 from provisioner.operation_record import end_reconciled_operations
 from provisioner.phases.connect import disconnect
@@ -75,52 +78,56 @@ async def reconciling(
 
     async def execute() -> None:
         await work.execute()
-        if not len(builder.plan):
+        if not len(work.builder.plan):
             await finish()
 
     try:
         async with converging(run, record, new_run, network=network, dry=dry, compare_files=exact) as work:
             if work.has_changes or exact:
                 await work.check()
-            builder, keys, traffic = work.builder, _keys_action(run), traffic_action(run)
-            pool_steps = await pools.remaining_steps(record)
+            builder = work.builder
             pools.plan_discarding(builder, abandoned)
-            await work.plan_phases()
-            if (
-                len(builder.plan)
-                or run.spec.hooks.get("after_provision")
-                or keys
-                or secret
-                or disks
-                or traffic
-                or pool_steps
-            ):
-                builder.add(Action("kubeconfig", "store the release and the kubeconfig"), run_once(finish))
-            work.plan_hook("after_provision")
-            if keys:
-                step = run_once(lambda: replace_first_boot_keys(work.run, work.run.spec.hosts))
-                builder.add(keys, step, phase=HOST_KEYS)
+            await plan_hosts(work)
+            result = Action("kubeconfig", "store the release and the kubeconfig")
+            builder.add(result, run_and_check(finish, lambda: has_result(home, work.bundle.digest)))
+            work.add_hook("after_provision")
+            _plan_host_keys(work)
             if secret:
-                step = run_once(lambda: store_secret(work.run, work.record, work.bundle.digest))
-                builder.add(secret, step, phase=CLOUD_CREDENTIALS)
+                step = Step(
+                    lambda: store_secret(work.run, work.record, work.bundle.digest),
+                    lambda: has_secret(work.run, work.record),
+                )
+                builder.add(secret, step, phase=secret.id)
             if disks:
-                builder.add(disks, run_once(lambda: prepare_disks(work.run, work.record)), phase=CLOUD_DISKS)
-            if traffic:
-                builder.add(traffic, run_once(lambda: require_traffic(work.run)), phase=TEST_TRAFFIC)
-            if pool_steps:
+                step = run_and_check(
+                    lambda: prepare_disks(work.run, work.record), lambda: are_disks_prepared(home, record)
+                )
+                builder.add(disks, step, phase=disks.id)
+            if traffic := traffic_action(run):
+                builder.add(traffic, run_once(lambda: require_traffic(work.run)), phase=traffic.id)
+            if pool_steps := await pools.remaining_steps(record):
                 builder.add(Action("unlock", "unlock the hosts"), run_once(work.let_go))
             for action, step in pool_steps:  # a new cluster's members are listed with its other machines
                 builder.add(action if record.quorum_formed else dataclasses.replace(action, effects=()), step)
-            builder.inputs = _inputs_hash(work) if exact else ""
-            yield Reconciliation(builder.plan, run, execute)
+            if builder.plan.actions == (result,):  # there is nothing to do, so `execute` stores it without a plan
+                work.builder = PlanBuilder(builder.plan.verb, run.spec.name)
+            work.builder.inputs = _inputs_hash(work) if exact else ""
+            yield Reconciliation(work.builder.plan, run, execute)
     finally:
         await disconnect(run)
 
 
-def _keys_action(run: Run) -> Action | None:
-    hosts = with_first_boot_key(run.home, run.spec, run.spec.hosts)
-    effects = tuple(Change(HOST_KEYS, "replace the SSH host key from the user data", host.name) for host in hosts)
-    return Action(HOST_KEYS, HOST_KEYS, effects=effects) if effects else None
+def _plan_host_keys(work: Convergence) -> None:
+    def pending() -> list[HostSpec]:
+        return with_first_boot_key(work.run.home, work.run.spec, work.run.spec.hosts)
+
+    async def are_replaced() -> bool:
+        return not pending()
+
+    what = "replace the SSH host key from the user data"
+    if effects := tuple(Change(HOST_KEYS, what, host.name) for host in pending()):
+        step = Step(lambda: replace_first_boot_keys(work.run, pending()), are_replaced)
+        work.builder.add(Action(HOST_KEYS, HOST_KEYS, effects=effects), step, phase=HOST_KEYS)
 
 
 def _inputs_hash(work: Convergence) -> str:

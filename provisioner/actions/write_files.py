@@ -9,7 +9,7 @@ from itertools import groupby
 
 from inventory.model import HostSpec, Role
 from provisioner.execution.execute import Step
-from provisioner.phases.configure_hosts import configure_hosts, read_recorded, wanted_inputs, write_recorded
+from provisioner.phases.configure_hosts import configure_hosts, hosts_with_files, read_recorded, write_recorded
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.run import Run
 from provisioner.state import ClusterHome
@@ -26,12 +26,8 @@ async def write_files(run: Run, hosts: Sequence[HostSpec]) -> None:
 
 def are_written(run: Run, hosts: Sequence[HostSpec]) -> bool:
     """Return whether the facts show that all hosts have the desired files."""
-    recorded = read_recorded(run.home)
-    for release, batch in group_by_release(run, hosts):
-        inputs = wanted_inputs(with_etcd_as_it_runs(run), release, batch)
-        if any(recorded.get(host.name) != (inputs[host.name], run.facts_of(host).files_hash) for host in batch):
-            return False
-    return True
+    batches, pinned = group_by_release(run, hosts), with_etcd_as_it_runs(run)
+    return all(len(hosts_with_files(pinned, batch, release)) == len(batch) for release, batch in batches)
 
 
 def files_step(run: Run, hosts: Sequence[HostSpec]) -> Step:

@@ -1,5 +1,6 @@
 """The `provision` commands that create, inspect and destroy a cluster. Exit codes are documented in `cli.frame`."""
 
+import dataclasses
 from pathlib import Path
 from typing import Any
 
@@ -30,9 +31,9 @@ from provisioner.cli.frame import (
     CommandContext,
     ConnectionOptions,
     connected,
-    home_of,
     new_run,
     print_json,
+    print_result,
     read_cluster,
     reported,
     resolve_home,
@@ -119,74 +120,34 @@ NAME = click.argument("name", default="dev")
 @SKIP
 def cluster(
     name: str,
-    nodes: int | None,
-    masters: int | None,
-    etcd_members: int | None,
-    provider: str | None,
     inventory: Path | None,
-    region: str,
-    zone: str,
-    pod_cidr: str,
-    service_cidr: str,
-    release: str,
-    logs_to: str | None,
-    logs_credentials: str,
-    logs_ca: str,
+    provider: str | None,
     addons: tuple[str, ...],
-    ingress: bool | None,
-    monitoring: bool | None,
-    cloud_disks: bool | None,
-    dry_run: bool,
-    digest: str,
-    sure: bool,
-    as_json: bool,
     no_merge: bool,
     accept_new_host_keys: bool,
     ask_become_pass: bool,
     skipped: tuple[str, ...],
-    **cloud: Any,
+    **flags: Any,
 ) -> None:
     """Create a cluster, or reconcile it with its inventory. Safe to run repeatedly."""
     connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
-    with reported(as_json) as progress:
+    how = {key: flags[key] for key in ("digest", "dry_run", "as_json", "sure")}
+    with reported(flags["as_json"]) as progress:
         home, file = resolve_home(name, inventory, progress, connection)
-        options = ClusterOptions(
-            nodes=nodes,
-            masters=masters,
-            etcd_members=etcd_members,
+        options = ClusterOptions(  # an option with the name of a field sets that field
             provider=provider or "",
             inventory=file,
-            region=region,
-            zone=zone,
-            pod_cidr=pod_cidr,
-            service_cidr=service_cidr,
-            release=release,
-            logs=_read_log_settings(logs_to, logs_credentials, logs_ca),
+            logs=_read_log_settings(flags["logs_to"], flags["logs_credentials"], flags["logs_ca"]),
             addons=tuple(map(_absolute_path, filter(None, addons))) if addons else None,
-            ingress=ingress,
-            monitoring=monitoring,
-            cloud=read_cloud_options(cloud),
-            cloud_disks=cloud_disks,
+            cloud=read_cloud_options(flags),
+            **{field.name: flags[field.name] for field in dataclasses.fields(ClusterOptions) if field.name in flags},
         )
-        changes = lifecycle.reconcile(
-            home,
-            options,
-            progress,
-            connection,
-            digest=digest,
-            dry_run=dry_run,
-            as_json=as_json,
-            merge=not no_merge,
-            sure=sure,
-        )
-        if dry_run:
-            return
-        if as_json:
-            print_json({"event": "done", "cluster": home.name, "changes": changes, "kubeconfig": str(home.kubeconfig)})
-        elif changes:
-            _print_ready(home, len(read_cluster(home).spec.hosts), merged=not no_merge)
-        else:
-            click.echo(f"Nothing to do: cluster {home.name} is up to date.")
+        changes = lifecycle.reconcile(home, options, progress, connection, merge=not no_merge, **how)
+        if not flags["dry_run"]:
+            text = (
+                _ready(home, merged=not no_merge) if changes else f"Nothing to do: cluster {home.name} is up to date."
+            )
+            print_result(home, progress, flags["as_json"], text, changes=changes, kubeconfig=str(home.kubeconfig))
 
 
 def _read_log_settings(to: str | None, credentials: str, ca: str) -> LogSettings | None:
@@ -202,11 +163,10 @@ def _absolute_path(path: str) -> str:
     return str(Path(path).expanduser().absolute())
 
 
-def _print_ready(home: ClusterHome, nodes: int, *, merged: bool) -> None:
-    click.echo(f"Cluster {home.name} is ready: {nodes} node{'s' if nodes > 1 else ''}.")
-    if merged:
-        click.echo(f"Context:    {kubeconfig.context_name(home.name)} in {kubeconfig.user_file()}")
-    click.echo(f"Kubeconfig: {home.kubeconfig}")
+def _ready(home: ClusterHome, *, merged: bool) -> str:
+    nodes = pluralize(len(read_cluster(home).spec.hosts), "node")
+    context = f"Context:    {kubeconfig.context_name(home.name)} in {kubeconfig.user_file()}\n" if merged else ""
+    return f"Cluster {home.name} is ready: {nodes}.\n{context}Kubeconfig: {home.kubeconfig}"
 
 
 @click.command()
@@ -367,25 +327,6 @@ def _require_reachable_master(work: CommandContext) -> None:
     help="Cloud: also delete the disks of PersistentVolumeClaims; otherwise they are only listed.",
 )
 @YES
-def destroy(
-    name: str,
-    as_json: bool,
-    ask_become_pass: bool,
-    forget_unreachable: bool,
-    purge: bool,
-    delete_volumes: bool,
-    sure: bool,
-) -> None:
+def destroy(**options: Any) -> None:
     """Destroy a cluster and the resources that were created for it."""
-    connection = ConnectionOptions.from_prompt(ask_become_pass)
-    with reported(as_json) as progress:
-        lifecycle.destroy(
-            home_of(name),
-            progress,
-            connection,
-            as_json=as_json,
-            forget_unreachable=forget_unreachable,
-            purge=purge,
-            delete_volumes=delete_volumes,
-            sure=sure,
-        )
+    lifecycle.destroy(**options)

@@ -28,9 +28,8 @@ from provisioner.cli.frame import (
     YES,
     ConnectionOptions,
     connected,
-    home_of,
     new_run,
-    print_json,
+    print_result,
     read_cluster,
     reported,
     resolve_home,
@@ -38,6 +37,7 @@ from provisioner.cli.frame import (
     sudo_password,
     working_on,
 )
+from provisioner.cli.machines import kill, start
 from provisioner.cli.nodes import nodes as nodes_group
 from provisioner.cli.os_update import os_update
 from provisioner.cli.plans import DRY_RUN_PLAN
@@ -61,7 +61,7 @@ def federation(context: click.Context) -> None:
 
 
 # These commands treat hosts as they do in a cluster.
-for shared in (status, upgrade, certs, state, nodes_group, os_update, print_inventory):
+for shared in (status, upgrade, certs, state, nodes_group, os_update, print_inventory, kill, start):
     federation.add_command(shared)
 federation.add_command(
     click.Group(
@@ -123,25 +123,22 @@ def init(
             return
         changes += 0 if digest else _suit_etcd_timeouts(home, progress, connection)
         spec = read_cluster(home).spec
-        if as_json:
-            print_json(
-                {
-                    "event": "done",
-                    "federation": name,
-                    "changes": changes,
-                    "kubeconfig": str(home.kubeconfig),
-                    "server": spec.api_endpoint,
-                    "servers": list(spec.api_servers),
-                    "name_servers": list(spec.name_servers),
-                    "provider": spec.provider.value,
-                    "dns": _dns_settings(home),
-                }
-            )
-        elif changes:
-            click.echo(f"Federation {name} is served by {', '.join(host.name for host in spec.hosts)}.")
-            click.echo(f"Kubeconfig: {home.kubeconfig}")
-        else:
-            click.echo(f"Nothing to do: federation {name} is up to date.")
+        served_by = f"Federation {name} is served by {', '.join(host.name for host in spec.hosts)}."
+        text = (
+            f"{served_by}\nKubeconfig: {home.kubeconfig}"
+            if changes
+            else f"Nothing to do: federation {name} is up to date."
+        )
+        facts = {
+            "changes": changes,
+            "kubeconfig": str(home.kubeconfig),
+            "server": spec.api_endpoint,
+            "servers": list(spec.api_servers),
+            "name_servers": list(spec.name_servers),
+            "provider": spec.provider.value,
+            "dns": _dns_settings(home),
+        }
+        print_result(home, progress, as_json, text, **facts)
 
 
 def _suit_etcd_timeouts(home: ClusterHome, progress: Progress, connection: ConnectionOptions) -> int:
@@ -226,11 +223,8 @@ def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
         stopped = work.finish(run, stop_services(run))
-        work.progress.end()
-        if as_json:
-            print_json({"event": "stopped", "federation": name, "stopped": stopped})
-        else:
-            click.echo(f"Stopped {', '.join(stopped)}." if stopped else "No service was running.")
+        text = f"Stopped {', '.join(stopped)}." if stopped else "No service was running."
+        print_result(work.home, work.progress, as_json, text, event="stopped", stopped=stopped)
 
 
 @federation.command()
@@ -240,32 +234,6 @@ def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @FORGET_UNREACHABLE
 @PURGE
 @YES
-def destroy(name: str, as_json: bool, ask_become_pass: bool, forget_unreachable: bool, purge: bool, sure: bool) -> None:
+def destroy(**options: Any) -> None:
     """Uninstall a federation from its hosts. Also deletes the resources that were created for it."""
-    connection = ConnectionOptions.from_prompt(ask_become_pass)
-    with reported(as_json) as progress:
-        lifecycle.destroy(
-            home_of(name),
-            progress,
-            connection,
-            as_json=as_json,
-            forget_unreachable=forget_unreachable,
-            purge=purge,
-            sure=sure,
-        )
-
-
-@federation.command()
-@NAME
-@click.argument("machine")
-def kill(name: str, machine: str) -> None:
-    """Power off a local machine immediately."""
-    lifecycle.kill(name, machine)
-
-
-@federation.command()
-@NAME
-@click.argument("machine")
-def start(name: str, machine: str) -> None:
-    """Start a local machine again, keeping its disks."""
-    lifecycle.start(name, machine)
+    lifecycle.destroy(**options)

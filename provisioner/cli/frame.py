@@ -339,14 +339,10 @@ class CommandContext:
             update_offsite_copy(self.home, self.progress, self.how)
 
     def print_result(self, text: str, **facts: Any) -> None:
-        """Print the final result: a sentence, or a JSON `done` event that names the cluster."""
+        """End the command's work, then see `print_result`."""
         self.resume_autoscaler()
         self.upload_state()
-        self.progress.end()
-        if self.as_json:
-            print_json({"event": "done", self.home.kind: self.home.name, **facts})
-        else:
-            click.echo(text)
+        print_result(self.home, self.progress, self.as_json, text, **facts)
 
 
 @contextlib.contextmanager
@@ -442,6 +438,15 @@ def _print_failure(error: Exception, as_json: bool) -> None:
     elif isinstance(error, ProvisionError):
         message = {"what": error.what, "why": error.why, "next_step": error.next_step, "host": error.host}
         print_json({"event": "error", "exit_code": error.exit_code, **message})
+
+
+def print_result(home: ClusterHome, progress: Progress, as_json: bool, text: str, /, **facts: Any) -> None:
+    """Print the final result: the text, or a JSON event that names the cluster; by default, `done`."""
+    progress.end()
+    if as_json:
+        print_json({"event": "done", home.kind: home.name, **facts})
+    else:
+        click.echo(text)
 
 
 def print_json(value: Any) -> None:

@@ -1,4 +1,4 @@
-"""Commands shared by clusters and federation hosts: plan, apply, status, destroy, kill and start."""
+"""Commands shared by clusters and federation hosts: reconcile and destroy."""
 
 import dataclasses
 from collections.abc import Mapping
@@ -12,7 +12,6 @@ from provisioner.actions.autoscaler.inputs import with_future_hosts
 from provisioner.actions.autoscaler.location import require_autoscaler_possible
 from provisioner.actions.cluster.cloud import expected_cost, report_billing
 from provisioner.actions.cluster.destroy import destroy_cluster
-from provisioner.actions.cluster.machines import kill_machine, start_machine
 from provisioner.actions.describe import ClusterOptions, DescribedCluster, describe_options
 from provisioner.actions.hooks import EVENTS, require_playbooks
 from provisioner.actions.maintenance import announced
@@ -24,13 +23,15 @@ from provisioner.cli.frame import (
     ConnectionOptions,
     confirm,
     connected,
+    home_of,
     new_run,
     print_json,
+    print_result,
     read_cluster,
+    reported,
     require_record,
     run_to_end,
     update_offsite_copy,
-    working_on,
 )
 from provisioner.cli.plans import plan_event, require_digest
 from provisioner.errors import InventoryError
@@ -75,7 +76,7 @@ def reconcile(
     _check_inventory(described.spec, progress, connection)
     for warning in removed_host_warnings(home, described.record) if options.inventory else ():
         progress.line(warning)
-    zone_keys = _zone_keys(options)
+    zone_keys = read_zone_keys(options.zone_keys) if options.served is not None else None  # None without DNS options
     operator_files = _operator_files(with_future_hosts(home, described.record, described.spec), options, progress)
 
     def runs(cluster: DescribedCluster) -> Run:
@@ -162,11 +163,6 @@ def _check_inventory(spec: ClusterSpec, progress: Progress, connection: Connecti
         )
 
 
-def _zone_keys(options: ClusterOptions) -> Mapping[str, bytes] | None:
-    """Read the zone's keys, or return None if no DNS option was given. Raises InventoryError."""
-    return read_zone_keys(options.zone_keys) if options.served is not None else None
-
-
 def _operator_files(spec: ClusterSpec, options: ClusterOptions, progress: Progress) -> Mapping[str, bytes] | None:
     """
     Read the operator's files. Raises InventoryError.
@@ -183,43 +179,34 @@ def _operator_files(spec: ClusterSpec, options: ClusterOptions, progress: Progre
         return None
 
 
-def destroy(
-    home: ClusterHome,
-    progress: Progress,
-    connection: ConnectionOptions,
-    *,
-    as_json: bool,
-    forget_unreachable: bool,
-    purge: bool = False,
-    delete_volumes: bool = False,
-    sure: bool = False,
-) -> None:
-    """Destroy a cluster. On a terminal, the user must confirm by typing its name unless `sure` is set."""
-    exists = home.read_record() is not None
-    if exists:
-        consequences = _losses(home, read_cluster(home).spec, purge=purge)
-        confirm(progress, consequences, sure=sure, as_json=as_json, name=home.name)
-    done_before = home.remove_remains()  # left by a run that was killed while deleting local files
-    if exists:
-        with locked_state(home, progress):
-            run = new_run(home, read_cluster(home), progress, connection)
-            ending = destroy_cluster(
-                run, forget_unreachable=forget_unreachable, purge=purge, delete_volumes=delete_volumes
-            )
-            try:
-                run_to_end(connected(run, ending))
-            except BaseException:
-                report_billing(home, progress)
-                raise
-    elif purge and home.has_snapshots():
-        home.remove()
-    elif not done_before:
-        require_record(home)  # raises
-    progress.end()
-    if as_json:
-        print_json({"event": "destroyed", home.kind: home.name})
-    else:
-        click.echo(f"{home.kind.capitalize()} {home.name} was destroyed.{_remaining_snapshots_note(home)}")
+def destroy(name: str, as_json: bool, ask_become_pass: bool, sure: bool, **options: bool) -> None:
+    """
+    Destroy a cluster. On a terminal, the user must confirm by typing its name unless `sure` is set.
+
+    `options` are those of `destroy_cluster`.
+    """
+    connection = ConnectionOptions.from_prompt(ask_become_pass)
+    with reported(as_json) as progress:
+        home = home_of(name)
+        exists = home.read_record() is not None
+        if exists:
+            consequences = _losses(home, read_cluster(home).spec, purge=options["purge"])
+            confirm(progress, consequences, sure=sure, as_json=as_json, name=home.name)
+        done_before = home.remove_remains()  # left by a run that was killed while deleting local files
+        if exists:
+            with locked_state(home, progress):
+                run = new_run(home, read_cluster(home), progress, connection)
+                try:
+                    run_to_end(connected(run, destroy_cluster(run, **options)))
+                except BaseException:
+                    report_billing(home, progress)
+                    raise
+        elif options["purge"] and home.has_snapshots():
+            home.remove()
+        elif not done_before:
+            require_record(home)  # raises
+        text = f"{home.kind.capitalize()} {home.name} was destroyed.{_remaining_snapshots_note(home)}"
+        print_result(home, progress, as_json, text, event="destroyed")
 
 
 def _remaining_snapshots_note(home: ClusterHome) -> str:
@@ -249,15 +236,3 @@ def _losses(home: ClusterHome, spec: ClusterSpec, *, purge: bool) -> str:
         else "will be kept; newer snapshots on the hosts will be lost unless you run `etcd snapshot --collect` first"
     )
     return f"{destroyed}\n{_snapshots_and_keys(home)} in {home.path} {fate}."
-
-
-def kill(name: str, machine: str) -> None:
-    with working_on(name, False, ConnectionOptions(), changes=False) as work:
-        ran = kill_machine(work.home, work.cluster.record, work.cluster.spec, machine)
-        click.echo(f"{machine} is powered off." if ran else f"{machine} was not running.")
-
-
-def start(name: str, machine: str) -> None:
-    with working_on(name, False, ConnectionOptions()) as work:
-        started = start_machine(work.home, work.cluster.record, work.cluster.spec, machine)
-        click.echo(f"{machine} is starting." if started else f"{machine} is already running.")

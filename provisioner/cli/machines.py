@@ -2,7 +2,8 @@
 
 import click
 
-from provisioner.cli import lifecycle
+from provisioner.actions.cluster.machines import kill_machine, start_machine
+from provisioner.cli.frame import ConnectionOptions, working_on
 
 
 @click.group()
@@ -15,7 +16,9 @@ def machines() -> None:
 @click.argument("machine")
 def kill(name: str, machine: str) -> None:
     """Power off a local machine immediately."""
-    lifecycle.kill(name, machine)
+    with working_on(name, False, ConnectionOptions(), changes=False) as work:
+        ran = kill_machine(work.home, work.cluster.record, work.cluster.spec, machine)
+        click.echo(f"{machine} is powered off." if ran else f"{machine} was not running.")
 
 
 @machines.command("start")
@@ -23,4 +26,6 @@ def kill(name: str, machine: str) -> None:
 @click.argument("machine")
 def start(name: str, machine: str) -> None:
     """Start a local machine again, keeping its disks."""
-    lifecycle.start(name, machine)
+    with working_on(name, False, ConnectionOptions()) as work:
+        started = start_machine(work.home, work.cluster.record, work.cluster.spec, machine)
+        click.echo(f"{machine} is starting." if started else f"{machine} is already running.")

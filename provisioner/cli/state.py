@@ -3,7 +3,6 @@
 import dataclasses
 import functools
 from pathlib import Path
-from typing import Any
 
 import click
 
@@ -22,7 +21,7 @@ from provisioner.cli.frame import (
     connected,
     home_of,
     new_run,
-    print_json,
+    print_result,
     reported,
     require_record,
     resolve_home,
@@ -34,10 +33,9 @@ from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.cli.secret_input import passphrase
 from provisioner.errors import InventoryError
 from provisioner.phases.operator_files import read_operator_files
-from provisioner.progress import Progress
 from provisioner.sharing.link import is_shared, remove_link
 from provisioner.snapshots.recovery_key import read_recovery_key
-from provisioner.state import ClusterHome, hanse_home
+from provisioner.state import hanse_home
 
 NAME = click.argument("name")
 URL = click.argument("url", metavar="s3://BUCKET/PREFIX")
@@ -74,7 +72,7 @@ def import_(file: Path, replace: bool, as_json: bool) -> None:
     """Read an exported state, so that this machine can use it."""
     with reported(as_json) as progress:
         home = team_state.import_state(hanse_home(), file.read_bytes(), str(file), passphrase, replace=replace)
-        _print_result(home, progress, as_json, f"Imported {home.kind} {home.name} into {home.path}.")
+        print_result(home, progress, as_json, f"Imported {home.kind} {home.name} into {home.path}.")
 
 
 @state.command()
@@ -101,7 +99,7 @@ def attach(name: str, url: str, endpoint: str, replace: bool, as_json: bool) -> 
     with reported(as_json) as progress:
         home = home_of(name)
         location = team_state.attach_state(home, url, endpoint, passphrase, replace=replace)
-        _print_result(home, progress, as_json, f"Attached {home.kind} {name} to {location}.", url=location)
+        print_result(home, progress, as_json, f"Attached {home.kind} {name} to {location}.", url=location)
 
 
 @state.command()
@@ -132,7 +130,7 @@ def recover(
         file = recover_state(home, url, endpoint, key, snapshot, progress.line, trusts_release=trust_release)
         restore = f"{home.command('etcd restore')} --on-new-hosts {file.name}"
         text = f"Recovered the state of {home.kind} {name}. If its masters are lost, run `{restore}`."
-        _print_result(home, progress, as_json, text, snapshot=str(file))
+        print_result(home, progress, as_json, text, snapshot=str(file))
 
 
 @state.command()
@@ -151,7 +149,7 @@ def detach(name: str, as_json: bool) -> None:
                     next_step="There is nothing to detach.",
                 )
             remove_link(home)
-        _print_result(home, progress, as_json, f"Detached {home.kind} {name}. Its state is in {home.path}.")
+        print_result(home, progress, as_json, f"Detached {home.kind} {name}. Its state is in {home.path}.")
 
 
 @state.command()
@@ -165,7 +163,7 @@ def unlock(name: str, lock_id: str, as_json: bool) -> None:
         require_record(home)
         lock = team_state.unlock_state(home, lock_id, progress)
         text = f"Removed the lock of {lock.holder}. Run its command again to resume." if lock else "There is no lock."
-        _print_result(home, progress, as_json, text, removed=lock is not None)
+        print_result(home, progress, as_json, text, removed=lock is not None)
 
 
 @click.command()
@@ -221,12 +219,4 @@ def adopt(
             f"Adopted cluster {home.name}. Kubeconfig: {home.kubeconfig}\nIf someone else may have the lost state, run "
             f"`{home.command('certs rotate-ca')}` and `{home.command('secrets rotate-key')}`."
         )
-        _print_result(home, progress, as_json, text, kubeconfig=str(home.kubeconfig))
-
-
-def _print_result(home: ClusterHome, progress: Progress, as_json: bool, text: str, **facts: Any) -> None:
-    progress.end()
-    if as_json:
-        print_json({"event": "done", home.kind: home.name, **facts})
-    else:
-        click.echo(text)
+        print_result(home, progress, as_json, text, kubeconfig=str(home.kubeconfig))

@@ -30,7 +30,7 @@ def step_for(do: Callable[[ItemT], Awaitable[None]], done: Callable[[ItemT], Awa
     return Step(lambda: do(item), lambda: done(item))
 
 
-def run_once(do: Callable[[], Awaitable[object]], is_needed: Callable[[], object] = lambda: True) -> Step:
+def run_once(do: Callable[[], Awaitable[object]]) -> Step:
     """Return the step for work that leaves no state to check, such as a check or a hook. It is done once it has run."""
     has_run = False
 
@@ -40,7 +40,7 @@ def run_once(do: Callable[[], Awaitable[object]], is_needed: Callable[[], object
         has_run = True
 
     async def done() -> bool:
-        return has_run or not is_needed()
+        return has_run
 
     return Step(run, done)
 
@@ -73,28 +73,24 @@ async def execute_plan(
     ledger: Ledger,
     *,
     on_entry: EntryCallback = ignore_entry,
-    concurrency: int = MAX_CONCURRENT_HOSTS,
     cancel_on_failure: bool = False,
-) -> tuple[Action, ...]:
+) -> None:
     """
-    Execute the plan and return the actions performed, excluding those whose postcondition already held.
+    Execute the plan. Commands call `actions.execute.execute` instead.
 
     Args:
         plan: The plan to execute.
         steps: The step for each action ID of the plan.
         ledger: Receives an entry before and after each action.
         on_entry: Also receives each entry, e.g. to log it on the host.
-        concurrency: Maximum number of concurrent actions.
         cancel_on_failure: Whether a failure cancels the other actions, which might wait for its result until a timeout.
 
     Raises:
         ProvisionError: The single failure, or SeveralHostsError. Raised after all running actions have ended.
     """
-    if missing := [action.id for action in plan if action.id not in steps]:
-        raise KeyError(f"no step for {', '.join(missing)}")
-    slots = asyncio.Semaphore(concurrency)
+    slots = asyncio.Semaphore(MAX_CONCURRENT_HOSTS)
     ended = {action.id: asyncio.Event() for action in plan}
-    performed: dict[str, bool] = {}
+    completed: set[str] = set()
     cancelled: set[asyncio.Task[None]] = set()  # `Task.cancelling` can also be left over from a step's TaskGroup
     phase = current_phase()
     phase.expect(action.host for action in plan)
@@ -104,10 +100,11 @@ async def execute_plan(
             with phase.operation(action.host):
                 for need in action.after:
                     await ended[need].wait()
-                    if need not in performed:
+                    if need not in completed:
                         raise _NotReachedError
                 async with slots:
-                    performed[action.id] = await _perform(action, steps[action.id], ledger, on_entry)
+                    await _perform(action, steps[action.id], ledger, on_entry)
+                completed.add(action.id)
         except Exception:
             for task in tasks if cancel_on_failure else ():
                 if task is not asyncio.current_task() and task not in cancelled and task.cancel():
@@ -127,15 +124,14 @@ async def execute_plan(
             raise result
     if failures:
         raise_together(failures, len(plan))
-    return tuple(action for action in plan if performed[action.id])
 
 
-async def _perform(action: Action, step: Step, ledger: Ledger, on_entry: EntryCallback) -> bool:
-    """Perform an action unless it is already done, and return whether it was performed."""
+async def _perform(action: Action, step: Step, ledger: Ledger, on_entry: EntryCallback) -> None:
+    """Perform an action unless it is already done."""
     reach(f"before {action.id}")
     if await step.done():
         await on_entry(ledger.write("held-already", action=action.id, host=action.host, what=action.what))
-        return False
+        return
     await on_entry(ledger.write("begun", action=action.id, host=action.host, what=action.what))
     reach(f"begun {action.id}")
     try:
@@ -153,4 +149,3 @@ async def _perform(action: Action, step: Step, ledger: Ledger, on_entry: EntryCa
         raise
     await on_entry(ledger.write("done", action=action.id, host=action.host, what=action.what))
     reach(f"after {action.id}")
-    return True

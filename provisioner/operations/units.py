@@ -13,6 +13,7 @@ _ETCD_SECONDS = "10"
 After SIGTERM, etcd waits up to 90 s for unresponsive or removed peers. Its data is written by then, and killing it is
 always safe.
 """
+_STOPPED = ("inactive", "failed")
 _TIMED_OUT = 124  # exit code of `timeout`
 
 
@@ -35,6 +36,16 @@ async def require_working(transport: Transport, unit: str) -> None:
             next_step=f"Read `journalctl -u {unit}` on the host, correct the cause, then run again.",
             host=transport.host,
         )
+
+
+async def stopped_units(transport: Transport, units: Sequence[str]) -> list[str]:
+    """Return the units that neither run nor are about to. systemd may restart a healthy unit at any time."""
+    if not units:
+        return []
+    shown = await transport.run(["systemctl", "show", "--property=Id,ActiveState,Job", *_services(units)])
+    states = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in shown.stdout.split("\n\n")]
+    started = {state["Id"] for state in states if state and (state["ActiveState"] not in _STOPPED or state.get("Job"))}
+    return [unit for unit in units if f"{unit}.service" not in started]
 
 
 async def stop_units(transport: Transport, units: Sequence[str]) -> None:

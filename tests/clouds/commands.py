@@ -20,7 +20,7 @@ from provisioner.plan import Phase
 from provisioner.state import ClusterHome
 from tests.docs.guides import guide
 
-_WITHOUT_SSH = (CREATE_NETWORK, "record", Phase.CREATE_MACHINES)
+_WITHOUT_SSH = (CREATE_NETWORK, Phase.CREATE_MACHINES)
 
 
 def documented(page: str) -> list[list[str]]:
@@ -45,7 +45,11 @@ class Commands:
         add = PlanBuilder.add
 
         def add_without_ssh(builder, action, step, **how):
-            return add(builder, action, step if action.id in _WITHOUT_SSH else run_once(_nothing), **how)
+            async def do():  # no host is connected afterwards, which the postcondition of new machines requires
+                if action.id in _WITHOUT_SSH and not await step.done():
+                    await step.do()
+
+            return add(builder, action, step if action.id == "record" else run_once(do), **how)
 
         monkeypatch.setattr(PlanBuilder, "add", add_without_ssh)
 

@@ -139,9 +139,9 @@ class StubbedSite:
         """Install the stubs for the duration of the block, in this process and its children."""
         perform = execute._perform
 
-        async def performed(action: Action, step: Step, ledger: Ledger, on_entry: EntryCallback) -> bool:
+        async def performed(action: Action, step: Step, ledger: Ledger, on_entry: EntryCallback) -> None:
             here = step if _ON_THIS_SIDE.fullmatch(action.id) else self._written_down(action.id)
-            return await perform(action, here, ledger, on_entry)
+            await perform(action, here, ledger, on_entry)
 
         api = asyncio.run(_api())
         with pytest.MonkeyPatch.context() as patched:

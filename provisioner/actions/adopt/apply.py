@@ -36,16 +36,17 @@ from provisioner.actions.adopt.read_hosts import (
     version_of,
 )
 from provisioner.actions.certs.rotation_gates import SETTLE
+from provisioner.actions.cluster.observe import has_result
 from provisioner.actions.describe import ClusterOptions, DescribedCluster, describe_options
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.execute import execute
 from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
 from provisioner.actions.kubernetes_version import stated_version
-from provisioner.actions.write_files import with_etcd_as_it_runs, write_files
+from provisioner.actions.write_files import files_step, group_by_release, with_etcd_as_it_runs, write_files
 from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.execution.actions import Action, ActionPlan, hash_inputs
 from provisioner.execution.builder import PlanBuilder
-from provisioner.execution.execute import run_once
+from provisioner.execution.execute import run_and_check, run_once
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import ETCD_UNIT
 from provisioner.invocation import typed_command
@@ -148,8 +149,10 @@ def _plan(run: Run, record: ClusterRecord, first: Stage) -> PlanBuilder:
     builder = PlanBuilder("adopt", run.spec.name)
     for stage in list(_STAGES)[list(_STAGES).index(first) :]:
         phase, what = _STAGES[stage]
-        builder.add(Action(f"adopt/{stage}", what), run_once(partial(_run_stage, run, stage)), phase=phase)
-    builder.add(Action("kubeconfig", "store the release and the kubeconfig"), run_once(partial(_store, run)))
+        step = run_and_check(partial(_run_stage, run, stage), files_step(run, run.spec.hosts).done)
+        builder.add(Action(f"adopt/{stage}", what), step, phase=phase)
+    step = run_and_check(partial(_store, run), partial(has_result, run.home, run.facts_of(run.spec.masters[0]).release))
+    builder.add(Action("kubeconfig", "store the release and the kubeconfig"), step)
     snapshot = run_once(partial(take_snapshot, run))
     builder.add(Action("snapshot", "take a snapshot with the new snapshot key"), snapshot, phase="Take a snapshot")
     builder.inputs = hash_inputs(
@@ -228,8 +231,7 @@ async def _require_all_hosts(run: Run) -> None:
 
 async def _require_same_files(run: Run) -> None:
     changed: set[str] = set()
-    for release in {run.facts_of(host).release for host in run.spec.hosts}:
-        hosts = [host for host in run.spec.hosts if run.facts_of(host).release == release]
+    for release, hosts in group_by_release(run, run.spec.hosts):
         results = await configure_hosts(with_etcd_as_it_runs(run), release, hosts, check=True)
         changed |= {path for result in results.values() for path in result.changed}
     # The playbook reports keys under a placeholder, and etcd's unit contains a hash of its CA.
@@ -271,11 +273,6 @@ async def _move_old_snapshots(run: Run, host: HostSpec) -> None:
 
 
 async def _store(run: Run) -> None:
-    _record_release(run)
-    await write_kubeconfig(run)
-
-
-def _record_release(run: Run) -> None:
     """Record the hosts' release. If they run several, record an unfinished upgrade to that of the first master."""
     facts = run.facts_of(run.spec.masters[0])
     release = unpacked_bundle(run.home, facts.release, facts.releases[facts.release])
@@ -283,3 +280,4 @@ def _record_release(run: Run) -> None:
     if any(run.facts_of(host).release != release.digest for host in run.spec.hosts):
         begin_upgrade(run.home, release)
         run.progress.line(f"warning: an upgrade did not finish; run `{run.home.command('upgrade')}`")
+    await write_kubeconfig(run)

@@ -1,14 +1,15 @@
 """
 The actions that create hosts and bring them to their desired state, for clusters and for a federation's control plane.
 
-Each phase is one action for all hosts. It checks the actual state, so the next run completes a run that was killed.
+`plan_hosts` lists them. Each phase is one action for all hosts.
+It checks the actual state, so the next run completes a run that was killed.
 """
 
 import asyncio
 import contextlib
 import dataclasses
 import functools
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -18,7 +19,7 @@ from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.cloud import NETWORK, TRYING_FALLBACK, ensure_endpoints, with_fallback_placement
 from provisioner.actions.cluster.ingress_kinds import wait_for_ingress_kinds
-from provisioner.actions.cluster.observe import build_bundle, observe, with_file_changes
+from provisioner.actions.cluster.observe import build_bundle, is_stored, observe, with_file_changes
 from provisioner.actions.cluster.old_templates import without_template_changes
 from provisioner.actions.cluster.traffic import mark_untested
 from provisioner.actions.describe import DescribedCluster, describe_record, with_applied_settings
@@ -32,17 +33,18 @@ from provisioner.bundle.model import UNBUILT, Bundle
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, Change
 from provisioner.execution.builder import PlanBuilder
-from provisioner.execution.execute import run_once
-from provisioner.execution.fan_out import raise_together
-from provisioner.facts.host_facts import units_of
+from provisioner.execution.execute import Step, run_and_check, run_once
+from provisioner.execution.fan_out import for_each, raise_together
+from provisioner.facts.host_facts import LOG_SHIPPER_UNIT, RUNTIME_UNITS, units_of
 from provisioner.machines.base import MachineState
 from provisioner.operation_record import RunKind
+from provisioner.operations.units import stopped_units
 from provisioner.phase_titles import display_title
-from provisioner.phases.apply_addons import apply_addons
-from provisioner.phases.configure_hosts import configure_hosts, expecting_files, read_recorded, wanted_inputs
+from provisioner.phases.apply_addons import apply_addons, pending_addons
+from provisioner.phases.configure_hosts import configure_hosts, expecting_files, hosts_with_files, read_recorded
 from provisioner.phases.connect import connect_hosts, disconnect, locked_hosts, require_matching_clocks
 from provisioner.phases.gather_facts import gather_facts
-from provisioner.phases.issue_certificates import issue_certificates
+from provisioner.phases.issue_certificates import hosts_with_certificates, issue_certificates
 from provisioner.phases.join_nodes import (
     delete_replaced_nodes,
     label_nodes,
@@ -60,7 +62,7 @@ from provisioner.phases.start_monitoring import monitoring_differs, start_monito
 from provisioner.phases.start_name_servers import start_name_servers
 from provisioner.phases.validate_hosts import validate_hosts
 from provisioner.phases.zone_keys import keep_zone_keys
-from provisioner.plan import PHASES, Observed, Phase, hosts_of, make_plan, needing_files, needing_release
+from provisioner.plan import SERVICES, Observed, Phase, hosts_of, make_plan, needing_files, needing_release
 from provisioner.preflight.results import errors_of, warnings_of
 from provisioner.preflight.run import preflight
 from provisioner.releases import keep_release
@@ -72,10 +74,87 @@ BUILD = "Build the bundle"
 RunFactory = Callable[[DescribedCluster], Run]
 
 
+async def plan_hosts(work: "Convergence") -> None:
+    """Add the actions that bring the hosts to their desired state, in order. Raises ProvisionError."""
+    builder, hook = work.builder, work.run.spec.hooks.get("before_provision")
+    if not work.has_changes:
+        work.add_hook("before_provision")
+        return
+    _plan_build(work)
+    if work.network:  # a cloud may list new resources late, so their listing is no postcondition
+        builder.add(work.action(NETWORK), run_once(work.make_network))
+    if work.uninspected:
+        builder.add(Action("connect", "connect to the hosts"), Step(work.inspect, work.are_inspected))
+    if hook:  # it needs the machines, and may be what makes them pass the checks
+        _plan_creation(work)
+        builder.add(Action("lock", "lock the hosts and check their clocks"), Step(work.lock, work.are_locked))
+        work.add_hook("before_provision")
+        work.add(Phase.CHECK_HOSTS, run_once(partial(work.check_hosts, refresh_facts=True)))
+    if work.previous:
+        await plan_settings(builder, work.settings_change, work.uninspected)
+    store = run_and_check(work.store, lambda: is_stored(work.run.home, work.record))
+    builder.add(Action("record", "store the inventory and its files"), store)
+    if hook:
+        _plan_certificates(work)
+    else:
+        _plan_machines(work)
+    _plan_files(work)
+    _plan_services(work)
+
+
+def _plan_build(work: "Convergence") -> None:
+    if work.bundle is UNBUILT:
+        work.add(BUILD, Step(work.build, work.is_built))
+
+
+def _plan_machines(work: "Convergence") -> None:
+    run, earlier = work.run, work.builder.last
+    _plan_creation(work)
+    if any(host.name not in run.facts for host in run.spec.hosts):  # otherwise `execute` checks them first
+        work.add(Phase.CHECK_HOSTS, run_once(work.check_hosts))
+    # Certificates are dated by this machine's clock, which local machines share.
+    _plan_certificates(work, after=earlier if run.spec.provider.is_local else None)
+
+
+def _plan_creation(work: "Convergence") -> None:
+    earlier = work.builder.last
+    if work.network or work.lacks_machines():
+        work.add(Phase.CREATE_MACHINES, Step(work.create_machines, work.have_machines))
+    if work.run.provider.shared_releases and work.needing_release():
+        step = Step(lambda: share_bundle(work.run, work.bundle), work.is_shared)
+        work.builder.add(Action("share-release", "unpack the release for local machines"), step, after=earlier)
+
+
+def _plan_certificates(work: "Convergence", after: Sequence[str] | None = None) -> None:
+    work.add(Phase.ISSUE_CERTIFICATES, run_and_check(work.issue_certificates, work.have_certificates), after)
+
+
+def _plan_files(work: "Convergence") -> None:
+    work.add(Phase.PUSH_BUNDLE, Step(work.push_release, work.have_release))
+    work.add(Phase.CONFIGURE_HOSTS, Step(work.install_files, work.have_files))
+
+
+def _plan_services(work: "Convergence") -> None:
+    def start(phase: Phase, do: Callable[[Run], Awaitable[None]], after: Sequence[str]) -> Sequence[str]:
+        if not hosts_of(phase, work.run.spec):
+            return after
+        return [work.add(phase, run_and_check(lambda: do(work.run), lambda: _are_started(work.run, phase)), after)]
+
+    files = work.builder.last
+    start(Phase.START_RUNTIME, start_runtime, files)  # it has no other dependency, and importing images is slow
+    etcd = start(Phase.START_ETCD, start_etcd, files)
+    api = start(Phase.START_CONTROL_PLANE, start_control_plane, etcd)
+    nodes = start(Phase.JOIN_NODES, lambda run: _join_nodes(run, work.previous), api)
+    addons = work.add(Phase.APPLY_ADDONS, run_and_check(work.apply_addons, work.have_addons), api)
+    start(Phase.START_NAME_SERVERS, start_name_servers, [addons])
+    if hosts_of(Phase.START_MONITORING, work.run.spec):  # the add-ons include Prometheus' RBAC rules
+        work.add(Phase.START_MONITORING, Step(work.start_monitoring, work.is_monitored), [addons, *nodes])
+
+
 async def apply_cluster(run: Run, record: ClusterRecord) -> None:
     """Reconcile the hosts without hooks, as part of another command. The caller holds the cluster lock."""
     async with converging(dataclasses.replace(run, spec=dataclasses.replace(run.spec, hooks={})), record) as work:
-        await work.plan_phases()
+        await plan_hosts(work)
         await work.execute()
         await work.record_result()
 
@@ -85,9 +164,9 @@ async def install_hosts(run: Run) -> None:
     record = run.home.read_record()
     assert record is not None  # noqa: S101 - the caller has stored it
     async with converging(run, record) as work:
-        work.plan_build()
-        work.plan_machines()
-        work.plan_installation([Phase.PUSH_BUNDLE, Phase.CONFIGURE_HOSTS])
+        _plan_build(work)
+        _plan_machines(work)
+        _plan_files(work)
         await work.execute("install")
 
 
@@ -122,7 +201,7 @@ async def converging(
 
 @dataclasses.dataclass
 class Convergence:
-    """Contributes the hosts' actions to `builder`, and holds what their steps share."""
+    """The steps of the hosts' actions, each followed by its postcondition, and the state that they share."""
 
     run: Run
     record: ClusterRecord
@@ -139,106 +218,43 @@ class Convergence:
         run = self.run
         self.builder = PlanBuilder(RunKind.CONVERGENCE, run.spec.name)
         running = [name for name, state in self.observed.machines.items() if state is MachineState.RUNNING]
-        self._uninspected = [name for name in running if name not in run.facts]
+        self.uninspected = [name for name in running if name not in run.facts]
         """The hosts that are unreachable until the network is changed."""
         self._changes = [
-            *(change for change in make_plan(run.spec, self.observed) if change.host not in self._uninspected),
-            *(
-                Change(Phase.CHECK_HOSTS, "inspect the host and repair what differs", name)
-                for name in self._uninspected
-            ),
+            *(change for change in make_plan(run.spec, self.observed) if change.host not in self.uninspected),
+            *(Change(Phase.CHECK_HOSTS, "inspect the host and repair what differs", name) for name in self.uninspected),
         ]
-        self._previous = self._running_cluster()
-        self._has_before_hook = bool(run.spec.hooks.get("before_provision"))
-        self._locked: set[str] = set()
         self.has_changes = bool(self._changes or self.network)
-        self._checks_first = not self._has_before_hook and all(host.name in run.facts for host in run.spec.hosts)
-        """Whether all checks can precede the plan. A hook may be what makes the hosts pass."""
+        self._changes += [*self.network, Change(BUILD, "build the installed release")]
+        self.previous = self._running_cluster()
+        self._locked: set[str] = set()
 
-    async def check(self) -> None:
-        """Run the checks that need only facts, on the hosts that exist. Raises ProvisionError."""
-        if not self._has_before_hook:
-            validate_hosts(self.run.spec, self.run.facts, self.run.skipped_checks)
-            await require_log_shipper(self.run, self.observed.release)
-        await require_matching_clocks(self.run, self._connected())
+    def action(self, phase: str) -> Action:
+        effects = tuple(change for change in self._changes if change.phase == phase)
+        return Action(phase, display_title(phase), effects=effects)
 
-    def plan_build(self) -> None:
-        if self.bundle is UNBUILT:
-            self._add(BUILD, self._build, effects=[Change(BUILD, "build the installed release")])
+    def add(self, phase: str, step: Step, after: Sequence[str] | None = None) -> str:
+        return self.builder.add(self.action(phase), step, phase=phase, after=after)
 
-    async def plan_phases(self) -> None:
-        """Add the actions up to the last phase. Raises ProvisionError."""
-        if not self.has_changes:
-            self.plan_hook("before_provision")
-            return
-        self.plan_build()
-        if self.network:
-            effects = tuple(self.network)
-            self.builder.add(Action(NETWORK, display_title(NETWORK), effects=effects), run_once(self._make_network))
-        if self._uninspected:
-            self.builder.add(Action("connect", "connect to the hosts"), run_once(self._connect_running))
-        if self._has_before_hook:
-            self._plan_creation()
-            self.builder.add(Action("lock", "lock the hosts and check their clocks"), run_once(self._lock))
-            self.plan_hook("before_provision")
-            self._add(Phase.CHECK_HOSTS, self._check_hosts)
-        if self._previous:
-            await plan_settings(self.builder, self._settings_change, self._uninspected)
-        self.builder.add(Action("record", "store the inventory and its files"), run_once(self._store))
-        if self._has_before_hook:
-            self._add(Phase.ISSUE_CERTIFICATES, self._issue_certificates)
-        else:
-            self.plan_machines()
-        self.plan_installation(list(PHASES))
-
-    def plan_hook(self, hook: str) -> None:
+    def add_hook(self, hook: str) -> None:
         if action := hook_action(self.run.spec, hook):
             self.builder.add(action, run_once(lambda: run_hook(self.run, hook, self.run.spec.hosts)))
 
-    def plan_machines(self) -> None:
-        """Add the actions that create and check the machines, and that issue their certificates."""
-        earlier = self.builder.last
-        self._plan_creation()
-        if not self._checks_first:
-            self._add(Phase.CHECK_HOSTS, self._check_hosts)
-        # Certificates are dated by this machine's clock, which local machines share.
-        is_local = self.run.spec.provider.is_local
-        self._add(Phase.ISSUE_CERTIFICATES, self._issue_certificates, after=earlier if is_local else None)
-
-    def plan_installation(self, phases: Sequence[Phase]) -> None:
-        work: Mapping[Phase, Callable[[], Awaitable[object]]] = {
-            Phase.PUSH_BUNDLE: lambda: push_bundle(self.run, self.bundle, self._needing_release()),
-            Phase.CONFIGURE_HOSTS: lambda: configure_hosts(self.run, self.bundle.digest, self._needing_files),
-            Phase.START_RUNTIME: lambda: start_runtime(self.run),
-            Phase.START_ETCD: lambda: start_etcd(self.run),
-            Phase.START_CONTROL_PLANE: lambda: start_control_plane(self.run),
-            Phase.JOIN_NODES: lambda: _join_nodes(self.run, self._previous),
-            Phase.APPLY_ADDONS: lambda: _apply_addons(self.run),
-            Phase.START_NAME_SERVERS: lambda: start_name_servers(self.run),
-            Phase.START_MONITORING: lambda: start_monitoring(self.run),
-        }
-        is_needed: Mapping[Phase, Callable[[], object]] = {
-            Phase.PUSH_BUNDLE: self._needing_release,
-            Phase.CONFIGURE_HOSTS: lambda: self._needing_files,
-            Phase.START_MONITORING: lambda: monitoring_differs(self.run),
-        }
-        earlier, ends = self.builder.last, dict[Phase, Sequence[str]]()
-        for phase in phases:
-            after = [*dict.fromkeys(end for need in PHASES[phase].after for end in ends[need])] or earlier
-            if PHASES[phase].roles and not hosts_of(phase, self.run.spec):
-                ends[phase] = after
-            else:
-                self._add(phase, work[phase], is_needed.get(phase, lambda: True), after=after)
-                ends[phase] = [phase]
+    async def check(self) -> None:
+        """Run the checks that need only facts, on the hosts that exist. Raises ProvisionError."""
+        if not self.run.spec.hooks.get("before_provision"):  # it may be what makes the hosts pass
+            validate_hosts(self.run.spec, self.run.facts, self.run.skipped_checks)
+            await require_log_shipper(self.run, self.observed.release)
+        await require_matching_clocks(self.run, self._connected())
 
     async def execute(self, verb: str = "converge") -> None:
         """Lock and check the hosts that exist, then run the plan."""
         name = self.run.spec.name
         if len(self.builder.plan):
-            if self.has_changes and self._checks_first:
+            if self.has_changes and Phase.CHECK_HOSTS not in self.builder.steps:
                 with self.run.progress.phase(Phase.CHECK_HOSTS):
-                    await self._check_hosts()
-            await self._lock()
+                    await self.check_hosts()
+            await self.lock()
             await execute(self.run, self.builder, f"{verb} {name}")
         else:  # the work of an interrupted run has since completed on its own
             end_runs(self.run.home, verb=RunKind.CONVERGENCE)
@@ -256,57 +272,37 @@ class Convergence:
         await self.held.aclose()
         await disconnect(self.run)
 
-    def _add(
-        self,
-        phase: str,
-        do: Callable[[], Awaitable[object]],
-        is_needed: Callable[[], object] = lambda: True,
-        *,
-        after: Sequence[str] | None = None,
-        effects: Sequence[Change] = (),
-    ) -> None:
-        listed = (*effects, *(change for change in self._changes if change.phase == phase))
-        action = Action(phase, display_title(phase), effects=listed)
-        self.builder.add(action, run_once(do, is_needed), phase=phase, after=after)
-
-    def _plan_creation(self) -> None:
-        earlier = self.builder.last
-        if self.network or self._lacks_machines():
-            self._add(Phase.CREATE_MACHINES, self._create_machines, self._lacks_machines)
-        if self.run.provider.shared_releases and self._needing_release():
-            step = run_once(lambda: share_bundle(self.run, self.bundle))
-            self.builder.add(Action("share-release", "unpack the release for local machines"), step, after=earlier)
-
-    def _lacks_machines(self) -> bool:
+    def lacks_machines(self) -> bool:
         return any(state is not MachineState.RUNNING for state in self.observed.machines.values())
 
     def _running_cluster(self) -> ClusterSpec | None:
         known = self.run.home.read_record()
         return describe_record(self.run.home, known) if known and known.quorum_formed else None
 
-    def _settings_change(self) -> tuple[Run, ClusterSpec]:
-        return dataclasses.replace(self.run, staged_files=self.staged_files), self._previous or self.run.spec
+    def settings_change(self) -> tuple[Run, ClusterSpec]:
+        return dataclasses.replace(self.run, staged_files=self.staged_files), self.previous or self.run.spec
 
     def _connected(self) -> list[HostSpec]:
         return [host for host in self.run.spec.hosts if host.name in self.run.transports]
 
-    def _needing_release(self) -> list[HostSpec]:
+    def needing_release(self) -> list[HostSpec]:
         return needing_release(self.run.spec, Observed(release=self.bundle.digest, facts=self.run.facts))
 
     @functools.cached_property
     def _needing_files(self) -> list[HostSpec]:
         """Read it only once the hosts have the release and their certificates are issued."""
-        run, release = self.run, self.bundle.digest
-        inputs, recorded = wanted_inputs(run, release), read_recorded(run.home)
-        observed = Observed(release=release, facts=run.facts, wanted_inputs=inputs, recorded=recorded)
-        return needing_files(run.spec, observed)
+        complete = hosts_with_files(self.run, self.run.spec.hosts, self.bundle.digest)
+        return [host for host in self.run.spec.hosts if host.name not in complete]
 
-    async def _build(self) -> None:
+    async def build(self) -> None:
         self.bundle = await in_background(partial(build_bundle, self.run))
 
-    async def _make_network(self) -> None:
+    async def is_built(self) -> bool:
+        return self.bundle is not UNBUILT
+
+    async def make_network(self) -> None:
         await self._use_endpoints(DescribedCluster(self.run.spec, self.record))
-        self._previous = self._running_cluster()
+        self.previous = self._running_cluster()
 
     async def _use_endpoints(self, cluster: DescribedCluster) -> None:
         assert self.new_run is not None  # noqa: S101 - required for changes of addresses
@@ -316,13 +312,16 @@ class Convergence:
         machines = await asyncio.to_thread(moved.provider.observe, moved.spec.hosts)
         self.observed = dataclasses.replace(self.observed, machines=machines)
 
-    async def _connect_running(self) -> None:
-        hosts = [host for host in self.run.spec.hosts if host.name in self._uninspected]
+    async def inspect(self) -> None:
+        hosts = [host for host in self.run.spec.hosts if host.name in self.uninspected]
         await connect_hosts(self.run, hosts, booting=True)
         await gather_facts(self.run, hosts)
-        await self._lock()
+        await self.lock()
 
-    async def _create_machines(self) -> None:
+    async def are_inspected(self) -> bool:
+        return self._locked.issuperset(self.uninspected)
+
+    async def create_machines(self) -> None:
         home = self.run.home
         home.write_record(with_applied_settings(home, self.record))
         while True:
@@ -337,34 +336,77 @@ class Convergence:
             await self._use_endpoints(fallback)
         await connect_hosts(self.run, self.run.spec.hosts, booting=True)
 
-    async def _lock(self) -> None:
+    async def have_machines(self) -> bool:
+        return not self.lacks_machines() or len(self._connected()) == len(self.run.spec.hosts)
+
+    async def is_shared(self) -> bool:
+        directory = self.run.provider.shared_releases
+        return directory is None or (directory / self.bundle.digest).exists()
+
+    async def lock(self) -> None:
         """Lock the connected hosts for the rest of the phases, which also checks their owner and their clocks."""
         if hosts := [host for host in self._connected() if host.name not in self._locked]:
             await self.held.enter_async_context(locked_hosts(self.run, hosts))
             self._locked |= {host.name for host in hosts}
 
-    async def _check_hosts(self) -> None:
+    async def are_locked(self) -> bool:
+        return all(host.name in self._locked for host in self._connected())
+
+    async def check_hosts(self, *, refresh_facts: bool = False) -> None:
         run = self.run
-        await self._lock()
-        await gather_facts(
-            run, [host for host in run.spec.hosts if self._has_before_hook or host.name not in run.facts]
-        )
+        await self.lock()
+        await gather_facts(run, [host for host in run.spec.hosts if refresh_facts or host.name not in run.facts])
         await check_hosts(run)
         await require_log_shipper(run, self.bundle.digest)
 
-    async def _store(self) -> None:
+    async def store(self) -> None:
         self.run.home.write_record(self.record)
         mark_untested(self.run)
         keep_operator_files(self.run.operator_files, self.run.home.files)
         if needing_files(self.run.spec, dataclasses.replace(self.observed, recorded=read_recorded(self.run.home))):
             await self.held.enter_async_context(expecting_files(self.run))
 
-    async def _issue_certificates(self) -> None:
+    async def issue_certificates(self) -> None:
         run = self.run
         install_own_ca(run)
         await asyncio.to_thread(issue_certificates, run.spec, run.home.pki, utc_now())
         keep_zone_keys(run.zone_keys, run.home.pki)
         write_for(run, run.spec.api_endpoint)
+
+    async def have_certificates(self) -> bool:
+        """A certificate that an installed host has renewed itself stays due until the host gets its files."""
+        run = self.run
+        complete = await asyncio.to_thread(hosts_with_certificates, run.spec, run.home.pki, utc_now())
+        return all(host.name in complete or run.facts_of(host).files_hash for host in run.spec.hosts)
+
+    async def push_release(self) -> None:
+        await push_bundle(self.run, self.bundle, self.needing_release())
+
+    async def have_release(self) -> bool:
+        return not self.needing_release()
+
+    async def install_files(self) -> None:
+        await configure_hosts(self.run, self.bundle.digest, self._needing_files)
+
+    async def have_files(self) -> bool:
+        return len(hosts_with_files(self.run, self._needing_files, self.bundle.digest)) == len(self._needing_files)
+
+    async def apply_addons(self) -> None:
+        async with admin_client(self.run) as client:
+            for done in await apply_addons(client, self.run.spec):
+                self.run.progress.line(done)
+
+    async def have_addons(self) -> bool:
+        async with admin_client(self.run) as client:
+            return not await pending_addons(client, self.run.spec)
+
+    async def start_monitoring(self) -> None:
+        await start_monitoring(self.run)
+        changed = [host for host in self.run.spec.hosts if monitoring_differs(self.run.narrowed([host]))]
+        await gather_facts(self.run, changed)
+
+    async def is_monitored(self) -> bool:
+        return not monitoring_differs(self.run)
 
 
 async def check_hosts(run: Run) -> None:
@@ -380,10 +422,16 @@ async def check_hosts(run: Run) -> None:
         raise_together(failures, len(run.spec.hosts))
 
 
-async def _apply_addons(run: Run) -> None:
-    async with admin_client(run) as client:
-        for done in await apply_addons(client, run.spec):
-            run.progress.line(done)
+async def _are_started(run: Run, phase: Phase) -> bool:
+    # The runtime may still be starting when the nodes have joined. Older releases have no log shipper.
+    units = (
+        RUNTIME_UNITS if phase is Phase.START_RUNTIME else {*SERVICES[phase].units} - {*RUNTIME_UNITS, LOG_SHIPPER_UNIT}
+    )
+
+    async def stopped(host: HostSpec) -> list[str]:
+        return await stopped_units(run.transport(host), [unit for unit in units_of(host) if unit in units])
+
+    return not any((await for_each(hosts_of(phase, run.spec), stopped)).values())
 
 
 async def _join_nodes(run: Run, previous: ClusterSpec | None) -> None:

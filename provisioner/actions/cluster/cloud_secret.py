@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 
+from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
 from cluster.settings import CLOUD_SECRET
 from provisioner.actions.action_log import admin_client
@@ -27,8 +28,8 @@ async def secret_action(run: Run, record: ClusterRecord) -> Action | None:
     is_needed = not record.quorum_formed
     if record.quorum_formed:
         with contextlib.suppress(ApiError, OSError):  # earlier actions repair the API, and must not need a token
-            async with asyncio.timeout(API_TIMEOUT), admin_client(run) as client:
-                if await CredentialSecret(client, CLOUD_SECRET, credentials).is_current():
+            async with asyncio.timeout(API_TIMEOUT):
+                if await has_secret(run, record):
                     return None
                 is_needed = True
     if is_needed:
@@ -37,15 +38,22 @@ async def secret_action(run: Run, record: ClusterRecord) -> Action | None:
 
 
 async def store_secret(run: Run, record: ClusterRecord, release: str) -> None:
-    credentials = _credentials(run, record)
-    assert credentials is not None  # noqa: S101 - other clusters get no action
+    run.progress.line(_STORE)
     async with admin_client(run) as client:
-        secret = CredentialSecret(client, CLOUD_SECRET, credentials)
-        if not await secret.is_current():
-            run.progress.line(_STORE)
-            await secret.store()
+        await _secret(run, record, client).store()
     if ReleaseFeature.CLOUD_SECRET in missing_features(run, release):
         run.progress.line(f"warning: LoadBalancer Services need a newer release; run `{run.home.command('upgrade')}`")
+
+
+async def has_secret(run: Run, record: ClusterRecord) -> bool:
+    async with admin_client(run) as client:
+        return await _secret(run, record, client).is_current()
+
+
+def _secret(run: Run, record: ClusterRecord, client: ApiClient) -> CredentialSecret:
+    credentials = _credentials(run, record)
+    assert credentials is not None  # noqa: S101 - other clusters get no action
+    return CredentialSecret(client, CLOUD_SECRET, credentials)
 
 
 def _credentials(run: Run, record: ClusterRecord) -> DiskCredentials | None:

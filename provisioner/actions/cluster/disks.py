@@ -9,7 +9,7 @@ from provisioner.actions.action_log import admin_client
 from provisioner.cloud_disks.prepare import CloudDisks, DiskStep, check_credentials, values_file
 from provisioner.execution.actions import Action, Change
 from provisioner.run import Run
-from provisioner.state import ClusterRecord
+from provisioner.state import ClusterHome, ClusterRecord
 
 CLOUD_DISKS = "Prepare cloud disks"
 API_TIMEOUT = 30.0  # seconds that planning waits for the API
@@ -40,6 +40,11 @@ async def prepare_disks(run: Run, record: ClusterRecord) -> None:
             await step.do()
         if steps and record.cloud_disks:
             run.progress.line(f"to install or update the CSI driver, run: {disks.install_command}")
+
+
+async def are_disks_prepared(home: ClusterHome, record: ClusterRecord) -> bool:
+    """The cloud is not asked, because it may list new credentials late."""
+    return values_file(home).exists() == record.cloud_disks
 
 
 @contextlib.asynccontextmanager

@@ -1,4 +1,4 @@
-"""Observe the state that the plan of `provision cluster` is made from. Changes nothing and builds nothing."""
+"""Observe the state that `provision cluster` plans from and checks afterwards. Changes nothing and builds nothing."""
 
 import asyncio
 import dataclasses
@@ -13,23 +13,16 @@ from provisioner.actions.describe import describe_record
 from provisioner.bundle.build import ensure_bundle
 from provisioner.bundle.model import UNBUILT, Bundle
 from provisioner.errors import ProvisionError
+from provisioner.execution.actions import hash_inputs
 from provisioner.execution.fan_out import failures_in, raise_together
 from provisioner.machines.base import MachineState
 from provisioner.phases.addon_files import pending_prunes
 from provisioner.phases.apply_addons import pending_addons
-from provisioner.phases.configure_hosts import (
-    expect_file_changes,
-    read_recorded,
-    wanted_inputs,
-)
+from provisioner.phases.configure_hosts import expect_file_changes, read_recorded, wanted_inputs
 from provisioner.phases.connect import connect_hosts, connect_reachable_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import hosts_with_certificates, pending_certificates
-from provisioner.phases.join_nodes import (
-    missing_labels,
-    not_ready,
-    require_bird,
-)
+from provisioner.phases.join_nodes import missing_labels, not_ready, require_bird
 from provisioner.phases.offsite.support import require_uploader
 from provisioner.phases.operator_files import pending_operator_files, skipped_addons
 from provisioner.phases.push_bundle import architectures_of
@@ -42,8 +35,9 @@ from provisioner.phases.start_name_servers import require_dns_provider
 from provisioner.phases.validate_hosts import unfit_hosts
 from provisioner.phases.zone_keys import pending_zone_keys
 from provisioner.plan import Observed, needing_files
-from provisioner.releases import known_bundle
+from provisioner.releases import known_bundle, read_release_state
 from provisioner.run import Run
+from provisioner.state import ClusterHome, ClusterRecord
 
 
 async def observe(run: Run, *, dry: bool = False, may_be_cut_off: bool = False) -> tuple[Observed, Bundle]:
@@ -148,6 +142,17 @@ async def _observe_api(run: Run) -> list[str]:
             return pending
     except (ApiError, TimeoutError, OSError):
         return nothing_yet
+
+
+async def is_stored(home: ClusterHome, record: ClusterRecord) -> bool:
+    stored = home.read_record()  # compared as JSON, which turns tuples into lists
+    return stored is not None and hash_inputs(dataclasses.asdict(stored)) == hash_inputs(dataclasses.asdict(record))
+
+
+async def has_result(home: ClusterHome, release: str) -> bool:
+    """Return whether this machine has a kubeconfig, and has stored that the cluster runs the release."""
+    kept = read_release_state(home)
+    return kept is not None and kept.current.digest == release and home.kubeconfig.exists()
 
 
 async def with_file_changes(run: Run, observed: Observed) -> Observed:

@@ -11,6 +11,7 @@ from cluster.machinery.status_errors import ApiError, NotFound
 from inventory.pools.model import MemberState, NodePool, NodePools, PoolMember
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.cloud import TRYING_FALLBACK, with_fallback_placement
+from provisioner.actions.cluster.observe import is_stored
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
 from provisioner.actions.lost_data.find import find_losses, mark_losses
 from provisioner.actions.nodes.add import add_nodes
@@ -21,7 +22,7 @@ from provisioner.actions.settings.roll_out import api_is_ready, roll_out_setting
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action
 from provisioner.execution.builder import PlanBuilder
-from provisioner.execution.execute import Step, run_once
+from provisioner.execution.execute import Step, run_and_check, step_for
 from provisioner.machines.base import MachineState
 from provisioner.machines.registry import cloud_of
 from provisioner.operations.node_taints import taint_actions
@@ -86,7 +87,9 @@ class PoolUpdater:
         """Add the actions for one pool of `wanted`. Raises ProvisionError if they would delete data without consent."""
         if wanted != self.record:
             action = pool_action(self.record.pools.pool(pool.name), pool)
-            builder.add(action, run_once(partial(self._update, wanted, pool)))
+            builder.add(
+                action, run_and_check(partial(self._update, wanted, pool), partial(is_stored, self._home, wanted))
+            )
         lost = await self.find_lost(wanted, wanted.pools.members_of(pool.name))
         async for action, step in self._steps(wanted, [pool], partial(self._find_data, wanted), lost):
             builder.add(action, step)
@@ -121,7 +124,7 @@ class PoolUpdater:
 
     def plan_discarding(self, builder: PlanBuilder, members: Sequence[PoolMember]) -> None:
         for member in members:
-            builder.add(leave_action(member), Step(partial(self.leave, member), partial(self._has_left, member)))
+            builder.add(leave_action(member), step_for(self.leave, self._has_left, member))
 
     async def _steps(
         self,
@@ -148,7 +151,7 @@ class PoolUpdater:
                     leave = Step(partial(self.leave, old, is_lost=old.name in lost), partial(self._has_left, old))
                     yield leave_action(old, data.get(old.name, ())), leave
             if pool.removing:
-                yield forget_action(pool), run_once(partial(self._forget, pool))
+                yield forget_action(pool), step_for(self._forget, self._is_forgotten, pool)
 
     async def _update(self, wanted: ClusterRecord, pool: NodePool) -> None:
         """Apply the pool's labels and taints to its members, then store it."""
@@ -267,6 +270,9 @@ class PoolUpdater:
         self._store_pools(
             dataclasses.replace(pools, pools=tuple(kept for kept in pools.pools if kept.name != pool.name))
         )
+
+    async def _is_forgotten(self, pool: NodePool) -> bool:
+        return self.record.pools.pool(pool.name) is None
 
     @contextlib.asynccontextmanager
     async def _running(self, record: ClusterRecord) -> AsyncIterator[Run]:

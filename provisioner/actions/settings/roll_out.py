@@ -26,7 +26,7 @@ from provisioner.actions.write_files import are_written, group_by_release, write
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, Change
 from provisioner.execution.builder import PlanBuilder
-from provisioner.execution.execute import Step, run_once
+from provisioner.execution.execute import Step, run_and_check, run_once, step_for
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import ETCD_UNIT, units_of
 from provisioner.operations import etcd
@@ -89,21 +89,19 @@ async def plan_settings(
     def add(name: str, what: str, step: Step, host: str = "") -> None:
         builder.add(Action(name, what, host, effects=(Change(PHASE, what, host),)), step, phase=PHASE)
 
-    def add_host(name: str) -> None:
-        step = Step(lambda: started().apply(name), lambda: started().is_applied(name))
-        add(f"{name}/settings", "apply the new settings and check its health", step, name)
-
-    def add_health_check(name: str) -> None:
-        step = run_once(lambda: started().check_writes(name))
-        add(f"{name}/health", "check that it runs Pods with the new settings", step, name)
+    async def check_writes(name: str) -> None:
+        await started().check_writes(name)
 
     for name in names:
-        add_host(name)
+        step = step_for(lambda name: started().apply(name), lambda name: started().is_applied(name), name)
+        add(f"{name}/settings", "apply the new settings and check its health", step, name)
     if is_full:  # the alarm stays until every member has the new quota
-        add("etcd/disarm", "disarm the NOSPACE alarm", run_once(lambda: started().disarm()))
+        step = run_and_check(lambda: started().disarm(), lambda: started().is_disarmed())
+        add("etcd/disarm", "disarm the NOSPACE alarm", step)
         for name in names:
             if name not in planned.only_etcd:
-                add_health_check(name)
+                step = run_once(functools.partial(check_writes, name))
+                add(f"{name}/health", "check that it runs Pods with the new settings", step, name)
 
 
 async def roll_out_settings(run: Run, previous: ClusterSpec) -> None:
@@ -220,12 +218,18 @@ class _RollOut:
         """Also true if there is nothing to apply. Files that an interrupted run wrote still need the health check."""
         if not self._changed and not await api_is_ready(self.before):
             self.hosts = {}
-        return name not in self.hosts or self.hosts[name][0] in self._changed
+        if name not in self.hosts:
+            return True
+        old, host = self.hosts[name]
+        return old in self._changed and are_written(self.after, [host])
 
     async def disarm(self) -> None:
         self.after.progress.line("disarm the NOSPACE alarm")
         await etcd.disarm(self.after.transport(connected_members(self.after.spec, self.after.transports)[0]))
         self._postponed = ()
+
+    async def is_disarmed(self) -> bool:
+        return etcd.NOSPACE not in await read_alarms(self.after)
 
     async def check_writes(self, name: str) -> None:
         if name in self.hosts:

@@ -167,6 +167,9 @@ async def _remove(call: Call) -> Output:
 async def _systemctl(call: Call) -> Output:
     world, host, verb = call.world, call.host, call.arguments[0]
     units = [word.removesuffix(".service") for word in call.arguments[1:] if not word.startswith("--")]
+    if "--property=Id,ActiveState,Job" in call.arguments:
+        states = {unit: "active" if unit in host.processes else "inactive" for unit in units}
+        return "\n".join(f"Id={unit}.service\nActiveState={state}\nJob=\n" for unit, state in states.items())
     if verb in ("show", "list-units", "reset-failed"):
         return None
     if verb == "start" and "etcd-offsite" in units:

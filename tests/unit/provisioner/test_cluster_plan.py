@@ -1,6 +1,7 @@
 """`provision cluster` prints one plan, and `--plan` runs exactly that plan. The hosts are stubbed."""
 
 import json
+import re
 import time
 
 import pytest
@@ -86,3 +87,32 @@ def test_wrong_clock_is_found_before_hooks_and_certificates(site, folder, monkey
 
     assert (done.code, "the clocks do not match" in done.out) == (3, True), done.out
     assert (state_files(folder), site.did()) == (before, [])
+
+
+@pytest.mark.parametrize(
+    ("state", "job", "is_started"),
+    [
+        ("active", "", True),
+        ("activating", "", True),
+        ("inactive", "7", True),
+        ("inactive", "", False),
+        ("failed", "", False),
+    ],
+)
+def test_phase_fails_if_its_service_has_stopped_for_good(site, folder, monkeypatch, state, job, is_started):
+    connect = stubbed._connect
+    shown = (
+        f"Id=containerd.service\nActiveState={state}\nJob={job}\n\nId=hanse-images.service\nActiveState=active\nJob=\n"
+    )
+
+    async def connect_to_host(*arguments):
+        transport = await connect(*arguments)
+        transport.answers["systemctl"] = lambda *_: CommandResult(0, shown, "")
+        return transport
+
+    monkeypatch.setattr(stubbed, "_connect", connect_to_host)
+    monkeypatch.setattr(stubbed, "_ON_THIS_SIDE", re.compile("Start the container runtime"))
+
+    done = provision(site, folder, "")
+
+    assert (done.code == 0, "the postcondition is not met" in done.out) == (is_started, not is_started), done.out

@@ -89,16 +89,16 @@ def test_chain_makes_each_action_depend_on_the_previous_one() -> None:
 
 async def test_actions_run_after_their_dependencies(tmp_path: pathlib.Path) -> None:
     world, plan = World(), a_plan()
-    done = await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
-    assert [action.id for action in done] == ["a", "b", "c", "d", "e"]
+    await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
+    assert sorted(world.order) == ["a", "b", "c", "d", "e"]
     assert world.order.index("c") > max(world.order.index("a"), world.order.index("b"))
     assert world.order.index("d") > world.order.index("c")
 
 
 async def test_completed_actions_are_skipped(tmp_path: pathlib.Path) -> None:
     world, plan = World("a", "c"), a_plan()
-    done = await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
-    assert [action.id for action in done] == ["b", "d", "e"]
+    await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
+    assert sorted(world.order) == ["b", "d", "e"]
     events = {(entry.action, entry.event) for entry in read_entries(tmp_path / "ledger")}
     assert ("a", "held-already") in events
     assert {("b", "begun"), ("b", "done")} <= events
@@ -111,8 +111,8 @@ async def test_failure_blocks_only_dependent_actions(tmp_path: pathlib.Path) -> 
         await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
     assert sorted(world.order) == ["a", "b", "e"]
     world.broken.clear()
-    done = await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
-    assert [action.id for action in done] == ["b", "c", "d"]
+    await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
+    assert world.order[3:] == ["b", "c", "d"]
 
 
 async def test_all_failures_are_raised_together(tmp_path: pathlib.Path) -> None:
