@@ -92,7 +92,7 @@ async def _bring_up(run: Run, units: Sequence[str]) -> None:
 
 
 async def reconcile_units(run: Run, host: HostSpec, units: Sequence[str]) -> list[str]:
-    """Stop, restart and start these units as the host's facts require. Return those that have started anew."""
+    """Stop, restart and start these units as the host's facts require. Return those that have a new process."""
     facts = run.facts_of(host)
     if unwanted := units_to_stop(host, facts, units):
         run.progress.line(f"stop {', '.join(unwanted)}", host.name)

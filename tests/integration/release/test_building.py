@@ -22,6 +22,7 @@ from provisioner.bundle.debian.lock import format_lock, read_lock, read_timestam
 from provisioner.bundle.debian.mirrors import Mirror
 from provisioner.bundle.errors import DownloadError
 from provisioner.bundle.files import import_bundle
+from provisioner.bundle.templates import PLAYBOOKS, read_templates, templates_file, templates_in
 from tests.debian_mirror import forwarding_mirror
 from tests.long_runs import long_run
 from tests.packages import ROOT, outside
@@ -84,6 +85,8 @@ def test_export_as_a_user_without_tools_from_a_mirror_that_lacks_a_locked_file(s
     release = next(json.load(content) for member, content in members if member.name == "./release.json")
     members.close()
     assert release["replaced_packages"]["runc"]["locked"] == "1.3.0-1"
+    templates = read_templates(templates_file(bundle.directory, bundle.digest))
+    assert (templates, release["templates"]) == (templates_in(PLAYBOOKS), templates.checksum)
 
 
 @long_run
