@@ -35,6 +35,7 @@ from provisioner.cli.frame import (
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.phases.gather_facts import find_releases
 from provisioner.phases.push_bundle import architectures_of
+from provisioner.progress import Progress
 from provisioner.releases import find_bundle, read_release_state
 from provisioner.run import Run
 
@@ -206,11 +207,8 @@ def export(file: Path, architectures: tuple[str, ...], inventory: Path | None, a
             ),
             file,
         )
-        progress.end()
-        if as_json:
-            print_json({"event": "done", "release": exported.digest, **exported.versions._asdict(), "file": str(file)})
-        else:
-            click.echo(f"Release {exported.digest} ({exported.versions}) was exported to {file}.")
+        text = f"Release {exported.digest} ({exported.versions}) was exported to {file}."
+        _print_result(progress, as_json, text, release=exported.digest, **exported.versions._asdict(), file=str(file))
 
 
 @bundle.command("import")
@@ -219,12 +217,9 @@ def export(file: Path, architectures: tuple[str, ...], inventory: Path | None, a
 def import_(file: Path, as_json: bool) -> None:
     """Verify an exported file and import its release for `upgrade --to`."""
     with reported(as_json) as progress:
-        imported_bundle = import_bundle(file, home_of("none").cache)
-        progress.end()
-        if as_json:
-            print_json({"event": "done", "release": imported_bundle.digest, **imported_bundle.versions._asdict()})
-        else:
-            click.echo(f"Release {imported_bundle.digest} ({imported_bundle.versions}) was imported.")
+        imported = import_bundle(file, home_of("none").cache)
+        text = f"Release {imported.digest} ({imported.versions}) was imported."
+        _print_result(progress, as_json, text, release=imported.digest, **imported.versions._asdict())
 
 
 @bundle.command("remove")
@@ -235,8 +230,12 @@ def remove(release: str, as_json: bool) -> None:
 
     with reported(as_json) as progress:
         forget_imported(home_of("none").cache, release)
-        progress.end()
-        if as_json:
-            print_json({"event": "done", "release": release})
-        else:
-            click.echo(f"Release {release} was deleted from this machine.")
+        _print_result(progress, as_json, f"Release {release} was deleted from this machine.", release=release)
+
+
+def _print_result(progress: Progress, as_json: bool, text: str, **facts: str) -> None:
+    progress.end()
+    if as_json:
+        print_json({"event": "done", **facts})
+    else:
+        click.echo(text)

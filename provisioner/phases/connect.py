@@ -8,7 +8,7 @@ from cluster.clock import monotonic
 from inventory.model import HostSpec
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import failures_in, for_each, raise_together
-from provisioner.facts.ownership import require_own_host
+from provisioner.facts.ownership import ForeignHostError, require_own_host
 from provisioner.first_boot_keys import replace_keys_before_installing
 from provisioner.machines.registry import descriptor_of
 from provisioner.operations import clock
@@ -57,6 +57,18 @@ async def try_connect_hosts(run: Run, hosts: Sequence[HostSpec]) -> list[Provisi
     except ProvisionError as error:
         return failures_in(error)
     return []
+
+
+async def connection_failure(run: Run, host: HostSpec) -> Exception | None:
+    """Connect to a host that may be down, and return the error if that fails. Raises ForeignHostError."""
+    try:
+        async with asyncio.timeout(PROBE_TIMEOUT):
+            await connect_hosts(run, [host], booting=False)
+    except ForeignHostError:
+        raise
+    except (ProvisionError, TimeoutError) as error:
+        return error
+    return None
 
 
 async def _connect_when_booted(run: Run, host: HostSpec) -> SshTransport:

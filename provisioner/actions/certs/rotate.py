@@ -22,10 +22,10 @@ from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.actions import Action, ActionPlan, Approval, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_and_check
-from provisioner.execution.fan_out import failures_in, raise_together
+from provisioner.execution.fan_out import raise_together
 from provisioner.facts.ownership import raise_if_foreign
 from provisioner.operation_record import RunKind
-from provisioner.phases.connect import connect_hosts, locked_hosts, skewed_hosts
+from provisioner.phases.connect import locked_hosts, skewed_hosts, try_connect_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import (
     due_leaves,
@@ -44,12 +44,9 @@ CONNECT_TIMEOUT = 30.0
 
 async def read_host_certificates(run: Run) -> list[ProvisionError]:
     """Read the certificates in use on each host, and return the errors of unreachable hosts. Read-only."""
-    failures: list[ProvisionError] = []
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT):
-            await connect_hosts(run, run.spec.hosts, booting=False)
-    except ProvisionError as error:
-        failures = failures_in(error)
+            failures = await try_connect_hosts(run, run.spec.hosts)
     except TimeoutError:
         unresponsive = [host for host in run.spec.hosts if host.name not in run.transports]
         failures = [_unreachable_error(host) for host in unresponsive]

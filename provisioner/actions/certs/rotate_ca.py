@@ -7,18 +7,18 @@ reload the files themselves; only etcd restarts, one member at a time.
 """
 
 import asyncio
-import contextlib
 import itertools
 from functools import partial
 
 from cluster.clock import utc_now
 from cluster.pki.service_account_key import PUBLIC_FILE, key_ids
 from cluster.wording import pluralize
-from inventory.model import HostSpec, Role
+from inventory.model import Role
 from provisioner.actions.certs.rotation_gates import running_pods, wait_settled
 from provisioner.actions.certs.rotation_stages import restarts_etcd, starts_new_rotation
 from provisioner.actions.execute import execute
 from provisioner.actions.kubeconfig_files import refresh_kubeconfig
+from provisioner.actions.postconditions import are_current
 from provisioner.actions.write_files import files_step
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, Difference
@@ -42,6 +42,7 @@ from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.health_gate import require_no_alarm
 from provisioner.phases.issue_certificates import issue_certificates, pending_certificates
 from provisioner.phases.start_etcd import restart_member
+from provisioner.polling import still_pending
 from provisioner.run import Run
 
 RESTART_TIMEOUT = 30.0
@@ -79,7 +80,8 @@ class AuthorityRotation:
                 builder.add(restart, Step(self._restart_all, self._all_restarted))
             for host in () if blind else members:
                 restart = Action(f"{stage}/etcd {host.name}", "restart the etcd member", host.name)
-                builder.add(restart, step_for(partial(restart_member, run), self._is_restarted, host))
+                step = Step(partial(restart_member, run, host), partial(are_current, run, host, (ETCD_UNIT,)))
+                builder.add(restart, step)
             what = "record the progress" if blind else f"wait until all components reach stage {stage}"
             builder.add(Action(f"{stage}/gate", what), run_once(partial(self._gate, stage)))
         return builder
@@ -131,28 +133,21 @@ class AuthorityRotation:
         blind = self._dead and stage in (Stage.START, Stage.TRUST)
         return blind or not pending_certificates(self._run.spec, self._pki, utc_now())
 
-    async def _is_restarted(self, host: HostSpec) -> bool:
-        await gather_facts(self._run, [host])
-        unit = self._run.facts_of(host).unit(ETCD_UNIT)
-        return unit.active and not unit.stale
-
     async def _restart_all(self) -> None:
         """Restart all members together. There is no quorum to preserve when members reject each other."""
         members = self._run.spec.with_role(Role.ETCD)
         # A member reports ready only after joining the quorum, which may require the new certificates.
         argv = ["systemctl", "restart", "--no-block", f"{ETCD_UNIT}.service"]
         await for_each(members, lambda host: etcd.run_checked(self._run.transport(host), argv, "restart"))
-        with contextlib.suppress(TimeoutError):  # the postcondition reports members that still use old files
-            async with asyncio.timeout(RESTART_TIMEOUT):
-                while True:
-                    if await self._all_restarted():
-                        return
-                    await asyncio.sleep(0.5)
+        await still_pending(self._stale_members, RESTART_TIMEOUT, again=0.5)  # the postcondition reports a timeout
 
     async def _all_restarted(self) -> bool:
+        return not await self._stale_members()
+
+    async def _stale_members(self) -> str:
         members = self._run.spec.with_role(Role.ETCD)
         await gather_facts(self._run, members)
-        return not any(self._run.facts_of(host).unit(ETCD_UNIT).stale for host in members)
+        return ", ".join(host.name for host in members if self._run.facts_of(host).unit(ETCD_UNIT).stale)
 
     async def _gate(self, stage: Stage) -> None:
         if not (self._dead and stage in (Stage.START, Stage.TRUST)):

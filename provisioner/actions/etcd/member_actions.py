@@ -1,14 +1,12 @@
 """The actions that every plan uses to change etcd's members."""
 
-from functools import partial
-
 from inventory.model import HostSpec
+from provisioner.actions.postconditions import are_stopped
 from provisioner.execution.actions import Action, Difference
 from provisioner.execution.execute import Step
 from provisioner.facts.host_facts import ETCD_UNIT
 from provisioner.operations.membership import MembershipStep, StepKind
 from provisioner.operations.units import start_units
-from provisioner.phases.gather_facts import gather_facts
 from provisioner.run import Run
 
 
@@ -23,10 +21,8 @@ def membership_action(step: MembershipStep) -> Action:
 
 
 def member_start(run: Run, host: HostSpec) -> tuple[Action, Step]:
-    step = Step(lambda: start_units(run.transport(host), (ETCD_UNIT,)), partial(is_member_running, run, host))
+    async def is_running() -> bool:
+        return not await are_stopped(run, [host], (ETCD_UNIT,))
+
+    step = Step(lambda: start_units(run.transport(host), (ETCD_UNIT,)), is_running)
     return Action(f"{host.name}/etcd", "start the etcd member", host.name), step
-
-
-async def is_member_running(run: Run, host: HostSpec) -> bool:
-    await gather_facts(run, [host])
-    return run.facts_of(host).unit(ETCD_UNIT).active

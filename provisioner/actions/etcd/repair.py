@@ -20,14 +20,12 @@ from provisioner.errors import InventoryError, ProvisionError
 from provisioner.execution.actions import Action, Approval, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once, step_for
-from provisioner.facts.ownership import ForeignHostError
 from provisioner.operations import etcd, etcd_guard
 from provisioner.operations.etcd_members import connected_members
-from provisioner.phases.connect import connect_hosts, locked_hosts
+from provisioner.phases.connect import connection_failure, locked_hosts
 from provisioner.phases.health_gate import wait_api
 from provisioner.run import Run
 
-CONNECT_TIMEOUT = 8.0  # seconds; the host may be down
 _LEFT_OVER = "/var/lib/etcd/replaced /var/lib/etcd/restoring /var/lib/etcd/salvage"
 _DISK_USAGE_SCRIPT = f"""
 df --output=avail -B1 /var/lib/etcd | tail -n 1
@@ -49,12 +47,7 @@ async def repair_etcd(run: Run, approve: Approval) -> bool:
 
 async def _member_space(run: Run, host: HostSpec) -> MemberSpace:
     """Read a member's storage status. An unreachable host counts as an unresponsive member."""
-    try:
-        async with asyncio.timeout(CONNECT_TIMEOUT):
-            await connect_hosts(run, [host], booting=False)
-    except ForeignHostError:
-        raise
-    except (ProvisionError, TimeoutError) as error:
+    if (error := await connection_failure(run, host)) is not None:
         run.progress.line(f"unreachable: {error}", host.name)
         return MemberSpace(host.name, answers=False)
     transport = run.transport(host)

@@ -6,12 +6,14 @@ member that lost its voting history must not rejoin under the same ID.
 """
 
 import dataclasses
+from functools import partial
 
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.describe import hosts_named
-from provisioner.actions.etcd.member_actions import is_member_running, member_start, membership_action
+from provisioner.actions.etcd.member_actions import member_start, membership_action
 from provisioner.actions.etcd.snapshot import SNAPSHOT, take_snapshot
 from provisioner.actions.execute import execute
+from provisioner.actions.postconditions import are_stopped, have_files
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import Action, Approval, Difference
 from provisioner.execution.builder import PlanBuilder
@@ -21,7 +23,7 @@ from provisioner.operations import etcd, etcd_guard, etcd_members
 from provisioner.operations.etcd_members import Quorum
 from provisioner.operations.membership import Member, MembershipStep, StepKind, after, require_safe
 from provisioner.operations.units import start_units, stop_units
-from provisioner.phases.configure_hosts import configure_hosts, hosts_with_files
+from provisioner.phases.configure_hosts import configure_hosts
 from provisioner.phases.connect import connect_hosts, connect_reachable_hosts, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.run import Run
@@ -110,7 +112,9 @@ class Replacement:
             leaving = MembershipStep(StepKind.REMOVE, name)
             require_safe(members, leaving)
             members = after(members, leaving)
-            builder.add(Action(f"{name}/stop", "stop the etcd member", name), Step(self._stop, self._is_stopped))
+            is_stopped = partial(are_stopped, self._run, [self._host], (ETCD_UNIT,))
+            stop = Step(partial(stop_units, self._transport, (ETCD_UNIT,)), is_stopped)
+            builder.add(Action(f"{name}/stop", "stop the etcd member", name), stop)
             builder.add(membership_action(leaving), Step(self._remove, self._is_removed))
         if existing is None or existing.voter:
             addition = MembershipStep(StepKind.ADD, name)
@@ -136,12 +140,6 @@ class Replacement:
             other for other in self._run.spec.hosts if other is not self._host and other.name in self._run.transports
         ]
         await take_snapshot(self._run.narrowed(others), despite_alarm=True)
-
-    async def _stop(self) -> None:
-        await stop_units(self._transport, (ETCD_UNIT,))
-
-    async def _is_stopped(self) -> bool:
-        return not await is_member_running(self._run, self._host)
 
     async def _remove(self) -> None:
         quorum, transport = await self._quorum(health=True)
@@ -176,8 +174,7 @@ class Replacement:
         await etcd.set_for_next_start(self._transport, f"ETCD_INITIAL_CLUSTER={listed}")
 
     async def _has_files(self) -> bool:
-        await gather_facts(self._run, [self._host])
-        return bool(hosts_with_files(self._run, [self._host], self._run.facts_of(self._host).release))
+        return await have_files(self._run, [self._host], self._run.facts_of(self._host).release)
 
     async def _start_services(self) -> None:
         await etcd_guard.give_up(self._transport, self._host.name, is_deleted=True)

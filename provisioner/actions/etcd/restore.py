@@ -22,6 +22,7 @@ from provisioner.actions.describe import describe_record
 from provisioner.actions.etcd.restore_release import Releasing
 from provisioner.actions.execute import execute
 from provisioner.actions.open_runs import begin_run
+from provisioner.actions.postconditions import are_stopped
 from provisioner.actions.write_files import are_written, record_missed_change, write_files
 from provisioner.bundle.model import Bundle
 from provisioner.errors import InventoryError
@@ -228,7 +229,7 @@ class Restoration:
         await for_each(self._masters, lambda host: stop_units(self._run.transport(host), self._serving))
 
     async def _masters_stopped(self) -> bool:
-        return await self._all_restored() or not await self._any_active(self._masters, self._serving)
+        return await self._all_restored() or await are_stopped(self._run, self._masters, self._serving)
 
     async def _stop_members(self) -> None:
         """
@@ -237,11 +238,7 @@ class Restoration:
         await for_each(self._members, lambda host: kill_unit(self._run.transport(host), "etcd"))
 
     async def _members_stopped(self) -> bool:
-        return await self._all_restored() or not await self._any_active(self._members, ("etcd",))
-
-    async def _any_active(self, hosts: tuple[HostSpec, ...], units: tuple[str, ...]) -> bool:
-        await gather_facts(self._run, hosts)
-        return any(self._run.facts_of(host).unit(unit).active for host in hosts for unit in units)
+        return await self._all_restored() or await are_stopped(self._run, self._members, ("etcd",))
 
     async def _restore(self, host: HostSpec) -> None:
         transport = self._run.transport(host)

@@ -5,8 +5,11 @@ The snapshot is then served by the release that wrote it. This rolls back upgrad
 across a minor version of etcd.
 """
 
+from functools import partial
+
 from cluster.wording import pluralize
 from inventory.model import Role
+from provisioner.actions.postconditions import have_files, have_release
 from provisioner.bundle.model import Bundle
 from provisioner.execution.actions import Action, Difference
 from provisioner.execution.execute import Step
@@ -14,10 +17,11 @@ from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import units_of
 from provisioner.operation_record import VersionChange, end_operation
 from provisioner.operations.units import stop_units
-from provisioner.phases.configure_hosts import configure_hosts, hosts_with_files
+from provisioner.phases.configure_hosts import configure_hosts
 from provisioner.phases.gather_facts import find_releases, gather_facts, releases_on_all_hosts
 from provisioner.phases.join_nodes import start_node_services, start_runtime
 from provisioner.phases.push_bundle import push_bundle
+from provisioner.phases.settings.templates import templates_of
 from provisioner.phases.settings.variables import desired_versions
 from provisioner.phases.start_monitoring import start_monitoring
 from provisioner.phases.start_name_servers import start_name_servers
@@ -31,7 +35,9 @@ async def find_release(run: Run, digest: str) -> Bundle:
     Find a release stored with the cluster, imported, or present on all hosts. Connects to them. Raises InventoryError.
     """
     await find_releases(run)
-    return find_bundle(run.home, digest, releases_on_all_hosts(run), run.spec.components)
+    bundle = find_bundle(run.home, digest, releases_on_all_hosts(run), run.spec.components)
+    templates_of(run, bundle.digest)  # raises if this machine cannot configure the release
+    return bundle
 
 
 class Releasing:
@@ -43,24 +49,18 @@ class Releasing:
         self._everywhere = f"on {pluralize(len(run.spec.hosts), 'host')}"
 
     def push(self) -> tuple[Action, Step]:
-        action = Action("release/push", f"unpack release {self._bundle.digest} {self._everywhere}")
-        return action, Step(self._push, self._is_pushed)
+        run, hosts, digest = self._run, self._run.spec.hosts, self._bundle.digest
+        step = Step(partial(push_bundle, run, self._bundle, hosts), partial(have_release, run, hosts, digest))
+        return Action("release/push", f"unpack release {digest} {self._everywhere}"), step
 
     def files(self) -> tuple[Action, Step]:
         change = Difference("release", "current", self._bundle.digest)
-        action = Action("release/files", f"install the release's files {self._everywhere}", changes=(change,))
-        return action, Step(self._install_files, self._files_installed)
+        step = Step(self._install_files, partial(have_files, self._run, self._run.spec.hosts, self._bundle.digest))
+        return Action("release/files", f"install the release's files {self._everywhere}", changes=(change,)), step
 
     def services(self) -> tuple[Action, Step]:
         action = Action("release/services", "restart services that still run the previous release")
         return action, Step(self._restart, self._is_running)
-
-    async def _push(self) -> None:
-        await push_bundle(self._run, self._bundle, self._run.spec.hosts)
-
-    async def _is_pushed(self) -> bool:
-        await gather_facts(self._run, self._run.spec.hosts)
-        return all(self._bundle.digest in self._run.facts_of(host).releases for host in self._run.spec.hosts)
 
     async def _install_files(self) -> None:
         begin_upgrade(self._run.home, self._bundle)
@@ -72,11 +72,6 @@ class Releasing:
             store_kubernetes_version(self._run.home, possible)
             end_operation(self._run.home, VersionChange)
         await configure_hosts(self._run, self._bundle.digest, self._run.spec.hosts)
-
-    async def _files_installed(self) -> bool:
-        await gather_facts(self._run, self._run.spec.hosts)
-        hosts = self._run.spec.hosts
-        return len(hosts_with_files(self._run, hosts, self._bundle.digest)) == len(hosts)
 
     async def _restart(self) -> None:
         await gather_facts(self._run, self._run.spec.hosts)

@@ -14,15 +14,13 @@ from cluster.snapshots.keep import Snapshot
 from cluster.wording import pluralize
 from inventory.model import HostSpec
 from provisioner.actions.etcd.snapshot import fetch_snapshot
-from provisioner.errors import InventoryError, ProvisionError
-from provisioner.facts.ownership import ForeignHostError
+from provisioner.errors import InventoryError
 from provisioner.operations import etcd
 from provisioner.operations.scratch_etcd import scratch_etcd
 from provisioner.operations.units import kill_unit
-from provisioner.phases.connect import connect_hosts, locked_hosts
+from provisioner.phases.connect import connect_hosts, connection_failure, locked_hosts
 from provisioner.run import Run
 
-CONNECT_TIMEOUT = 8.0  # seconds; the host may be down
 _FOLDER = "/var/lib/etcd/salvage"
 _TAKEN = "/var/lib/hanse/snapshots/salvaged.db"
 _COPY = r"""
@@ -71,12 +69,7 @@ async def _require_lost_quorum(run: Run, hosts: Sequence[HostSpec]) -> None:
     """Raise if the survivor (the first host) has a quorum. Members that restarted without data do not count as one."""
 
     async def in_quorum(host: HostSpec) -> etcd.EtcdState | None:
-        try:
-            async with asyncio.timeout(CONNECT_TIMEOUT):
-                await connect_hosts(run, [host], booting=False)
-        except ForeignHostError:
-            raise
-        except (ProvisionError, TimeoutError):
+        if await connection_failure(run, host) is not None:
             return None
         return await etcd.state(run.transport(host)) if await etcd.is_in_quorum(run.transport(host)) else None
 

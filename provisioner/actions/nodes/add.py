@@ -40,7 +40,7 @@ from provisioner.phases.join_nodes import (
     wait_nodes_ready,
 )
 from provisioner.phases.operator_files import store_new_files
-from provisioner.phases.push_bundle import ReleaseSender, push_bundle
+from provisioner.phases.push_bundle import ReleaseSender
 from provisioner.phases.validate_hosts import validate_hosts
 from provisioner.preflight.results import errors_of, warnings_of
 from provisioner.preflight.run import preflight
@@ -139,7 +139,7 @@ class Joining:
         locks: contextlib.AsyncExitStack,
         *,
         files: BatchedFiles,
-        sender: ReleaseSender | None = None,
+        sender: ReleaseSender,
     ) -> None:
         """
         Args:
@@ -174,7 +174,7 @@ class Joining:
         issue = self._action("certificates", "issue its certificates")
         builder.add(issue, Step(self._issue, self._has_certificates), after=())
         unpack = self._action("release", "unpack the release")
-        builder.add(unpack, self._changing(self._push, self._has_release), after=[fit.id])
+        builder.add(unpack, self._changing(partial(self._sender.send, host), self._has_release), after=[fit.id])
         install = self._changing(partial(self._files.install, host), self._has_files)
         return builder.add(self._action("files", "write its files"), install, after=[issue.id, unpack.id])
 
@@ -231,12 +231,6 @@ class Joining:
     async def _has_certificates(self) -> bool:
         ready = hosts_with_certificates(self._only.spec, self._run.home.pki, utc_now())
         return self._host.name in ready
-
-    async def _push(self) -> None:
-        if self._sender:
-            await self._sender.send(self._host)
-        else:
-            await push_bundle(self._only, self._bundle, [self._host])
 
     async def _has_release(self) -> bool:
         await self._facts()

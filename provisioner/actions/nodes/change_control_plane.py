@@ -19,6 +19,7 @@ from provisioner.actions.execute import execute
 from provisioner.actions.nodes.add import Joining
 from provisioner.actions.nodes.control_plane_change import ControlPlaneChange
 from provisioner.actions.nodes.remove import Leaving
+from provisioner.actions.postconditions import are_current, are_stopped, have_files
 from provisioner.bundle.model import UNBUILT, Bundle
 from provisioner.errors import HostUnreachableError
 from provisioner.execution.builder import PlanBuilder
@@ -36,10 +37,11 @@ from provisioner.operations.membership import (
     require_safe,
 )
 from provisioner.operations.units import stop_units
-from provisioner.phases.configure_hosts import BatchedFiles, configure_hosts, read_recorded, wanted_inputs
+from provisioner.phases.configure_hosts import BatchedFiles, configure_hosts
 from provisioner.phases.connect import HostLocks, connect_reachable_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.join_nodes import start_node_services, start_runtime
+from provisioner.phases.push_bundle import ReleaseSender
 from provisioner.phases.revoke_certificates import is_revoked, revoke_host
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import start_etcd
@@ -117,13 +119,14 @@ class ControlPlaneSteps:
         self._then = next_run or dataclasses.replace(run, spec=change.after)
         self._bundle = bundle
         self._locks = contextlib.AsyncExitStack()
+        self._sender = ReleaseSender(self._then, bundle, change.coming)
         self._revoking = asyncio.Lock()
         self._pki = run.home.pki
 
     async def execute(self, builder: PlanBuilder) -> None:
         """The caller holds the cluster lock and records the change. Raises ProvisionError; the same command resumes."""
         run, change = self.run, self.change
-        async with self.client, HostLocks(run) as held, self._locks:
+        async with self.client, HostLocks(run) as held, self._locks, self._sender:
             # Removed hosts are locked by the cleanup step.
             await held.take([host for host in change.staying if host.name in run.transports])
             names = ", ".join(host.name for host in (*change.coming, *change.going))
@@ -131,7 +134,7 @@ class ControlPlaneSteps:
 
     def joining(self, host: HostSpec) -> Joining:
         files = BatchedFiles(partial(self._install_run, host), self._bundle.digest)
-        return Joining(self._then, self._bundle, host, self.client, self._locks, files=files)
+        return Joining(self._then, self._bundle, host, self.client, self._locks, files=files, sender=self._sender)
 
     def leaving(self, host: HostSpec) -> Leaving:
         names = {other.name for other in self.change.going}
@@ -211,9 +214,7 @@ class ControlPlaneSteps:
         await start_name_servers(self._then.narrowed([host]))
 
     async def is_serving(self, host: HostSpec) -> bool:
-        await gather_facts(self.run, [host])
-        facts = self.run.facts_of(host)
-        if not all(facts.unit(unit).active and not facts.unit(unit).stale for unit in _serving_units(host)):
+        if not await are_current(self.run, host, _serving_units(host)):
             return False
         return not await readiness(host.api_url, operator_tls(self._pki))
 
@@ -227,8 +228,7 @@ class ControlPlaneSteps:
     async def is_stopped(self, host: HostSpec) -> bool:
         if host.name not in self.run.transports:
             return True  # cleaned by an earlier run
-        await gather_facts(self.run, [host])
-        return not any(self.run.facts_of(host).unit(unit).active for unit in _serving_units(host))
+        return await are_stopped(self.run, [host], _serving_units(host))
 
     async def revoke(self, host: HostSpec) -> None:
         if host.name in self.change.dead and host.has(Role.ETCD):
@@ -257,10 +257,7 @@ class ControlPlaneSteps:
         await start_node_services(only)
 
     async def are_reconfigured(self) -> bool:
-        hosts = self._connected_hosts()
-        await gather_facts(self.run, hosts)
-        wanted, recorded = wanted_inputs(self._then, self._bundle.digest), read_recorded(self.run.home)
-        return all(recorded.get(host.name) == (wanted[host.name], self.run.facts_of(host).files_hash) for host in hosts)
+        return await have_files(self._then, self._connected_hosts(), self._bundle.digest)
 
 
 def _serving_units(host: HostSpec) -> list[str]:

@@ -17,6 +17,7 @@ from cluster.client.rest import ApiClient
 from inventory.model import HostSpec, Role
 from provisioner.actions.etcd.snapshot import SNAPSHOT, take_snapshot
 from provisioner.actions.execute import execute, log_actions
+from provisioner.actions.postconditions import have_release
 from provisioner.actions.upgrade.plan import (
     EtcdVersions,
     batches,
@@ -41,6 +42,7 @@ from provisioner.phases.configure_hosts import hosts_with_files
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.join_nodes import require_bird
 from provisioner.phases.push_bundle import ReleaseSender
+from provisioner.phases.settings.templates import templates_of
 from provisioner.phases.start_monitoring import require_prometheus
 from provisioner.releases import (
     begin_upgrade,
@@ -97,7 +99,8 @@ class Installation:
         before = builder.last
         for host in run.spec.hosts:
             unpack = Action(f"{host.name}/release", "unpack the release", host.name)
-            builder.add(unpack, step_for(self._sender.send, work.has_release, host), after=before)
+            step = Step(partial(self._sender.send, host), partial(have_release, run, [host], self._bundle.digest))
+            builder.add(unpack, step, after=before)
         current = releases_of([run.facts_of(host).release for host in run.spec.hosts])
         for batch in self._batches:
             before = builder.last
@@ -256,6 +259,7 @@ def check_components(run: Run, bundle: Bundle) -> None:
     # An unfinished upgrade can always be rolled back, as it is after a failed health check.
     if (state := read_release_state(run.home)) and not run.spec.federation:
         check_containerd(state.current.versions.containerd, bundle.versions.containerd)
+    templates_of(run, bundle.digest)  # raises if this machine cannot configure the release
     require_prometheus(run, bundle.digest)
     require_bird(run, bundle.digest)
 

@@ -5,6 +5,7 @@ import dataclasses
 from cluster.client.rest import ApiClient
 from inventory.model import HostSpec, Role
 from provisioner.actions.hooks import run_hook
+from provisioner.actions.postconditions import are_current
 from provisioner.actions.write_files import with_etcd_as_it_runs
 from provisioner.bundle.model import Bundle
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, ETCD_UNIT, LOG_SHIPPER_UNIT, HostFacts, units_of
@@ -47,10 +48,6 @@ class UpgradeSteps:
         self._client = client
         self._etcd_apart = etcd_apart
         self._files = BatchedFiles(self._install_run, bundle.digest)
-
-    async def has_release(self, host: HostSpec) -> bool:
-        await gather_facts(self._run, [host])
-        return self._digest in self._run.facts_of(host).releases
 
     async def upgrade_with_hook(self, host: HostSpec) -> None:
         if self._run.facts_of(host).release != self._digest:
@@ -111,10 +108,8 @@ class UpgradeSteps:
         await wait_api(moving, host)
 
     async def has_moved(self, host: HostSpec) -> bool:
-        await gather_facts(self._run, [host])
-        facts = self._run.facts_of(host)
-        unit = facts.unit(ETCD_UNIT)
-        return facts.etcd_release == self._digest and unit.active and not unit.stale
+        is_current = await are_current(self._run, host, (ETCD_UNIT,))
+        return is_current and self._run.facts_of(host).etcd_release == self._digest
 
 
 async def _restart_etcd(run: Run, host: HostSpec) -> None:

@@ -35,5 +35,5 @@ async def test_a_host_has_joined_when_all_of_its_services_run(
     monkeypatch.setattr(add, "gather_facts", known)
     for running, joined in ((NODE_UNITS, False), (units_of(host), True)):
         run.facts[host.name] = HostFacts(units={unit: UnitFacts(active=True) for unit in running})
-        _, step = add.Joining(run, UNBUILT, host, None, contextlib.AsyncExitStack(), files=None).services()
+        _, step = add.Joining(run, UNBUILT, host, None, contextlib.AsyncExitStack(), files=None, sender=None).services()
         assert await step.done() is joined

@@ -1,11 +1,15 @@
 """An upgrade is judged only by the checks that a host passed before it."""
 
+import itertools
+from unittest import mock
+
 import pytest
 
 from provisioner.actions.upgrade import steps
 from provisioner.bundle.model import Bundle
 from provisioner.errors import ProvisionError
-from provisioner.facts.host_facts import HostFacts
+from provisioner.facts.host_facts import HostFacts, UnitFacts
+from provisioner.phases import health_gate
 from provisioner.phases.health_gate import Check
 from tests.unit.provisioner.counted_work import run_of
 
@@ -49,3 +53,42 @@ async def test_other_checks_still_apply(upgrade_host):
 async def test_resumed_upgrade_does_not_excuse_a_fault_of_the_new_release(upgrade_host):
     with pytest.raises(ProvisionError, match="the Node fails"):
         await upgrade_host("new", {Check.NODE}, {Check.NODE})
+
+
+@pytest.fixture
+def restart_master(tmp_path, monkeypatch):
+    """Upgrade a master whose scheduler is running, or not, each time that its facts are read."""
+
+    async def restart_master(scheduler_states):
+        async def gather_facts(run, hosts):
+            units = {unit: UnitFacts(active=True) for unit in steps.CONTROL_PLANE_UNITS}
+            run.facts["dev-1"] = HostFacts(units=units | {"kube-scheduler": UnitFacts(active=next(scheduler_states))})
+
+        monkeypatch.setattr(health_gate, "gather_facts", gather_facts)
+        monkeypatch.setattr(steps.BatchedFiles, "install", mock.AsyncMock())
+        for name in (
+            "restart_member",
+            "start_control_plane",
+            "start_runtime",
+            "start_node_services",
+            "start_monitoring",
+        ):
+            monkeypatch.setattr(steps, name, mock.AsyncMock())
+        run = run_of(tmp_path, 1)
+        await steps.UpgradeSteps(run, Bundle("new"), None, etcd_apart=False).upgrade(run.spec.hosts[0])
+        return run.facts["dev-1"]
+
+    return restart_master
+
+
+async def test_upgrade_waits_for_a_scheduler_that_lost_its_lease(restart_master):
+    facts = await restart_master(iter([False, True]))
+
+    assert facts.unit("kube-scheduler").active
+
+
+async def test_scheduler_that_does_not_return_is_named(restart_master, monkeypatch):
+    monkeypatch.setattr(health_gate, "READY_TIMEOUT", 0.1)
+
+    with pytest.raises(ProvisionError, match=r"dev-1: services are not running.*journalctl -u kube-scheduler"):
+        await restart_master(itertools.repeat(False))
