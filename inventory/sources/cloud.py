@@ -23,10 +23,9 @@ from inventory.model import (
     Role,
     SshSettings,
 )
-from inventory.pools.hosts import with_pool_hosts
 from inventory.pools.model import NO_POOLS, MachineSettings, NodePools
 from inventory.sources.address_range import AddressRange
-from inventory.validate import validate
+from inventory.sources.provided import completed
 
 MAX_ZONES = 4
 """Each zone gets a quarter of the network."""
@@ -241,14 +240,9 @@ def cloud_cluster(
         else None,
         federation=federation,
     )
-    if federation:
-        spec = topology.with_federation_roles(spec)
-    else:
-        spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
-        spec = with_pool_hosts(spec, pools, lambda member: _host(member.name, -1 - member.slot, settings, key))
-    if errors := validate(spec):
-        raise InvalidInventoryError("command line", errors)
-    return spec
+    return completed(
+        spec, masters, etcd_members, pools, lambda member: _host(member.name, -1 - member.slot, settings, key)
+    )
 
 
 def is_control(host: HostSpec) -> bool:

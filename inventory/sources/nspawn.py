@@ -18,10 +18,9 @@ from inventory.model import (
     Provider,
     SshSettings,
 )
-from inventory.pools.hosts import with_pool_hosts
 from inventory.pools.model import NO_POOLS, NodePools, PoolMember
 from inventory.sources.cloud import TYPE_LABEL, ZONE_LABEL
-from inventory.validate import validate
+from inventory.sources.provided import completed
 
 FIRST_HOST = 11
 """Host number of the first machine's address: dev-1 is .11."""
@@ -44,6 +43,7 @@ def local_cluster(
     labels: Mapping[str, str] | None = None,
     network: NetworkSettings | None = None,
     pools: NodePools = NO_POOLS,
+    federation: FederationSettings | None = None,
 ) -> ClusterSpec:
     """
     Build the spec of a cluster of local machines.
@@ -58,6 +58,7 @@ def local_cluster(
         labels: Labels for every Node.
         network: Overrides the default network settings. Machines get an address of each of its IP families.
         pools: The node pools, whose members are added to `machines`.
+        federation: Set if the machines serve a federation.
 
     Raises:
         InvalidInventoryError: The options do not form a valid cluster.
@@ -69,49 +70,28 @@ def local_cluster(
     subnets = [
         subnet if service_network.version == 4 else ipv6_subnet(subnet) for service_network in network.service_networks
     ]
+    labels = labels or {}
+    can_hold_address = machines > 1 if federation else network.kube_proxy
     spec = ClusterSpec(
         name=name,
-        hosts=_machines(name, machines, subnets, key, labels or {}),
+        hosts=tuple(_machine(f"{name}-{n + 1}", FIRST_HOST + n, subnets, key, labels) for n in range(machines)),
         provider=Provider.LOCAL,
         network=network,
-        control_plane=ControlPlaneSettings(virtual_address=_last_address(subnets[0]) if network.kube_proxy else ""),
+        control_plane=ControlPlaneSettings(virtual_address=_last_address(subnets[0]) if can_hold_address else ""),
+        federation=federation,
     )
 
     def pool_host(member: PoolMember) -> HostSpec:
         own = {ZONE_LABEL: member.zone, TYPE_LABEL: next(iter(member.machine.instance_types), "")}
-        merged = {**(labels or {}), **{label: value for label, value in own.items() if value}}
+        merged = {**labels, **{label: value for label, value in own.items() if value}}
         return _machine(member.name, LAST_POOL_HOST - member.slot, subnets, key, merged)
 
-    spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
-    return _validated_spec(with_pool_hosts(spec, pools, pool_host))
-
-
-def local_federation(name: str, machines: int, subnet: str, key: str, settings: FederationSettings) -> ClusterSpec:
-    """Build the spec of a federation's control plane on local machines. Arguments and errors match `local_cluster`."""
-    if errors := topology.validate_counts(machines, None, None):
-        raise InvalidInventoryError("command line", errors)
-    address = _last_address(subnet) if machines > 1 else ""
-    spec = ClusterSpec(
-        name=name,
-        hosts=_machines(name, machines, [subnet], key, {}),
-        provider=Provider.LOCAL,
-        control_plane=ControlPlaneSettings(virtual_address=address),
-        federation=settings,
-    )
-    return _validated_spec(topology.with_federation_roles(spec))
+    return completed(spec, masters, etcd_members, pools, pool_host)
 
 
 def ipv6_subnet(subnet: str) -> str:
     """Return the unique local IPv6 subnet for an IPv4 subnet: 10.89.3.0/24 -> fd00:10:89:3::/64."""
     return f"fd00:{subnet.rpartition('.')[0].replace('.', ':')}::/64"
-
-
-def _machines(
-    name: str, machines: int, subnets: Sequence[str], key: str, labels: Mapping[str, str]
-) -> tuple[HostSpec, ...]:
-    return tuple(
-        _machine(f"{name}-{number + 1}", FIRST_HOST + number, subnets, key, labels) for number in range(machines)
-    )
 
 
 def _machine(name: str, number: int, subnets: Sequence[str], key: str, labels: Mapping[str, str]) -> HostSpec:
@@ -134,9 +114,3 @@ def _machine(name: str, number: int, subnets: Sequence[str], key: str, labels: M
 def _last_address(subnet: str) -> str:
     network = ipaddress.ip_network(subnet)
     return str(network[-2] if network.version == 4 else network[0x254])
-
-
-def _validated_spec(spec: ClusterSpec) -> ClusterSpec:
-    if errors := validate(spec):
-        raise InvalidInventoryError("command line", errors)
-    return spec

@@ -33,7 +33,7 @@ from inventory.pools.model import NO_POOLS, NodePool
 from inventory.resolved import resolved_inventory
 from inventory.settings.service_accounts import issuers_to_remember, with_earlier_issuers
 from inventory.sources.cloud import cloud_cluster
-from inventory.sources.nspawn import local_cluster, local_federation
+from inventory.sources.nspawn import local_cluster
 from inventory.validate import zone_problems
 from provisioner.actions.describe_cloud import NO_CLOUD, cloud_settings
 from provisioner.actions.immutable_fields import reject_immutable_changes, require_numbers
@@ -482,7 +482,7 @@ def _provided_machines(
             network=network,
         )
     if federation:
-        return local_federation(home.name, record.nodes, record.subnet, key, federation)
+        return local_cluster(home.name, record.nodes, record.subnet, key, federation=federation)
     return local_cluster(
         home.name,
         record.nodes,

@@ -11,7 +11,7 @@ import pytest
 
 from cluster.clock import utc_now
 from inventory.model import FederationSettings
-from inventory.sources.nspawn import local_federation
+from inventory.sources.nspawn import local_cluster
 from provisioner.ansible_runs import start_ansible
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.templates import PLAYBOOKS
@@ -36,7 +36,7 @@ OOM_SCORES = {
 
 async def requests_to_hosts(tmp_path: Path, features: Sequence[str] | None = None) -> dict[str, Any]:
     """Return the requests to a master, a federation's host and a worker. `features` are those of an old release."""
-    federation = local_federation("fed", 1, "10.89.4.0/24", "/key", FederationSettings(zone="fed.example.com"))
+    federation = local_cluster("fed", 1, "10.89.4.0/24", "/key", federation=FederationSettings(zone="fed.example.com"))
     runs = [run_of(tmp_path / "dev", 1), dataclasses.replace(run_of(tmp_path / "fed", 1), spec=federation)]
     runs.append(run_of(tmp_path / "metal", 2))
     unpacked = {} if features is None else {"r1": UNKNOWN_VERSIONS}

@@ -5,7 +5,7 @@ import pytest
 from inventory.errors import InvalidInventoryError
 from inventory.load import load_cluster
 from inventory.model import FederationSettings, Role, ZoneSettings
-from inventory.sources.nspawn import local_cluster, local_federation
+from inventory.sources.nspawn import local_cluster
 from provisioner.actions.describe import ClusterOptions, describe_options
 from provisioner.state import FEDERATION, ClusterHome
 
@@ -13,7 +13,7 @@ ZONE = FederationSettings(zone="fed.example.com")
 
 
 def test_three_hosts_are_a_quorum_and_share_an_address() -> None:
-    spec = local_federation("prod", 3, "10.89.4.0/24", "/key", ZONE)
+    spec = local_cluster("prod", 3, "10.89.4.0/24", "/key", federation=ZONE)
     roles = {Role.FEDERATION, Role.NAME_SERVER, Role.ETCD, Role.API_ADDRESS}
     assert {host.roles for host in spec.hosts} == {frozenset(roles)}
     assert spec.api_endpoint == "https://10.89.4.254:6443"
@@ -22,7 +22,7 @@ def test_three_hosts_are_a_quorum_and_share_an_address() -> None:
 
 
 def test_single_host_uses_an_embedded_store() -> None:
-    spec = local_federation("prod", 1, "10.89.4.0/24", "/key", ZONE)
+    spec = local_cluster("prod", 1, "10.89.4.0/24", "/key", federation=ZONE)
     assert spec.hosts[0].roles == {Role.FEDERATION, Role.NAME_SERVER}
     assert spec.api_endpoint == "https://10.89.4.11:6443"
 
@@ -37,12 +37,12 @@ def test_other_sizes_are_rejected(machines: int, why: str, tmp_path) -> None:
 @pytest.mark.parametrize("zone", ["", "com", "-x.example.com", "a..b", "x" * 64 + ".com", ".".join(["abcdefghi"] * 30)])
 def test_invalid_zone_is_rejected(zone: str) -> None:
     with pytest.raises(InvalidInventoryError, match="is not a valid DNS zone"):
-        local_federation("prod", 1, "10.89.4.0/24", "/key", FederationSettings(zone=zone))
+        local_cluster("prod", 1, "10.89.4.0/24", "/key", federation=FederationSettings(zone=zone))
 
 
 def test_hosts_are_not_name_servers_for_an_external_zone() -> None:
     elsewhere = FederationSettings(zone="fed.example.com", served=ZoneSettings(provider="route53"))
-    assert local_federation("prod", 1, "10.89.4.0/24", "/key", elsewhere).hosts[0].roles == {Role.FEDERATION}
+    assert local_cluster("prod", 1, "10.89.4.0/24", "/key", federation=elsewhere).hosts[0].roles == {Role.FEDERATION}
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,9 @@ def test_hosts_are_not_name_servers_for_an_external_zone() -> None:
 )
 def test_settings_that_are_unsafe_in_a_unit_are_rejected(served: ZoneSettings, why: str) -> None:
     with pytest.raises(InvalidInventoryError, match=why):
-        local_federation("p", 1, "10.89.4.0/24", "/key", FederationSettings(zone="fed.example.com", served=served))
+        local_cluster(
+            "p", 1, "10.89.4.0/24", "/key", federation=FederationSettings(zone="fed.example.com", served=served)
+        )
 
 
 def test_inventory_must_not_specify_a_clusters_roles() -> None:

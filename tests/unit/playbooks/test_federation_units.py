@@ -18,15 +18,15 @@ from federation.dns_server.__main__ import parse_flags
 from federation.dns_server.zone import FederationZone
 from inventory.ansible_export import cluster_variables
 from inventory.model import FederationSettings, ZoneSettings
-from inventory.sources.nspawn import local_federation
+from inventory.sources.nspawn import local_cluster
 
 TEMPLATES = pathlib.Path(playbooks.__path__[0]) / "roles" / "federation" / "templates"
 
 
 def command(unit: str, served: ZoneSettings, api_name: str = "", **keys: str) -> list[str]:
     """Return the unit's command line as a list of arguments."""
-    spec = local_federation(
-        "prod", 3, "10.89.4.0/24", "/key", FederationSettings(zone="fed.example.com", served=served)
+    spec = local_cluster(
+        "prod", 3, "10.89.4.0/24", "/key", federation=FederationSettings(zone="fed.example.com", served=served)
     )
     spec = dataclasses.replace(spec, control_plane=dataclasses.replace(spec.control_plane, load_balancer=api_name))
     host = {"name": spec.hosts[0].name, "address": spec.hosts[0].address, "ports": spec.hosts[0].ports}

@@ -15,7 +15,7 @@ from cluster.pki.renew_on_host import renew_due
 from cluster.pki.revoke import revoked_serials
 from cluster.store import encryption_config
 from inventory.model import ClusterSpec, ControlPlaneSettings, FederationSettings, Role
-from inventory.sources.nspawn import local_cluster, local_federation
+from inventory.sources.nspawn import local_cluster
 from provisioner.actions.status.model import HostStatus
 from provisioner.actions.status.read import add_certificate_status
 from provisioner.errors import ProvisionError
@@ -116,7 +116,7 @@ def test_key_without_its_certificate_is_reissued(spec: ClusterSpec, tmp_path: pa
 
 
 def test_federation_hosts_get_their_files_and_only_the_agent_signing_ca_key(tmp_path: pathlib.Path) -> None:
-    federation = local_federation("prod", 3, "10.89.0.0/24", "/key", FederationSettings(zone="fed.example.com"))
+    federation = local_cluster("prod", 3, "10.89.0.0/24", "/key", federation=FederationSettings(zone="fed.example.com"))
     issue_certificates(federation, tmp_path, NOW)
     assert pending_certificates(federation, tmp_path, NOW) == []
 

@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from inventory.model import ClusterSpec, FederationSettings
-from inventory.sources.nspawn import local_cluster, local_federation
+from inventory.sources.nspawn import local_cluster
 from provisioner.bundle.versions import ReleaseVersions
 from provisioner.facts.host_facts import HostFacts, UnitFacts, units_of
 from provisioner.machines.base import MachineState
@@ -68,7 +68,7 @@ def test_phases_of_a_fresh_cluster_come_in_order(spec: ClusterSpec) -> None:
 
 
 def test_phases_of_a_fresh_federation_end_with_its_name_servers() -> None:
-    federation = local_federation("prod", 3, "10.89.0.0/24", "/key", FederationSettings(zone="fed.example.com"))
+    federation = local_cluster("prod", 3, "10.89.0.0/24", "/key", federation=FederationSettings(zone="fed.example.com"))
     assert make_plan(federation, finished(federation)) == ()
 
     plan = make_plan(federation, dataclasses.replace(finished(federation), facts={}))

@@ -6,7 +6,7 @@ import pytest
 
 from cluster.snapshots.seal import SnapshotLabel, public_key, sealed
 from inventory.model import FederationSettings
-from inventory.sources.nspawn import local_cluster, local_federation
+from inventory.sources.nspawn import local_cluster
 from provisioner.actions import describe
 from provisioner.actions.etcd.restore import BUMP, bump, without_hosts
 from provisioner.actions.etcd.restore_on_new_hosts import has_begun, kept_workers, planned_move
@@ -61,7 +61,7 @@ def test_nothing_is_stopped_before_every_member_has_the_snapshot() -> None:
 
 
 def test_federation_services_are_stopped_and_started_like_masters() -> None:
-    spec = local_federation("fed", 3, "10.89.0.0/24", "/key", FederationSettings(zone="fed.example.com"))
+    spec = local_cluster("fed", 3, "10.89.0.0/24", "/key", federation=FederationSettings(zone="fed.example.com"))
     plan = plan_restore(without_hosts(spec, []), "fed.snapshot")
     stop = next(action for action in plan if action.id == "control-plane/stop")
     assert (stop.what, len(stop.after)) == ("stop the control plane on 3 masters", 3)
