@@ -16,6 +16,7 @@ import struct
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 
@@ -100,21 +101,15 @@ def ping(address: str, size: int, tries: int) -> "float | None":
 
 
 def call(request: "dict[str, Any]") -> "list[dict[str, Any]]":
-    results: list[dict[str, Any]] = [{} for _ in request["targets"]]
-
-    def probe(index: int) -> None:
-        target, end = request["targets"][index], time.monotonic() + request["seconds"]
+    def probe(target: "dict[str, Any]") -> "dict[str, Any]":
+        end = time.monotonic() + request["seconds"]
         closed = [port for port in target["ports"] if not reaches(target["address"], port, end)]
         small = ping(target["address"], 84, 3)
         large = ping(target["address"], target["size"], 3)
-        results[index] = {"closed": closed, "seconds": small, "full_mtu": large is not None}
+        return {"closed": closed, "seconds": small, "full_mtu": large is not None}
 
-    threads = [threading.Thread(target=probe, args=(index,)) for index in range(len(results))]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    return results
+    with ThreadPoolExecutor(len(request["targets"])) as pool:
+        return list(pool.map(probe, request["targets"]))
 
 
 if __name__ == "__main__":

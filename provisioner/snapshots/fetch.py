@@ -4,7 +4,7 @@ import asyncio
 import os
 import queue
 import tempfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from provisioner.errors import ProvisionError
@@ -67,7 +67,7 @@ async def fetch_file(
 
 def _write(target: Path, through: Through, pieces: "queue.Queue[bytes | None]") -> Path:
     """Write the chunks to a temporary file and return its path. Runs in a thread."""
-    arriving = _until_end(pieces)
+    arriving = iter(pieces.get, None)
     with tempfile.NamedTemporaryFile(dir=target.parent, prefix=f".{target.name}.", delete=False) as file:
         try:
             for part in through(arriving):
@@ -80,8 +80,3 @@ def _write(target: Path, through: Through, pieces: "queue.Queue[bytes | None]") 
                 continue
             raise
     return Path(file.name)
-
-
-def _until_end(pieces: "queue.Queue[bytes | None]") -> Iterator[bytes]:
-    while (piece := pieces.get()) is not None:
-        yield piece

@@ -16,6 +16,7 @@ import re
 import socket
 import ssl
 import subprocess
+from pathlib import Path
 
 UNITS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy")
 _TREES = ("/etc/kubernetes/pki", "/etc/cni/net.d")
@@ -78,20 +79,19 @@ def accepted_ciphers(port: int) -> dict[str, str]:
         return {"error": str(error)}
 
 
-def _read(path: str) -> bytes:
-    with open(path, "rb") as file:
-        return file.read()
-
-
 def service(unit: str, process: str, unit_files: list[str]) -> dict[str, object]:
-    flags = flags_in(_read(f"/proc/{process}/cmdline").decode().rstrip("\0").split("\0"))
+    flags = flags_in(Path(f"/proc/{process}/cmdline").read_bytes().decode().rstrip("\0").split("\0"))
     files = {name: path for name, path in flags.items() if os.path.isfile(path)}
-    encryption = _read(files["encryption-provider-config"]) if "encryption-provider-config" in files else b""
+    encryption = (
+        Path(files["encryption-provider-config"]).read_bytes() if "encryption-provider-config" in files else b""
+    )
     return {
         "flags": flags,
         "unit_files": unit_files,
-        "contents": {name: _read(files[name]).decode() for name in _READ if name in files},
-        "hashes": {name: hashlib.sha256(_read(files[name])).hexdigest() for name in _HASHED if name in files},
+        "contents": {name: Path(files[name]).read_bytes().decode() for name in _READ if name in files},
+        "hashes": {
+            name: hashlib.sha256(Path(files[name]).read_bytes()).hexdigest() for name in _HASHED if name in files
+        },
         "providers": re.findall(r"\b(aescbc|aesgcm|secretbox|kms|identity)\"?:", encryption.decode()),
         "ciphers": accepted_ciphers(_TLS_PORTS[unit]) if unit in _TLS_PORTS else {},
     }
