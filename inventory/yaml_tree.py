@@ -6,7 +6,7 @@ because PyYAML's recursive C composer crashes on 60 kB of `[`, and nested aliase
 """
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import yaml
 
@@ -39,20 +39,15 @@ class Document:
 
 def parse(text: str) -> Document:
     """Parse a document. Invalid input is reported in `faults` instead of raising; a malformed document has no value."""
-    document = Document()
     if fault := _unsafe(text):
-        document.faults.append(fault)
-        return document
+        return Document(faults=[fault])
     try:
         node = yaml.compose(text, Loader=yaml.CSafeLoader)
     except (yaml.YAMLError, ValueError) as error:
-        document.faults.append(_syntax_error(error))
-        return document
+        return Document(faults=[_syntax_error(error)])
     if node is None:
-        document.faults.append(FieldError((), "the file is empty", 1, 1))
-        return document
-    _Builder(document).build(node)
-    return document
+        return Document(faults=[FieldError((), "the file is empty", 1, 1)])
+    return _Builder().build(node)
 
 
 def to_yaml(value: Value) -> str:
@@ -99,14 +94,13 @@ def _syntax_error(error: Exception) -> FieldError:
 class _Builder:
     """Converts the nodes of one document. Counts the values it creates, because an alias is expanded at every use."""
 
-    def __init__(self, document: Document) -> None:
-        self._document = document
+    def __init__(self) -> None:
+        self._document = Document()
         self._values = 0
 
-    def build(self, root: yaml.Node) -> None:
-        self._document.value = self._value(root, ())
-        if self._values > MAX_VALUES:
-            self._document.value = None
+    def build(self, root: yaml.Node) -> Document:
+        value = self._value(root, ())
+        return replace(self._document, value=None if self._values > MAX_VALUES else value)
 
     def _add_error(self, path: Path, node: yaml.Node, message: str) -> None:
         mark = node.start_mark

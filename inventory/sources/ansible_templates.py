@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 from inventory.sources.ansible_inventory import ENCRYPTED, UNSAFE
 from inventory.yaml_tree import MAX_BYTES, MAX_DEPTH
@@ -15,25 +15,16 @@ class TemplateError(Exception):
     """The value cannot be determined without running Ansible."""
 
 
-class Expanded(NamedTuple):
-    value: Any
-    names: set[str]
-    """The variables that the value was made from."""
+class Expansion:
+    """Expands a value within one limit on its size. `names` are the variables that it was made from."""
 
-
-def expand(name: str, variables: Mapping[str, Any]) -> Expanded:
-    """Return the value of a variable. Raises TemplateError."""
-    expansion = _Expansion(variables)
-    return Expanded(expansion.variable(name, ()), expansion.names)
-
-
-class _Expansion:
     def __init__(self, variables: Mapping[str, Any]) -> None:
         self.names: set[str] = set()
         self._variables = variables
         self._size = 0
 
-    def variable(self, name: str, through: tuple[str, ...]) -> Any:
+    def variable(self, name: str, through: tuple[str, ...] = ()) -> Any:
+        """Return the value of a variable. Raises TemplateError."""
         if name not in self._variables:
             raise TemplateError(f"refers to the variable {name}, which the inventory does not set for this host")
         if name in through:

@@ -7,7 +7,7 @@ from typing import Any
 from inventory.errors import FieldError
 from inventory.sources.ansible_files import VariableFiles
 from inventory.sources.ansible_inventory import UNSAFE, AnsibleInventory, ReadText
-from inventory.sources.ansible_templates import TemplateError, expand
+from inventory.sources.ansible_templates import Expansion, TemplateError
 
 
 class HostVariables:
@@ -87,10 +87,11 @@ class HostVariables:
         return self._variables[host]
 
     def _expanded(self, host: str, name: str, variables: Mapping[str, Any]) -> Any:
+        expansion = Expansion(variables)
         try:
-            value, names = expand(name, variables)
+            value = expansion.variable(name)
         except TemplateError as error:
             self._errors.append(FieldError((name,), str(error)))
             return None
-        self._used[host] |= names
+        self._used[host] |= expansion.names
         return value

@@ -4,7 +4,7 @@ import dataclasses
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from inventory import fields
 from inventory.errors import FieldError, InvalidInventoryError
@@ -36,18 +36,13 @@ _HOST_SETTINGS = [name for name in fields.HOST if name in fields.CLUSTER and nam
 """The fields that have the same meaning for the cluster and for a host."""
 
 
-class Converted(NamedTuple):
-    document: dict[str, Any]
-    warnings: tuple[str, ...]
-
-
-def convert(text: str, source: str, file: Path, read: ReadText) -> Converted:
-    """Convert the text of `file`, with the group_vars and host_vars next to it. Raises InvalidInventoryError."""
+def convert(text: str, source: str, file: Path, read: ReadText) -> tuple[dict[str, Any], tuple[str, ...]]:
+    """Convert `file`, with its group_vars and host_vars, to a document and warnings. Raises InvalidInventoryError."""
     conversion = _Conversion(_with_implied_groups(read_ansible_inventory(text, source)), file, read)
     document = conversion.document()
     if conversion.errors:
         raise InvalidInventoryError(source, dict.fromkeys(conversion.errors))
-    return Converted(document, conversion.warnings())
+    return document, conversion.warnings()
 
 
 def _with_implied_groups(inventory: AnsibleInventory) -> AnsibleInventory:

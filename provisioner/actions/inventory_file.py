@@ -67,11 +67,12 @@ def read_inventory(path: Path | InventoryFile) -> InventoryFile:
     """
     if isinstance(path, InventoryFile):
         return path
-    file = _read_text(inventory_file_in(path) if path.is_dir() else path)
+    chosen = inventory_file_in(path) if path.is_dir() else path
+    file = InventoryFile(_read_text(chosen), str(chosen.absolute()))
     if path.is_dir():
-        file = dataclasses.replace(file, warnings=unread_in_directory(Path(file.source), file.text, _text_of))
+        file = dataclasses.replace(file, warnings=unread_in_directory(Path(file.source), file.text, _read_text))
     if is_ansible_inventory(file.text):
-        converted, warnings = kubespray.convert(file.text, file.shown, Path(file.source), _text_of)
+        converted, warnings = kubespray.convert(file.text, file.shown, Path(file.source), _read_text)
         text = GENERATED + _dump(with_canonical_case(converted))
         return InventoryFile(text, file.source, warnings=(*file.warnings, *warnings))
     document = parse(file.text)
@@ -135,18 +136,14 @@ def _dump(document: Mapping[str, Any]) -> str:
     return json.dumps(document, indent=1, ensure_ascii=False, default=str) + "\n"
 
 
-def _text_of(path: Path) -> str:
-    return _read_text(path).text
-
-
-def _read_text(path: Path) -> InventoryFile:
+def _read_text(path: Path) -> str:
     try:
         with path.open("rb") as file:
             data = file.read(MAX_BYTES + 1)
     except OSError as error:
         raise InvalidInventoryError(str(path), [FieldError((), f"cannot read the file: {error.strerror}")]) from error
     try:
-        return InventoryFile(text_file.decode(data), str(path.absolute()))
+        return text_file.decode(data)
     except text_file.TextError as error:
         raise InvalidInventoryError(str(path), [FieldError((), error.why, error.line, 1)]) from error
 

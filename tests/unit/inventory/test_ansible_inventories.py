@@ -14,7 +14,7 @@ from inventory import fields
 from inventory.errors import InvalidInventoryError
 from inventory.model import ClusterSpec
 from inventory.sources.ansible_inventory import is_ansible_inventory
-from inventory.sources.ansible_templates import TemplateError, expand
+from inventory.sources.ansible_templates import Expansion, TemplateError
 from inventory.sources.kubespray_ignored import EQUIVALENTS
 from provisioner.actions.describe import ClusterOptions, describe_options
 from provisioner.actions.inventory_file import read_inventory
@@ -268,7 +268,7 @@ def test_references_and_comma_separated_lists(tmp_path) -> None:
 )
 def test_references_that_cannot_be_replaced(variables: dict, message: str) -> None:
     with pytest.raises(TemplateError, match=message):
-        expand("a", variables)
+        Expansion(variables).variable("a")
 
 
 def test_the_precedence_of_variables_is_that_of_ansible_inventory(tmp_path) -> None:
