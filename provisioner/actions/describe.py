@@ -248,11 +248,12 @@ def _require_provider(
             next_step="Remove them, also from `machines` in the inventory, or add --provider aws.",
         )
     if known and known.provider != provider:
-        raise InventoryError(
-            f"{home.kind} {home.name} cannot change its provider",
-            why=f"it is {known.provider}, but you requested {provider}",
-            next_step=f"Choose another name, or run `{home.command('destroy')}` first.",
-        )
+        raise _cannot_change(home, "provider", f"it is {known.provider}, but you requested {provider}")
+
+
+def _cannot_change(home: ClusterHome, what: str, why: str) -> InventoryError:
+    next_step = f"Choose another name, or run `{home.command('destroy')}` first."
+    return InventoryError(f"{home.kind} {home.name} cannot change its {what}", why=why, next_step=next_step)
 
 
 def _with_pools(home: ClusterHome, record: ClusterRecord, pools: Sequence[NodePool]) -> ClusterRecord:
@@ -315,11 +316,7 @@ def _dns_zone(home: ClusterHome, known: ClusterRecord | None, options: ClusterOp
             raise InvalidInventoryError("command line", errors)
         return wanted
     if wanted and wanted != known.dns_zone:
-        raise InventoryError(
-            f"federation {home.name} cannot change its zone",
-            why=f"it is {known.dns_zone}, but you requested {wanted}",
-            next_step=f"Choose another name, or run `{home.command('destroy')}` first.",
-        )
+        raise _cannot_change(home, "zone", f"it is {known.dns_zone}, but you requested {wanted}")
     return known.dns_zone
 
 
@@ -400,11 +397,8 @@ def _local_subnet(home: ClusterHome, known: ClusterRecord | None, networks: Netw
     if (current := describe_record(home, known).network).families == networks.families and (
         current.service_networks != networks.service_networks or current.pod_networks != networks.pod_networks
     ):
-        raise InventoryError(
-            f"cluster {home.name} cannot change its networks",
-            why=f"it uses {current.service_cidr} for Services and {current.pod_cidr} for Pods",
-            next_step=f"Choose another name, or run `{home.command('destroy')}` first.",
-        )
+        why = f"it uses {current.service_cidr} for Services and {current.pod_cidr} for Pods"
+        raise _cannot_change(home, "networks", why)
     return known.subnet
 
 

@@ -44,10 +44,12 @@ def cloud_settings(
         profile=options.profile or known.cloud.profile,
         provider_options=changed_options(cloud.options, known.cloud.provider_options, options.provider_options),
     )
-    if options.control_role == NONE and settings.control_role == MADE and not _has_role(home):
+    # Credentials that cannot create roles may not be able to query them. Rejected requests are not in the journal.
+    created = [entry.name for entry in Journal(home.journal).entries() if entry.kind == "cloud"]
+    if options.control_role == NONE and settings.control_role == MADE and "role" not in created:
         settings = dataclasses.replace(settings, control_role="")
     settings = _with_admins(home, cloud, settings, options)
-    if not known.quorum_formed and not _has_machines(home):
+    if not known.quorum_formed and not any(name.startswith(f"{MACHINE}/") for name in created):
         settings = _with_other_machines(cloud, settings, options)
     else:
         if options.instance_types[:1] == (settings.instance_type,):
@@ -161,20 +163,6 @@ def _reject_unsupported_options(cloud: CloudDescriptor, options: CloudOptions) -
             why=supporters(lacking),
             next_step="Remove it.",
         )
-
-
-def _has_role(home: ClusterHome) -> bool:
-    """
-    Return whether role creation was journaled. Credentials that cannot create roles may not be able to query them.
-    """
-    return any(entry.kind == "cloud" and entry.name == "role" for entry in Journal(home.journal).entries())
-
-
-def _has_machines(home: ClusterHome) -> bool:
-    """Return whether a machine may exist. Requests that the cloud rejected are not in the journal."""
-    return any(
-        entry.kind == "cloud" and entry.name.startswith(f"{MACHINE}/") for entry in Journal(home.journal).entries()
-    )
 
 
 def _with_other_machines(cloud: CloudDescriptor, current: CloudSettings, options: CloudOptions) -> CloudSettings:

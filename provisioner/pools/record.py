@@ -7,6 +7,7 @@ from typing import TypeVar
 from inventory.pools.model import MemberState, NodePools
 from inventory.sources.cloud import pool_slots
 from inventory.sources.nspawn import POOL_SLOTS
+from inventory.sources.placement import with_preferred_placement
 from provisioner.pools.steps import PoolContext, is_settled, new_member, with_members, without_members
 from provisioner.state import ClusterRecord
 
@@ -34,13 +35,10 @@ def with_pools(record: ClusterRecord, pools: NodePools) -> ClusterRecord:
         return {name: value for name, value in by_host.items() if name not in gone}
 
     cloud = record.cloud and dataclasses.replace(
-        record.cloud,
+        with_preferred_placement(record.cloud, gone),
         machine_of_host={member.name: member.machine for member in pools.members},
         home_of_host=remaining(record.cloud.home_of_host) | {member.name: member.zone for member in pools.members},
-        zone_of_host=remaining(record.cloud.zone_of_host),
-        type_of_host=remaining(record.cloud.type_of_host),
         address_of_host=remaining(record.cloud.address_of_host),
-        full_price=tuple(name for name in record.cloud.full_price if name not in gone),
     )
     return dataclasses.replace(record, pools=pools, cloud=cloud, roles=remaining(record.roles))
 
