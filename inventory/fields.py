@@ -10,7 +10,7 @@ from typing import Final
 
 from inventory.field import Change, Field as Field, fields_of
 from inventory.machine_fields import MACHINES
-from inventory.model import ClusterSpec, PublicPorts, SshSettings
+from inventory.model import ClusterSpec, ComponentDownload, PublicPorts, SshSettings
 from inventory.patterns import LABEL_PATTERN
 from inventory.pool_fields import POOLS
 from inventory.settings import fields as settings
@@ -89,23 +89,7 @@ HOOKS: Final[Mapping[str, Field]] = {
     for moment in ("before", "after")
 }
 
-DOWNLOAD: Final[Mapping[str, Field]] = {
-    "url": Field(
-        kind="string",
-        required=True,
-        pattern=r"(https?|file)://\S+",
-        pattern_help="an http, https or file URL",
-        hidden="url",
-        description="Where the operator's machine downloads the file.",
-    ),
-    "sha256": Field(
-        kind="string",
-        required=True,
-        pattern=r"[0-9a-fA-F]{64}",
-        pattern_help="64 hexadecimal digits",
-        description="The checksum of the file.",
-    ),
-}
+DOWNLOAD: Final = fields_of(ComponentDownload)
 
 
 def _component(description: str, pattern: str, oldest: str) -> Field:

@@ -1,12 +1,12 @@
 """Load an inventory whose machines Hanse creates: the provider supplies hosts, and the file their settings. Pure."""
 
 import dataclasses
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from inventory import fields, topology
 from inventory.edits import Edits
-from inventory.errors import FieldError, InvalidInventoryError, did_you_mean
+from inventory.errors import FieldError, InvalidInventoryError, Problems, did_you_mean, field_errors
 from inventory.load import build_spec, checked_document, with_positions
 from inventory.load_pools import checked_pools
 from inventory.model import ClusterSpec, HostSpec, NetworkSettings, PodNetwork, Role
@@ -67,7 +67,7 @@ def load_machines(
             _raise(error.faults, source, document)
         raise
     errors = [
-        *_unsupported(provided, values, on_hypervisor),
+        *field_errors(_unsupported(provided, values, on_hypervisor)),
         *settings.reference_errors(values, is_federation=bool(provided.federation)),
     ]
     hosts = []
@@ -144,23 +144,21 @@ def _without_host(error: FieldError) -> FieldError:
     return dataclasses.replace(error, path=error.path[2:]) if is_of_host else error
 
 
-def _unsupported(provided: ClusterSpec, values: Mapping[str, Any], on_hypervisor: bool) -> Iterator[FieldError]:
+def _unsupported(provided: ClusterSpec, values: Mapping[str, Any], on_hypervisor: bool) -> Problems:
     """Report the settings that the provider determines, and those that a cloud's network cannot carry."""
     plane, network = values.get("control_plane", {}), values.get("network", {})
     if "ssh" in values:
-        yield FieldError(("ssh",), "Hanse creates the login of its machines; remove this key")
+        yield ("ssh",), "Hanse creates the login of its machines; remove this key"
     if plane.get("virtual_address"):
-        yield FieldError(
-            ("control_plane", "virtual_address"), "the provider assigns the API's address; remove this key"
-        )
+        yield ("control_plane", "virtual_address"), "the provider assigns the API's address; remove this key"
     if on_hypervisor or not provided.provider.is_cloud:
         return
     if plane.get("load_balancer"):
-        yield FieldError(("control_plane", "load_balancer"), "the cloud provides it; use `extra_names` for other names")
+        yield ("control_plane", "load_balancer"), "the cloud provides it; use `extra_names` for other names"
     why = "a cloud routes only the addresses that it assigned"
     if network.get("pod_network") == PodNetwork.HOST_ROUTES:
-        yield FieldError(("network", "pod_network"), f"{why}; use vxlan")
+        yield ("network", "pod_network"), f"{why}; use vxlan"
     if network.get("load_balancer_addresses"):
-        yield FieldError(("network", "load_balancer_addresses"), f"{why}; remove this key")
+        yield ("network", "load_balancer_addresses"), f"{why}; remove this key"
     if "bgp" in values:
-        yield FieldError(("bgp",), f"{why}; remove this key")
+        yield ("bgp",), f"{why}; remove this key"

@@ -552,8 +552,18 @@ class ComponentDownload:
     """The file of an upstream build for one architecture."""
 
     architecture: str
-    url: str
-    sha256: str
+    url: Annotated[
+        str,
+        setting(
+            "Where the operator's machine downloads the file.",
+            pattern=r"(https?|file)://\S+",
+            pattern_help="an http, https or file URL",
+            hidden="url",
+        ),
+    ]
+    sha256: Annotated[
+        str, setting("The checksum of the file.", pattern=r"[0-9a-fA-F]{64}", pattern_help="64 hexadecimal digits")
+    ]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
