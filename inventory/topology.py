@@ -69,15 +69,8 @@ def default_roles(machines: int, masters: int | None = None, etcd_members: int |
     """Return the roles of each machine in order. The counts must be valid."""
     masters = default_masters(machines) if masters is None else masters
     members = default_etcd_members(machines, masters) if etcd_members is None else etcd_members
-    roles = []
-    for number in range(machines):
-        host_roles = {Role.NODE}
-        if number < masters:
-            host_roles.add(Role.CONTROL_PLANE)
-        if number < members:
-            host_roles.add(Role.ETCD)
-        roles.append(frozenset(host_roles))
-    return roles
+    counts = {Role.NODE: machines, Role.CONTROL_PLANE: masters, Role.ETCD: members}
+    return [frozenset(role for role, count in counts.items() if number < count) for number in range(machines)]
 
 
 def with_default_roles(

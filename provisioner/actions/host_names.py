@@ -42,32 +42,26 @@ def with_addresses(
     if parsed.faults or not isinstance(document, dict) or not isinstance(document.get("hosts"), list):
         return file
     folder = Path(file.source).parent / Path(str(document.get("base_directory") or "")).expanduser()
-    resolver = _Resolver(folder, document.get("ssh") or {}, known, access, warn)
+    addresses = {(host.name, host.reached_at, host.ssh.port): host.address for host in known}
+    resolver = _Resolver(folder, document.get("ssh") or {}, addresses, access, warn)
     with ThreadPoolExecutor(_MAX_LOGINS) as pool:
         hosts = list(pool.map(resolver.resolved, document["hosts"]))
     return file if hosts == document["hosts"] else file.rewritten({**document, "hosts": hosts})
 
 
+@dataclasses.dataclass(frozen=True, slots=True)
 class _Resolver:
-    def __init__(
-        self,
-        folder: Path,
-        defaults: Any,
-        known: Sequence[HostSpec],
-        access: SshAccess | None,
-        warn: Callable[[str], None],
-    ) -> None:
-        self._folder = folder
-        self._defaults = defaults
-        self._known = {(host.name, host.reached_at, host.ssh.port): host.address for host in known}
-        self._access = access
-        self._warn = warn
+    folder: Path
+    defaults: Any
+    known: Mapping[tuple[str, str, int], str]
+    access: SshAccess | None
+    warn: Callable[[str], None]
 
     def resolved(self, host: Any) -> Any:
         own = host.get("ssh") or {} if isinstance(host, dict) else None
-        if not isinstance(own, dict) or not isinstance(self._defaults, dict) or not isinstance(host.get("name"), str):
+        if not isinstance(own, dict) or not isinstance(self.defaults, dict) or not isinstance(host.get("name"), str):
             return host
-        ssh, address = {**self._defaults, **own}, host.get("address")
+        ssh, address = {**self.defaults, **own}, host.get("address")
         target = ssh.get("address") or address or host["name"]
         if _is_name(address) and target != address:  # the other hosts use one name, and the operator another address
             address = self._look_up(address) or address
@@ -85,7 +79,7 @@ class _Resolver:
             own = {**{key: value for key, value in configured.items() if key not in ssh}, **own}
             ssh = {**configured, **ssh}
         # Only the bastion has to know the name of a host behind it.
-        is_remote_name = _is_name(target) and bool(ssh.get("bastion")) and self._access is not None
+        is_remote_name = _is_name(target) and bool(ssh.get("bastion")) and self.access is not None
         reached_at = "" if is_remote_name else self._look_up(target) if _is_name(target) else target
         if not is_remote_name and not _is_address(reached_at):
             return host
@@ -113,19 +107,19 @@ class _Resolver:
         try:
             address_infos = socket.getaddrinfo(name, None, socket.AF_INET, socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
-            self._warn(f"warning: cannot resolve {name} to an IPv4 address: {error}")
+            self.warn(f"warning: cannot resolve {name} to an IPv4 address: {error}")
             return ""
         return str(min(ipaddress.IPv4Address(entry[4][0]) for entry in address_infos))
 
     def _discover(self, name: str, target: str, ssh: Mapping[str, Any]) -> str:
         settings = SshSettings(**{key: value for key, value in ssh.items() if key in SSH and value is not None})
-        if address := self._known.get((name, target, settings.port)):
+        if address := self.known.get((name, target, settings.port)):
             return address
-        if self._access is None:
+        if self.access is None:
             return target
-        key = settings.key and str(self._folder / Path(settings.key).expanduser())
+        key = settings.key and str(self.folder / Path(settings.key).expanduser())
         settings = with_own_login(dataclasses.replace(settings, key=key, address=""))
-        return local_address(HostSpec(name=name, address=target, ssh=settings), self._access)
+        return local_address(HostSpec(name=name, address=target, ssh=settings), self.access)
 
 
 def _is_name(value: Any) -> bool:
