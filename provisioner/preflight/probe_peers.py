@@ -10,7 +10,7 @@ This script runs on a host and needs only the standard library. It sends packets
 import contextlib
 import json
 import os
-import selectors
+import select
 import socket
 import struct
 import sys
@@ -21,38 +21,26 @@ from typing import Any
 
 
 def listen(request: "dict[str, Any]") -> None:
-    sockets = []
-    for port in request["ports"]:
-        family = socket.AF_INET6 if ":" in request["address"] else socket.AF_INET
-        sock = socket.socket(family, socket.SOCK_STREAM)
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sockets.append(sock)
-        with contextlib.suppress(OSError):  # another program has the port and accepts the probes
-            sock.bind((request["address"], port))
-            sock.listen(64)
-    chosen = selectors.DefaultSelector()
-    for sock in sockets:
-        chosen.register(sock, selectors.EVENT_READ)
+    family = socket.AF_INET6 if ":" in request["address"] else socket.AF_INET
     end = time.monotonic() + request["seconds"]
-    while (left := end - time.monotonic()) > 0:
-        for key, _ in chosen.select(left):
-            assert isinstance(key.fileobj, socket.socket)  # noqa: S101 - nothing else was registered
-            key.fileobj.accept()[0].close()
-    for sock in sockets:
-        sock.close()
+    with contextlib.ExitStack() as stack:
+        sockets = []
+        for port in request["ports"]:
+            with contextlib.suppress(OSError):  # another program has the port and accepts the probes
+                sockets.append(stack.enter_context(socket.create_server((request["address"], port), family=family)))
+        while (left := end - time.monotonic()) > 0:
+            for ready in select.select(sockets, [], [], left)[0]:
+                ready.accept()[0].close()
 
 
 def reaches(address: str, port: int, end: float) -> bool:
     while True:
         try:
             socket.create_connection((address, port), timeout=max(0.1, min(1.0, end - time.monotonic()))).close()
-        except ConnectionRefusedError:  # the listener may not have started yet
+        except OSError:  # the listener may not have started yet
             if time.monotonic() > end:
                 return False
             time.sleep(0.05)
-        except OSError:
-            if time.monotonic() > end:
-                return False
         else:
             return True
 

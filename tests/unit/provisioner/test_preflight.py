@@ -294,6 +294,15 @@ def test_probes_tell_open_ports_from_closed_ones() -> None:
     assert result["full_mtu"] or result["seconds"] is None  # without permission to ping, there is no reply
 
 
+def test_listener_leaves_out_a_port_that_another_program_has() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = other.getsockname()[1]
+
+        probe_peers.listen({"ports": [port], "address": "127.0.0.1", "seconds": 0.05})
+
+        assert probe_peers.reaches("127.0.0.1", port, 0.0)
+
+
 @pytest.mark.parametrize(
     ("os_id", "version", "supported"),
     [
