@@ -95,28 +95,21 @@ def _inodes(subject: Subject) -> Iterator[str]:
             return
 
 
-def _fsync(subject: Subject) -> float | None:
-    latency = subject.examined["fsync"].get("/var/lib/etcd") if subject.host.has(Role.ETCD) else 0.0
-    return None if latency is None else float(latency)
-
-
 @CHECKS.register("disk.fsync", "etcd's disk is fast", "Put /var/lib/etcd on a faster disk.", WARNING)
 def _slow_fsync(subject: Subject) -> Iterator[str]:
-    seconds = _fsync(subject)
-    if seconds is not None and SLOW_FSYNC < seconds <= UNUSABLE_FSYNC:
+    if subject.host.has(Role.ETCD) and SLOW_FSYNC < (seconds := subject.examined["fsync"] or 0) <= UNUSABLE_FSYNC:
         yield f"fsync in /var/lib/etcd takes {seconds * 1000:.0f} ms; etcd recommends 10 ms"
 
 
 @CHECKS.register("disk.fsync-hopeless", "etcd's disk is usable", "Put /var/lib/etcd on a faster disk.")
 def _unusable_fsync(subject: Subject) -> Iterator[str]:
-    seconds = _fsync(subject)
-    if seconds is not None and seconds > UNUSABLE_FSYNC:
+    if subject.host.has(Role.ETCD) and (seconds := subject.examined["fsync"] or 0) > UNUSABLE_FSYNC:
         yield f"fsync in /var/lib/etcd takes {seconds:.1f} s; etcd would keep losing its leader"
 
 
 @CHECKS.register("disk.etcd-written", "etcd's disk is writable", "Check the disk (`dmesg`, `df`).")
 def _check_disk_writable(subject: Subject) -> Iterator[str]:
-    if subject.host.has(Role.ETCD) and _fsync(subject) is None:
+    if subject.host.has(Role.ETCD) and subject.examined["fsync"] is None:
         yield "cannot write to /var/lib/etcd"
 
 

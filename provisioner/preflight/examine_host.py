@@ -396,7 +396,7 @@ def main() -> None:
         "writable": {folder: writable(folder) for folder in folders},
         "inodes": {folder: inodes(places[folder]) for folder in folders},
         "free": {folder: free(folder) for folder in folders},
-        "fsync": {folder: fsync_seconds(places.get(folder, folder)) for folder in request["fsync"]},
+        "fsync": fsync_seconds(places["/var/lib/etcd"]),
         "links": links(),
         "loadable_modules": loadable_modules(),
         "nf_tables": nf_tables(),

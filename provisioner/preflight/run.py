@@ -62,7 +62,6 @@ async def _examine(run: Run, host: HostSpec) -> Examined:
     await transport.run(["true"])
     seconds = monotonic() - started
     request = {
-        "fsync": ["/var/lib/etcd"],
         "data_directories": bind_mounts(host),
         "files": [file.path for file in host.settings.files],
         "interface": facts.addresses.get(host.address, ""),
@@ -123,7 +122,8 @@ async def _listen(run: Run, subject: Subject, seconds: float) -> None:
 
 
 async def _probe(run: Run, host: HostSpec, targets: Sequence[Subject], seconds: float) -> list[Reach]:
-    size = _mtu(run, host)
+    facts = run.facts_of(host)
+    size = facts.mtu.get(facts.addresses.get(host.address, ""), 1500)
     peers = [
         {
             "address": target.host.advertised_address,
@@ -147,8 +147,3 @@ async def _probe(run: Run, host: HostSpec, targets: Sequence[Subject], seconds: 
         )
         for target, result in zip(targets, results, strict=True)
     ]
-
-
-def _mtu(run: Run, host: HostSpec) -> int:
-    """Return the MTU of the interface that has the host's address, or 1500 if it is unknown."""
-    return run.facts_of(host).mtu.get(run.facts_of(host).addresses.get(host.address, ""), 1500)

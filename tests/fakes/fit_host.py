@@ -25,7 +25,7 @@ FIT: dict[str, Any] = {
     "settings": {"kernel/pid_max": "4194304", "net/ipv4/ip_local_port_range": "32768 60999",
                  "net/netfilter/nf_conntrack_max": "65536"},
     "mounts": {folder: ["ext4", "rw,relatime"] for folder in FOLDERS}, "writable": dict.fromkeys(FOLDERS, True),
-    "inodes": dict.fromkeys(FOLDERS, 0.9), "free": dict.fromkeys(FOLDERS, 10 * GIB), "fsync": {"/var/lib/etcd": 0.004},
+    "inodes": dict.fromkeys(FOLDERS, 0.9), "free": dict.fromkeys(FOLDERS, 10 * GIB), "fsync": 0.004,
     "links": {"veth": True, "bridge": True, "vxlan": True}, "nf_tables": True, "udp": {},
     "devices": [{"name": "eth0", "mtu": 1500, "mac": "52:54:00:00:00:01"}],
     "routes": [["default", "eth0"], ["10.89.0.0/24", "eth0"]], "resolvers": ["10.0.0.1"],

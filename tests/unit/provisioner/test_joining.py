@@ -21,10 +21,8 @@ from provisioner.transports.login import SshAccess
 async def test_a_host_has_joined_when_all_of_its_services_run(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    home, spec = (
-        ClusterHome(tmp_path, "dev"),
-        with_services(local_cluster("dev", 2, "10.89.0.0/24", "/key", network=NetworkSettings(ingress=True))),
-    )
+    home = ClusterHome(tmp_path, "dev")
+    spec = with_services(local_cluster("dev", 2, "10.89.0.0/24", "/key", network=NetworkSettings(ingress=True)))
     access = SshAccess(known_hosts=home.known_hosts, accept_new_host_keys=False)
     run = Run(spec=spec, home=home, provider=ExistingMachines(), access=access, progress=JsonProgress())
     host = spec.hosts[1]

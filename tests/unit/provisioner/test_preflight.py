@@ -105,9 +105,9 @@ SEEDED: list[tuple[str, dict[str, Any], str]] = [
     ("disk.run", {"free": {**FIT["free"], "/run": 5 << 20}}, "/run has 5 MB free"),
     ("disk.tmp", {"free": {**FIT["free"], "/tmp": 5 << 20}}, "/tmp has 5 MB free"),
     ("disk.inodes", {"inodes": {**FIT["inodes"], "/var/lib": 0.01}}, "1% of its inodes"),
-    ("disk.fsync", {"fsync": {"/var/lib/etcd": 0.2}}, "200 ms"),
-    ("disk.fsync-hopeless", {"fsync": {"/var/lib/etcd": 3.0}}, "3.0 s"),
-    ("disk.etcd-written", {"fsync": {"/var/lib/etcd": None}}, "cannot write to"),
+    ("disk.fsync", {"fsync": 0.2}, "200 ms"),
+    ("disk.fsync-hopeless", {"fsync": 3.0}, "3.0 s"),
+    ("disk.etcd-written", {"fsync": None}, "cannot write to"),
     (
         "disk.containerd-filesystem",
         {"mounts": {**FIT["mounts"], "/var/lib/containerd": ["overlay", "rw"]}},
@@ -263,8 +263,7 @@ def test_examination_finds_what_would_stop_the_installation_of_data_directories_
 
 
 def test_examining_this_machine_returns_all_data_that_the_checks_need(spec: ClusterSpec) -> None:
-    request = {"fsync": ["/var/lib/etcd"], "interface": "lo", "resolv_conf": "/etc/resolv.conf"}
-    request["installer_paths"] = [__file__, f"{__file__}.missing"]
+    request = {"interface": "lo", "resolv_conf": "/etc/resolv.conf", "installer_paths": [__file__, "/missing"]}
     argv = [sys.executable, "-I", examine_host.__file__, json.dumps(request)]
     data = json.loads(subprocess.run(argv, capture_output=True, check=True, timeout=50).stdout)
     assert set(data) == set(FIT)
