@@ -18,7 +18,6 @@ import re
 import subprocess
 import sys
 import tempfile
-import time
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -28,7 +27,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from cluster.api import versions
-from cluster.clock import monotonic
+from cluster.waiting import Wait
 
 if TYPE_CHECKING:
     from cluster.single_process.users import User
@@ -146,15 +145,14 @@ def control_plane(
 
 def _wait_ready(process: "subprocess.Popen[bytes]", kubeconfig: Path, log: Path) -> None:
     """Wait for the kubeconfig, which is written atomically once all components are ready."""
-    deadline = monotonic() + START_SECONDS
+    wait = Wait(START_SECONDS, 0.01)
     while not kubeconfig.exists():
         ended = process.poll() is not None
-        if ended or monotonic() > deadline:
+        if ended or not wait.pause_blocking():
             outcome = (
                 f"exited with code {process.returncode}" if ended else f"was not ready within {START_SECONDS:.0f} s"
             )
             raise StartError(f"the control plane {outcome}: {_log_tail(log)}")
-        time.sleep(0.01)
 
 
 def _log_tail(log: Path) -> str:

@@ -10,7 +10,6 @@ import json
 import os
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -19,6 +18,7 @@ from typing import Any
 
 from cluster.clock import monotonic
 from cluster.shell_quoting import export_command
+from cluster.waiting import Wait
 
 NODE_PORT = 30080
 REPLICAS = 4
@@ -222,12 +222,10 @@ class Trial:
 
     def wait(self, description: str, holds: Callable[[], bool], seconds: float = WAIT_TIMEOUT) -> float:
         """Wait for a condition and return the elapsed seconds. Raises TrialError on a timeout."""
-        began = monotonic()
-        while not holds():
-            if monotonic() - began > seconds:
-                raise TrialError(f"{description}: timed out after {seconds:g} s; see `federate status {self.name}`")
-            time.sleep(0.3)
-        return monotonic() - began
+        wait = Wait(seconds, 0.3)
+        if wait.last_obstacle_blocking(lambda: not holds()):
+            raise TrialError(f"{description}: timed out after {seconds:g} s; see `federate status {self.name}`")
+        return wait.elapsed
 
     # Running commands.
 

@@ -2,12 +2,11 @@
 
 import contextlib
 import fcntl
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import IO
 
-from cluster.clock import monotonic
+from cluster.waiting import Wait
 from provisioner.errors import ProvisionError
 from provisioner.phase_status import current_phase
 
@@ -25,17 +24,15 @@ def file_lock(path: Path, what: str, report: Callable[[str], None] = lambda _: N
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("a+") as file:
         if not try_lock(file):
-            reason, deadline = f"another run is using {what}", monotonic() + TIMEOUT
+            reason = f"another run is using {what}"
             report(f"waiting: {reason}")
             with current_phase().waiting(reason):
-                while not try_lock(file):
-                    if monotonic() > deadline:
-                        raise ProvisionError(
-                            reason,
-                            why=f"it has held {path} for more than {TIMEOUT:g} s",
-                            next_step="Wait until that run finishes, or stop it. Then run the same command again.",
-                        )
-                    time.sleep(_POLL_INTERVAL)
+                if Wait(TIMEOUT, _POLL_INTERVAL).last_obstacle_blocking(lambda: not try_lock(file)):
+                    raise ProvisionError(
+                        reason,
+                        why=f"it has held {path} for more than {TIMEOUT:g} s",
+                        next_step="Wait until that run finishes, or stop it. Then run the same command again.",
+                    )
         yield file
 
 

@@ -1,8 +1,10 @@
-"""Poll until a condition holds, and report the last reason if it times out."""
+"""Wait for hosts: show the reason in the progress display, and give slow hosts more time."""
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Collection
 
+from cluster.waiting import Wait
 from provisioner.phase_status import current_phase
 from provisioner.transports.base import Transport
 from provisioner.transports.host_speed import slowdown
@@ -24,13 +26,14 @@ async def still_pending(
     """
     why, phase = "no response", current_phase()
 
-    async def poll() -> None:
+    async def show_reason() -> str:
         nonlocal why
-        while why := await check():
-            phase.waiting_for = " ".join(why.split())[:_MAX_SHOWN_REASON]
-            await asyncio.sleep(again)
+        why = await check()
+        phase.waiting_for = " ".join(why.split())[:_MAX_SHOWN_REASON]
+        return why
 
-    tasks = (asyncio.create_task(poll()), asyncio.create_task(_sleep_at_speed_of(hosts, max_wait)))
+    polling = Wait(math.inf, again).last_obstacle(show_reason)
+    tasks = (asyncio.create_task(polling), asyncio.create_task(_sleep_at_speed_of(hosts, max_wait)))
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in done:

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import TypeVar
 
 from cluster.backups.errors import BackupError, Reason
-from cluster.clock import monotonic
+from cluster.waiting import Wait
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -14,12 +14,8 @@ _CONCURRENCY = 4
 
 async def wait_until(obstacle: Callable[[], Awaitable[str]], seconds: float, reason: Reason = Reason.ERROR) -> None:
     """Wait until `obstacle` returns an empty string. After `seconds`, raise BackupError with its text."""
-    began = monotonic()
-    while why := await obstacle():
-        waited = monotonic() - began
-        if waited >= seconds:
-            raise BackupError(f"after {seconds:.0f} s, {why}" if seconds else why, reason=reason)
-        await asyncio.sleep(min(0.2 + waited / 20, 2))
+    if why := await Wait(seconds).last_obstacle(obstacle):
+        raise BackupError(f"after {seconds:.0f} s, {why}" if seconds else why, reason=reason)
 
 
 async def for_each(items: Iterable[T], action: Callable[[T], Awaitable[R]]) -> list[R]:

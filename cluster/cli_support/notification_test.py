@@ -1,6 +1,5 @@
 """Asks the leading controller manager for a test message, so that it takes the same path as a real one."""
 
-import asyncio
 import contextlib
 import uuid
 from collections.abc import Callable, Iterator, Mapping
@@ -11,6 +10,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import NotFound
 from cluster.notifications.notifier import TEST, result_of_test
 from cluster.notifications.receivers import NAME, receivers_in
+from cluster.waiting import Wait
 
 WAIT_SECONDS = 90
 
@@ -28,8 +28,8 @@ async def request_test(api: ApiClient, namespace: str, error: Callable[..., Comm
         )
     await api.patch(SECRETS, NAME, {"metadata": {"annotations": {TEST: request}}}, namespace=namespace)
     try:
-        for _ in range(WAIT_SECONDS):
-            await asyncio.sleep(1)
+        wait = Wait(WAIT_SECONDS, 1)
+        while await wait.pause():
             with contextlib.suppress(NotFound):
                 data = (await api.get(CONFIG_MAPS, NAME, namespace=namespace)).get("data") or {}
                 if (errors := result_of_test(data, request)) is not None:

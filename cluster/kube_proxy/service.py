@@ -38,6 +38,7 @@ from cluster.machinery.objects import Key, Object, key_of
 from cluster.net.families import IPV4, family_of
 from cluster.net.node_prober import NodeProber, addresses_of_others
 from cluster.process.systemd import notify, notify_ready
+from cluster.waiting import Wait
 
 log = logging.getLogger(__name__)
 
@@ -316,12 +317,11 @@ async def _configure_conntrack(proxy: ServiceProxy) -> None:
 
 async def _announce(proxies: Sequence[ServiceProxy]) -> None:
     """Send READY=1 to systemd after the first sync succeeds or is rejected, or after READY_TIMEOUT."""
-    deadline = asyncio.get_running_loop().time() + READY_TIMEOUT
+    wait = Wait(READY_TIMEOUT, 0.05)
     while not all(proxy.last_success or proxy.is_refused for proxy in proxies):
-        if asyncio.get_running_loop().time() > deadline:
+        if not await wait.pause():
             notify("STATUS=waiting for the apiserver: keeping the rules of the previous run")
             break
-        await asyncio.sleep(0.05)
     notify_ready()
 
 

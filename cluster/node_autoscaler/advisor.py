@@ -19,6 +19,7 @@ from cluster.node_autoscaler.pods import is_unschedulable
 from cluster.node_autoscaler.snapshot import Snapshot, is_ready
 from cluster.node_autoscaler.volume_snapshots import list_contents
 from cluster.scheduler.watches import Watches
+from cluster.waiting import Wait
 
 BATCH_SECONDS = 1.0
 """The wait after a change, so that one decision covers the Pods that were created together."""
@@ -89,11 +90,10 @@ class Advisor:
 
     async def _check_connection(self) -> None:
         await self._client.list(resources.NODES, limit=1, metadata_only=True)
-        deadline = monotonic() + RECONNECT_SECONDS
+        wait = Wait(RECONNECT_SECONDS, 0.1)
         while stale := [informer.resource for informer in self._informers.values() if not informer.is_watching]:
-            if monotonic() >= deadline:
+            if not await wait.pause():
                 raise ServiceUnavailable(f"cannot watch {stale[0].qualified}")
-            await asyncio.sleep(0.1)
 
     def _record(self, notices: Sequence[Notice]) -> None:
         """Record each notice once, and again before its Event expires. A large number takes several decisions."""

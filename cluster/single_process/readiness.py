@@ -1,11 +1,10 @@
 """Which controllers a single-process control plane runs, and when they are ready for a client's first request."""
 
-import asyncio
-
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.volumes import local_class
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable, Timeout
+from cluster.waiting import Wait
 
 _CLUSTER_ROLES = resources.named("clusterroles.rbac.authorization.k8s.io")
 _FIRST_OBJECTS = {
@@ -34,7 +33,7 @@ def enabled_controllers(wanted: str) -> frozenset[str]:
 
 async def until_ready(client: ApiClient, controllers: frozenset[str]) -> None:
     """Wait until the controllers have written what clients rely on. Raises TimeoutError."""
-    deadline = asyncio.get_running_loop().time() + READY_SECONDS
+    wait = Wait(READY_SECONDS, 0.02)
     for controller in sorted(controllers & _FIRST_OBJECTS.keys()):
         resource, namespace, name, field = _FIRST_OBJECTS[controller]
         while True:
@@ -43,6 +42,5 @@ async def until_ready(client: ApiClient, controllers: frozenset[str]) -> None:
                     break
             except (NotFound, ServiceUnavailable, Timeout):
                 pass  # not created yet, or the machine is too busy to answer in time
-            if asyncio.get_running_loop().time() > deadline:
+            if not await wait.pause():
                 raise TimeoutError(f"{controller} did not write {resource.kind} {name} within {READY_SECONDS:.0f} s")
-            await asyncio.sleep(0.02)

@@ -8,8 +8,8 @@ import click
 
 from cluster.backups.errors import BackupError
 from cluster.cli_support.options import ASK_BECOME_PASS
-from cluster.clock import monotonic
 from cluster.machinery.status_errors import ApiError
+from cluster.waiting import Wait
 from federation.api.resources import CLUSTERS
 from federation.cli.frame import (
     FEDERATION,
@@ -200,16 +200,15 @@ def _check_named_copies(surveyed: Survey, preferences: Sequence[Preference]) -> 
 
 async def _resumed(members: Fleet, names: Sequence[str]) -> list[str]:
     """Wait until the Clusters no longer report a hold. Raises FederateError if one still does."""
-    deadline = monotonic() + RESUME_SECONDS
+    wait = Wait(RESUME_SECONDS, POLL_SECONDS)
     for name in names:
         while hold := hold_of(await members.federation.get(CLUSTERS, name)):
-            if monotonic() > deadline:
+            if not await wait.pause():
                 raise FederateError(
                     f"writes to cluster {name} have not resumed",
                     why=hold["message"],
                     next_step="Run the command again.",
                 )
-            await asyncio.sleep(POLL_SECONDS)
     return list(names)
 
 

@@ -14,11 +14,12 @@ from typing import Any
 from cluster.api.resources import Resource
 from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient
-from cluster.clock import monotonic, utc_now
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.notifications.problems import Problem, Severity, most_urgent_first
 from cluster.pki.authority import PkiError
+from cluster.waiting import Wait
 from federation.api.kinds import definitions
 from federation.dns.key_files import KeyFileError
 from federation.dns.public_addresses import warnings_in
@@ -141,7 +142,7 @@ def _difference(present: FederationConfig, wanted: FederationConfig) -> str:
 
 
 async def _wait_ready(home: Home, description: FederationConfig, running: Processes) -> None:
-    deadline = monotonic() + START_SECONDS
+    wait = Wait(START_SECONDS, 0.1)
     async with client(home) as api:
         while True:
             with contextlib.suppress(ApiError, TimeoutError):
@@ -154,13 +155,12 @@ async def _wait_ready(home: Home, description: FederationConfig, running: Proces
                     why=running.last_log_line(APISERVER),
                     next_step=f"See {running.log(APISERVER)}. If the port is in use, change it with --secure-port.",
                 )
-            if monotonic() > deadline:
+            if not await wait.pause():
                 raise UnreachableError(
                     f"{url(description)} was not ready within {START_SECONDS:.0f} s",
                     why=running.last_log_line(APISERVER),
                     next_step="Run the same command again.",
                 )
-            await asyncio.sleep(0.1)
 
 
 def client(home: Home) -> ApiClient:

@@ -4,7 +4,6 @@ Registers a push-mode member: creates the federation's ServiceAccount in it, the
 Uses the user's kubeconfig. Rolls back on failure, and is safe to repeat, which also renews the credentials.
 """
 
-import asyncio
 import base64
 import dataclasses
 import logging
@@ -16,6 +15,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError
+from cluster.waiting import Wait
 from federation.api.kinds import CLUSTER_VERSION, SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.membership.api_endpoints import MAX_SERVERS, all_servers
@@ -106,13 +106,12 @@ async def wait_ready(federation: ApiClient, name: str, seconds: float) -> Object
 
     Workloads created before that are placed without the cluster, and their replicas do not move later.
     """
-    deadline = asyncio.get_running_loop().time() + seconds
+    wait = Wait(seconds, POLL_SECONDS)
     while True:
         cluster = await federation.get(CLUSTERS, name)
         is_ready = (cluster.get("status") or {}).get("phase") == "Ready"
-        if is_ready or asyncio.get_running_loop().time() >= deadline:
+        if is_ready or not await wait.pause():
             return cluster
-        await asyncio.sleep(POLL_SECONDS)
 
 
 async def member_identity(name: str, config: ClientConfig) -> str:

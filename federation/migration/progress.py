@@ -1,12 +1,11 @@
 """Polls Placements until a migration's objects reach the expected state."""
 
-import asyncio
 from collections.abc import Callable, Collection
 
 from cluster.client.rest import ApiClient
-from cluster.clock import monotonic
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
+from cluster.waiting import Wait
 from federation.api.refs import Ref, placement_key, placement_resource
 from federation.controllers.assignments import DELETING
 from federation.controllers.placement.reports import Report, is_ready, reports_of
@@ -83,9 +82,8 @@ async def read_placement(federation: ApiClient, ref: Ref) -> Placed:
 
 async def until(federation: ApiClient, refs: Collection[Ref], lacks: Callable[[Placed], str], seconds: float) -> None:
     """Wait until `lacks` returns nothing for every object. Raises Unfinished with its last result, or ApiError."""
-    deadline = monotonic() + seconds
+    wait = Wait(seconds, POLL_SECONDS)
     for ref in refs:
         while message := lacks(await read_placement(federation, ref)):
-            if monotonic() > deadline:
+            if not await wait.pause():
                 raise Unfinished(f"{message} after {seconds:g} s")
-            await asyncio.sleep(POLL_SECONDS)

@@ -10,11 +10,10 @@ import errno
 import os
 import signal
 import subprocess
-import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from cluster.clock import monotonic
+from cluster.waiting import Wait
 from provisioner.errors import ProvisionError
 
 _CGROUPS = Path("/sys/fs/cgroup")
@@ -118,25 +117,24 @@ def remove_cgroups(name: str) -> None:
     """Remove the cgroups of a stopped machine and of its containers."""
     if not has_cgroup_v1():
         return
-    deadline = monotonic() + _STOP_TIMEOUT
+    wait = Wait(_STOP_TIMEOUT, 0.02)
     for hierarchy in (path for path in _CGROUPS.iterdir() if path.is_dir() and not path.is_symlink()):
         for folder, _, _ in os.walk(hierarchy / "hanse" / name, topdown=False):
-            _remove_cgroup(Path(folder), deadline)
+            _remove_cgroup(Path(folder), wait)
 
 
-def _remove_cgroup(group: Path, deadline: float) -> None:
+def _remove_cgroup(group: Path, wait: Wait) -> None:
     """Retry, because a killed process keeps its cgroup busy until the kernel has freed its memory."""
     while True:
         try:
             group.rmdir()
         except OSError as error:
-            if error.errno != errno.EBUSY or monotonic() > deadline:
+            if error.errno != errno.EBUSY or not wait.pause_blocking():
                 raise ProvisionError(
                     f"cgroup {group} cannot be removed",
                     why=error.strerror or str(error),
                     next_step="Run again; `cat cgroup.procs` there names what still runs in it.",
                 ) from error
-            time.sleep(0.02)
         else:
             return
 
@@ -179,7 +177,7 @@ def inits(root: Path) -> list[int]:
 
 def end_machine(name: str, root: Path) -> None:
     """Kill the machine, and wait until its processes and its network interface are gone."""
-    deadline = monotonic() + _STOP_TIMEOUT
+    wait = Wait(_STOP_TIMEOUT, 0.02)
     link = Path("/sys/class/net", f"vb-{name}")
     if link.exists():
         # A host that loses power sends nothing, but the kernel would reset the connections of the killed processes.
@@ -193,13 +191,12 @@ def end_machine(name: str, root: Path) -> None:
         if not left:
             # The kernel deletes the interface with the namespace, but that can take half a minute if it has many Pods.
             subprocess.run(["ip", "link", "delete", link.name], capture_output=True, check=False)
-        if monotonic() > deadline:
+        if not wait.pause_blocking():
             raise ProvisionError(
                 f"machine {name} does not stop",
                 why=f"processes {left} or interface {link.name} are still there after {_STOP_TIMEOUT:g} s",
                 next_step="Run again. If it still fails, check with `ps` whether these processes are in state D.",
             )
-        time.sleep(0.02)
 
 
 def _processes() -> Iterator[int]:

@@ -5,15 +5,14 @@ Evictions use the eviction subresource, so disruption budgets apply; rejected ev
 DaemonSet Pods and mirror Pods are not evicted.
 """
 
-import asyncio
 import contextlib
 from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
-from cluster.clock import monotonic
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import Conflict, NotFound, TooManyRequests
+from cluster.waiting import Wait
 from cluster.wording import pluralize
 from provisioner.errors import ProvisionError
 
@@ -78,16 +77,14 @@ async def drain(client: ApiClient, node: str, max_wait: float) -> None:
     Raises:
         ProvisionError: Pods remain after the timeout. The error lists them and what blocks them.
     """
-    end = monotonic() + max_wait
-    rejected: dict[str, str] = {}
+    wait = Wait(max_wait, _POLL_INTERVAL)
     while left := await pods_to_evict(client, node):
         rejected = {}
         for pod in left:
             if not pod["metadata"].get("deletionTimestamp") and (why := await _evict(client, pod)):
                 rejected[str(key_of(pod))] = why
-        if monotonic() > end:
+        if not await wait.pause():
             raise _drain_timeout_error(node, left, rejected, max_wait)
-        await asyncio.sleep(_POLL_INTERVAL)
 
 
 async def _evict(client: ApiClient, pod: Object) -> str:

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from cluster import settings
 from cluster.snapshots.guard.decide import outdated_hosts
 from cluster.snapshots.programs import own_member
+from cluster.waiting import Wait
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
@@ -185,16 +186,15 @@ async def _etcdctl_with_retry(
     transport: Transport, argv: Sequence[str], what: str, max_wait: float, *, done: str
 ) -> None:
     """Run etcdctl, retrying transient errors. `done` is the error message that means the change is already applied."""
-    deadline = asyncio.get_running_loop().time() + max_wait
+    wait = Wait(max_wait, _POLL_INTERVAL)
     while True:
         result = await etcd.etcdctl(transport, "--command-timeout=10s", *argv)
         message = result.stderr + result.stdout
         not_yet = any(mark in message for mark in _NOT_YET)
         if result.exit_code == 0 or (done in message and not not_yet):
             return
-        if not not_yet or asyncio.get_running_loop().time() > deadline:
+        if not not_yet or not await wait.pause():
             raise _etcd_error(transport, what, result)
-        await asyncio.sleep(_POLL_INTERVAL)
 
 
 def _etcd_error(transport: Transport, what: str, result: CommandResult) -> ProvisionError:

@@ -1,11 +1,11 @@
 """Check whether kubelets are currently reporting to the API. A host can be unreachable over SSH and still serve."""
 
-import asyncio
 from collections.abc import Collection
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
+from cluster.waiting import Wait
 
 NAMESPACE = "kube-node-lease"
 LEASE_TIMEOUT = 15.0  # seconds; kubelets renew their Lease every ten
@@ -21,9 +21,8 @@ async def still_reporting(client: ApiClient, names: Collection[str], max_wait: f
     waiting &= set(names)
     before = await _renewals(client) if waiting else {}
     reporting: set[str] = set()
-    end = asyncio.get_running_loop().time() + max_wait
-    while waiting and asyncio.get_running_loop().time() < end:
-        await asyncio.sleep(0.5)
+    wait = Wait(max_wait, 0.5)
+    while waiting and await wait.pause():
         now = await _renewals(client)
         reporting |= {name for name in waiting if now.get(name) != before.get(name)}
         waiting -= reporting

@@ -13,7 +13,7 @@ import textwrap
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from cluster.clock import monotonic
+from cluster.waiting import Wait
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.progress import Progress
 from provisioner.runbooks.page import Block, Purpose, Runbook
@@ -123,11 +123,10 @@ async def _perform(runbook: Runbook, block: Block, environment: Mapping[str, str
         if message := _SECONDS.sub("", line).strip():
             progress.line(message)
 
-    end = monotonic() + block.timeout
+    wait = Wait(block.timeout, POLL_INTERVAL)
     # A gate's output matters only if it finally fails.
     while (result := await _run(block, environment, None if block.purpose is Purpose.GATE else on_line)).exit_code:
-        if block.purpose is Purpose.GATE and monotonic() < end:
-            await asyncio.sleep(POLL_INTERVAL)
+        if block.purpose is Purpose.GATE and await wait.pause():
             continue
         kind = f"its gate did not pass within {block.timeout} s" if block.timeout else "a command failed"
         raise ProvisionError(

@@ -10,6 +10,7 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from typing import TypeVar
 
+from cluster.waiting import Wait
 from provisioner.errors import ConnectionLostError, HostUnreachableError, ProvisionError
 from provisioner.phase_status import current_phase
 from provisioner.transports.base import COMMAND_TIMEOUT, CommandResult
@@ -122,9 +123,8 @@ class ReconnectingTransport:
             return self._connection
 
     async def _reconnect(self, description: str) -> SshTransport:
-        clock = asyncio.get_running_loop().time
         # After one timeout, each further command makes only a single attempt.
-        deadline = clock() + (0.0 if self._timed_out else self._timeout)
+        wait = Wait(0.0 if self._timed_out else self._timeout, _RETRY_INTERVAL)
         while True:
             try:
                 fresh = await self._dial()
@@ -132,7 +132,7 @@ class ReconnectingTransport:
             except (AuthenticationFailedError, HostKeyError):
                 raise
             except HostUnreachableError as error:
-                if clock() > deadline:
+                if not await wait.pause():
                     self._timed_out = True
                     raise HostUnreachableError(
                         f"the connection was lost, and reconnecting failed for {self._timeout:g} s",
@@ -140,7 +140,6 @@ class ReconnectingTransport:
                         host=self.host,
                         next_step="Run the same command again when the host is reachable. It resumes where it stopped.",
                     ) from error
-            await asyncio.sleep(_RETRY_INTERVAL)
         try:
             await fresh.replace(self._connection)
             for path in self._locks:

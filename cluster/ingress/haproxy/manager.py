@@ -23,6 +23,7 @@ from cluster.ingress.haproxy.global_sections import HaproxySettings
 from cluster.ingress.haproxy.quoting import fingerprint
 from cluster.ingress.haproxy.runtime import RuntimeRefused, RuntimeSocket
 from cluster.ingress.routes import Endpoint, Owner, Route, ServicePort, Traffic
+from cluster.waiting import Wait
 
 log = logging.getLogger(__name__)
 
@@ -222,16 +223,15 @@ class HaproxyManager:
     async def _start_worker(self, name: str) -> None:
         """Reload HAProxy and wait until a worker serves this generation. Raises ReloadFailed."""
         next_call, pause = 0.0, SIGNAL_RETRY_DELAY
-        deadline = monotonic() + START_TIMEOUT
+        wait = Wait(START_TIMEOUT, POLL_INTERVAL)
         while (runs := await self._socket.generation()) != name:
             now = monotonic()
-            if now > deadline:
-                raise ReloadFailed(f"no HAProxy worker started with {name} within {START_TIMEOUT:g} s")
             if runs and now > next_call:  # if HAProxy is not running, it reads the files when it starts
                 with contextlib.suppress(FileNotFoundError, ProcessLookupError, ValueError):
                     os.kill(int(self._pid_file.read_text()), signal.SIGUSR2)
                     next_call, pause = now + pause, 2 * pause
-            await asyncio.sleep(POLL_INTERVAL)
+            if not await wait.pause():
+                raise ReloadFailed(f"no HAProxy worker started with {name} within {START_TIMEOUT:g} s")
 
     async def _valid(self, traffic: Traffic) -> tuple[Configuration, Generation]:
         """Build a valid generation, excluding and recording the routes that HAProxy rejects. Raises ReloadFailed."""

@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.clock import monotonic
 from cluster.ingress.haproxy.global_sections import BY_SERVICE
 from cluster.ingress.haproxy.quoting import directive
 from cluster.ingress.routes import Endpoint
+from cluster.waiting import Wait
 
 PAYLOAD = 12_000
 """Maximum payload of one command in bytes. It must fit in HAProxy's buffer."""
@@ -107,7 +107,7 @@ class RuntimeSocket:
 
         During a reload two workers accept connections, so retry for up to `retry_seconds`.
         """
-        deadline = monotonic() + retry_seconds
+        wait = Wait(retry_seconds, _RETRY_DELAY)
         try:
             while True:
                 reader, writer = await asyncio.open_unix_connection(str(self._path), limit=_MAX_RESPONSE)
@@ -117,9 +117,8 @@ class RuntimeSocket:
                     if _generation_in(await worker.query("show info")) == generation:
                         yield worker
                         return
-                if monotonic() >= deadline:
+                if not await wait.pause():
                     raise RuntimeRefused(f"no worker of {generation} responds")
-                await asyncio.sleep(_RETRY_DELAY)
         except (OSError, TimeoutError, asyncio.IncompleteReadError) as error:
             raise RuntimeRefused(f"{self._path} does not respond: {error!r}") from error
 

@@ -18,7 +18,6 @@ from cluster.apiserver import patches, responses, write_options
 from cluster.apiserver.call import Call
 from cluster.apiserver.requests import ObjectReader
 from cluster.apiserver.verbs import Verbs
-from cluster.clock import monotonic
 from cluster.machinery.decode import media_type
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import (
@@ -32,6 +31,7 @@ from cluster.machinery.status_errors import (
     already_exists,
     not_found,
 )
+from cluster.waiting import Wait
 from federation.api.resources import CLUSTERS
 from federation.apiserver.views import cluster_label, pod_placement
 from federation.apiserver.views.view_request import ViewRequest
@@ -167,15 +167,14 @@ class PodWrites:
 
 
 async def _post(call: Call, member: Member, pod: Object) -> Object:
-    deadline = monotonic() + PROPAGATION_SECONDS
+    wait = Wait(PROPAGATION_SECONDS, RETRY_SECONDS)
     while True:
         try:
             return await _answer(member, member.client.create(PODS, pod, params=_dry_run(call)))
         except (NotFound, Forbidden) as error:
             missing = isinstance(error, NotFound) or "not found" in error.message
-            if not missing or monotonic() > deadline:
+            if not missing or not await wait.pause():
                 raise
-        await asyncio.sleep(RETRY_SECONDS)
 
 
 async def _answer(member: Member, request: Awaitable[T]) -> T:

@@ -20,6 +20,7 @@ from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time
+from cluster.waiting import Wait
 from federation.api.resources import CLUSTER_PLACEMENTS, CLUSTER_REMEDIES, CLUSTERS, DNS_RECORD_SETS, PLACEMENTS
 from federation.errors import FederateError, UnreachableError
 from federation.host import control_plane
@@ -189,7 +190,7 @@ class MemberUpgrade:
 
     def _wait(self, failure: str, problems_of: Callable[[MemberState], list[str]], hold: float = 0) -> None:
         """Wait until there has been no problem for `hold` seconds. Any problem after the timeout is a failure."""
-        deadline, healthy_since = monotonic() + self._pace.timeout, None
+        wait, healthy_since = Wait(self._pace.timeout, POLL_SECONDS), None
         while True:
             try:
                 problems = problems_of(self._state())
@@ -198,13 +199,14 @@ class MemberUpgrade:
             healthy_since = None if problems else healthy_since or monotonic()
             if healthy_since and monotonic() - healthy_since >= hold:
                 return
-            if problems and monotonic() > deadline:
+            if not problems:
+                time.sleep(POLL_SECONDS)
+            elif not wait.pause_blocking():
                 raise FederateError(
                     f"cluster {self.name} {failure}",
                     why=format_findings(problems),
                     next_step="Check `federate status` and `federate dns status`, then run the same command again.",
                 )
-            time.sleep(POLL_SECONDS)
 
     def _provision(self, verb: str, *arguments: str) -> Event:
         return run_provision([verb, self._record.cluster, *arguments], self._report)

@@ -16,6 +16,7 @@ from cluster.backups.volumes import Volumes, remove_copy_pods
 from cluster.backups.waiting import wait_until
 from cluster.clock import monotonic
 from cluster.machinery.status_errors import ApiError
+from cluster.waiting import Wait
 from federation.api.refs import Ref, ref_of
 from federation.membership.member_clients import MemberError
 from federation.membership.ownership.mark import hold_of
@@ -173,14 +174,14 @@ class _Move:
 
     async def _lock(self, site: Site) -> Session:
         """Exclude backups and restores, which would start the workloads again when they end."""
-        deadline = monotonic() + self._seconds
+        wait = Wait(self._seconds)
         while site.name not in self._locked:
             try:
                 self._locked[site.name] = await self._locks.enter_async_context(
                     open_session(site.client, site.namespace)
                 )
             except BackupError as error:
-                if error.reason != Reason.BUSY or monotonic() > deadline:
+                if error.reason != Reason.BUSY or wait.is_over:
                     raise BackupError(f"in {site.name}, {error.why}") from error
         return self._locked[site.name]
 

@@ -13,9 +13,9 @@ from itertools import groupby
 from typing import TypeVar
 
 from cluster.client.rest import ApiClient
-from cluster.clock import monotonic
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, Invalid, NotFound
+from cluster.waiting import Wait
 from federation.api.refs import Ref, placement_key, placement_resource
 from federation.api.resources import CLUSTERS
 from federation.controllers.member_sync.copies import copy_of
@@ -129,14 +129,13 @@ async def _link_all(objects: Sequence[Comparison], link: Callable[[Comparison], 
 
 
 async def _retried(attempt: Callable[[], Awaitable[T]], *errors: type[ApiError]) -> T:
-    deadline = monotonic() + RETRY_SECONDS
+    wait = Wait(RETRY_SECONDS, POLL_SECONDS)
     while True:
         try:
             return await attempt()
         except errors:
-            if monotonic() > deadline:
+            if not await wait.pause():
                 raise
-        await asyncio.sleep(POLL_SECONDS)
 
 
 # Templates.

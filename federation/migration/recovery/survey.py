@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from cluster.api.resources import Resource
 from cluster.client.discovery import preferred_resources, served_resources
 from cluster.client.rest import ApiClient
-from cluster.clock import monotonic
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import ApiError
+from cluster.waiting import Wait
 from federation.api import resources as own
 from federation.api.refs import Ref, group_of, ref_of, ref_of_template
 from federation.controllers.member_sync.copies import copy_of
@@ -88,7 +88,7 @@ async def survey(federation: ApiClient, members: Mapping[str, ApiClient]) -> Sur
 
 
 async def _is_held(federation: ApiClient, name: str, member: ApiClient, own_id: str) -> bool:
-    deadline = monotonic() + MEMBER_SECONDS
+    wait = Wait(MEMBER_SECONDS, POLL_SECONDS)
     while True:
         async with asyncio.timeout(MEMBER_SECONDS):
             mark = await read_mark(member)
@@ -100,16 +100,14 @@ async def _is_held(federation: ApiClient, name: str, member: ApiClient, own_id: 
             return True
         if mark is None or mark.is_of(cluster):
             return False
-        if monotonic() > deadline:
+        if not await wait.pause():
             raise ApiError("the federation has not checked it yet; see `federate status`")
-        await asyncio.sleep(POLL_SECONDS)
 
 
 async def _wait_for_agent(federation: ApiClient, cluster: Object) -> None:
     """Let a running agent notice the restore. Until then, it reverts changes to its copies from its outdated caches."""
-    deadline = monotonic() + write_guard.POLL + MEMBER_SECONDS
-    while is_pull(cluster) and member_of(cluster).reachable and not hold_of(cluster) and monotonic() < deadline:
-        await asyncio.sleep(POLL_SECONDS)
+    wait = Wait(write_guard.POLL + MEMBER_SECONDS, POLL_SECONDS)
+    while is_pull(cluster) and member_of(cluster).reachable and not hold_of(cluster) and await wait.pause():
         cluster = await federation.get(own.CLUSTERS, key_of(cluster).name)
 
 

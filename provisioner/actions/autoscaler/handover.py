@@ -7,14 +7,14 @@ brought up to date and gets the new state. If the command is killed, it stays pa
 
 import contextlib
 import socket
-import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
 import click
 
-from cluster.clock import monotonic, utc_now
+from cluster.clock import utc_now
 from cluster.process.atomic_file import write_atomically
+from cluster.waiting import Wait
 from inventory.model import HostSpec
 from provisioner.actions.autoscaler import credentials, delegation, local_service, master_service, merge, strays
 from provisioner.actions.autoscaler.inputs import with_future_hosts
@@ -240,15 +240,12 @@ def _wait_while(is_busy: Callable[[], bool], home: ClusterHome, progress: Progre
     if not is_busy():
         return
     progress.line("waiting until the node autoscaler has finished its change")
-    deadline = monotonic() + TURN_TIMEOUT
-    while is_busy():
-        if monotonic() > deadline:
-            raise LockedError(
-                f"cluster {home.name} is being changed by the node autoscaler",
-                why=f"it has not finished within {TURN_TIMEOUT:g} s",
-                next_step=f"See `{home.command('pools list')}`. Stop its service if necessary, then run again.",
-            )
-        time.sleep(_POLL_INTERVAL)
+    if Wait(TURN_TIMEOUT, _POLL_INTERVAL).last_obstacle_blocking(is_busy):
+        raise LockedError(
+            f"cluster {home.name} is being changed by the node autoscaler",
+            why=f"it has not finished within {TURN_TIMEOUT:g} s",
+            next_step=f"See `{home.command('pools list')}`. Stop its service if necessary, then run again.",
+        )
 
 
 @contextlib.contextmanager

@@ -6,9 +6,10 @@ import sys
 from collections.abc import Awaitable, Callable
 
 from cluster.api import resources
-from cluster.clock import monotonic, utc_now
+from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.version import VERSION
+from cluster.waiting import Wait
 from cluster.wording import pluralize
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.apply import RunFactory
@@ -128,11 +129,9 @@ async def _destroy(run: Run) -> str:
 
 
 async def _require_no_leftovers(run: Run, *, wait: bool) -> str:
-    deadline = monotonic() + (LISTING_TIMEOUT if wait else 0)
-    while names := await asyncio.to_thread(_remaining, run):
-        if monotonic() >= deadline:
-            raise CheckFailed(f"these resources still exist: {', '.join(names)}")
-        await asyncio.sleep(_LISTING_INTERVAL)
+    listing = Wait(LISTING_TIMEOUT if wait else 0, _LISTING_INTERVAL)
+    if names := await listing.last_obstacle(lambda: asyncio.to_thread(_remaining, run)):
+        raise CheckFailed(f"these resources still exist: {', '.join(names)}")
     return "the provider lists nothing that belongs to the cluster"
 
 

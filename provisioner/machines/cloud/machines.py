@@ -17,7 +17,7 @@ from contextvars import copy_context
 from functools import partial
 from pathlib import Path
 
-from cluster.clock import monotonic
+from cluster.waiting import Wait
 from inventory.model import HostSpec
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import MAX_CONCURRENT_HOSTS
@@ -390,10 +390,10 @@ class CloudMachines:
 
     async def _observe_until_visible(self, names: Set[str]) -> dict[str, ExistingResource]:
         """Return the existing resources, waiting for any of `names` that a killed run requested to become visible."""
-        deadline = monotonic() + self._visibility_timeout
+        wait = Wait(self._visibility_timeout)
         requested = self._entries().keys() & names
         while True:
-            is_last = monotonic() >= deadline  # a slow observation shows the state at its start
+            is_last = wait.is_over  # a slow observation shows the state at its start
             existing = await self._look.result()
             if not requested - existing.keys() or is_last:
                 return existing
@@ -457,9 +457,9 @@ class CloudMachines:
 
         Polls first, because recently deleted resources may still be listed.
         """
-        deadline = monotonic() + self._visibility_timeout
+        wait = Wait(self._visibility_timeout)
         while True:
-            is_last = monotonic() >= deadline
+            is_last = wait.is_over
             existing = await self._observe_until_visible(self._without_attachments(self._entries()))
             known = self._entries().keys()
             owned = {
@@ -511,7 +511,7 @@ class CloudMachines:
     def _remove_when_unused(self, name: str, remove: Callable[[], None], report: Report) -> None:
         """Delete a resource, retrying while other resources depend on it."""
         report(f"remove {name}")
-        deadline, waits = monotonic() + DELETE_TIMEOUT, False
+        wait, waits = Wait(DELETE_TIMEOUT, self._poll_interval), False
         pauses = self._backoff.pauses()
         while True:
             self._reach(f"remove {name}")
@@ -522,12 +522,11 @@ class CloudMachines:
                     raise
                 time.sleep(pause)
             except InUseError as error:
-                if monotonic() > deadline:
+                if not wait.pause_blocking():
                     raise
                 if not waits:
                     report(f"waiting to remove {name}: {error.why}")
                 waits = True
-                time.sleep(self._poll_interval)
             else:
                 self._reach(f"removed {name}")
                 return
@@ -540,13 +539,13 @@ class CloudMachines:
 
         A machine holds its address and groups until it is terminated. Raises CloudError on timeout.
         """
-        deadline, observation = monotonic() + DELETE_TIMEOUT, self._look
+        wait, observation = Wait(DELETE_TIMEOUT), self._look
         while True:
             existing, observation = await observation.result(), self._poll
             slow = [name for name in names if name in existing and not is_acceptable(existing[name].state)]
             if not slow:
                 return existing
-            if monotonic() > deadline:
+            if wait.is_over:
                 raise CloudError(
                     f"{', '.join(slow)} did not terminate",
                     why=f"the cloud did not report them as terminated within {DELETE_TIMEOUT:g} s",

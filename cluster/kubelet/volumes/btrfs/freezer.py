@@ -6,12 +6,11 @@ Another process thaws them if the kubelet is killed or hangs, and a starting kub
 
 import contextlib
 import subprocess
-import time
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from cluster.clock import monotonic
 from cluster.kubelet.volumes.volume import VolumeError
+from cluster.waiting import Wait
 
 MAX_SECONDS = 10
 _V1 = "freezer.state"
@@ -54,13 +53,13 @@ def thaw(freezers: Collection[Path]) -> None:
 
 def _freeze(freezers: Collection[Path], seconds: float) -> None:
     """A process that waits for a disk or a server freezes only afterwards."""
-    began = monotonic()
+    wait = Wait(seconds, 0.001)
     while running := [freezer for freezer in freezers if not _is_frozen(freezer)]:
-        if monotonic() - began > seconds:
+        if wait.is_over:
             raise VolumeError(f"cannot freeze {running[0].parent.name} within {seconds:g} s")
         for freezer in running:
             _set(freezer, "FROZEN", "1")
-        time.sleep(0.001)
+        wait.pause_blocking()
 
 
 def _set(freezer: Path, in_v1: str, in_v2: str) -> None:
