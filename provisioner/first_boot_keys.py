@@ -10,12 +10,12 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from cluster.process.atomic_file import write_atomically
 from cluster.settings import CURRENT_RELEASE
 from inventory.model import ClusterSpec, HostSpec
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.failpoints import reach
 from provisioner.execution.fan_out import failures_in, for_each
+from provisioner.machines.ssh_keys import read_pins, store_pins
 from provisioner.polling import still_pending
 from provisioner.run import Run
 from provisioner.state import ClusterHome
@@ -58,7 +58,7 @@ def with_first_boot_key(home: ClusterHome, spec: ClusterSpec, hosts: Sequence[Ho
     """Return the hosts for which the key from the user data is still trusted."""
     if not spec.provider.is_cloud:
         return []
-    pins = pins_by_host(_read_known_hosts(home))
+    pins = pins_by_host(read_pins(home))
     return [host for host in hosts if any(pin[-1] != _MARK for pin in pins.get(host.reached_at, ()))]
 
 
@@ -86,7 +86,7 @@ async def replace_keys_before_installing(run: Run, hosts: Sequence[HostSpec]) ->
 async def _replace(run: Run, hosts: Sequence[HostSpec]) -> None:
     async def generate(host: HostSpec) -> tuple[str, str]:
         kind, key = (await _script(run, host, _GENERATE)).split()[:2]
-        _store(run.home, with_additional_pin(_read_known_hosts(run.home), host.reached_at, kind, key))
+        store_pins(run.home, with_additional_pin(read_pins(run.home), host.reached_at, kind, key))
         reach(f"{host.name}/host-key pinned")
         return kind, key
 
@@ -94,10 +94,10 @@ async def _replace(run: Run, hosts: Sequence[HostSpec]) -> None:
         kind, key = keys[host.name]
         await _script(run, host, _ACTIVATE)
         reach(f"{host.name}/host-key activated")
-        await _require_key(run, host, with_pin(_read_known_hosts(run.home), host.reached_at, kind, key))
+        await _require_key(run, host, with_pin(read_pins(run.home), host.reached_at, kind, key))
         for name in ("ssh_host_ed25519_key", "ssh_host_ed25519_key.pub"):  # a re-created machine gets another
             (run.home.machines / host.name / name).unlink(missing_ok=True)
-        _store(run.home, with_pin(_read_known_hosts(run.home), host.reached_at, kind, f"{key} {_MARK}"))
+        store_pins(run.home, with_pin(read_pins(run.home), host.reached_at, kind, f"{key} {_MARK}"))
         run.progress.line("replaced the SSH host key from the user data", host.name)
 
     keys = await for_each(hosts, generate)
@@ -136,11 +136,3 @@ def _error(host: HostSpec, why: str) -> ProvisionError:
         next_step="Check `journalctl -u ssh` on the host, then run again. The old key is still accepted.",
         host=host.name,
     )
-
-
-def _read_known_hosts(home: ClusterHome) -> str:
-    return home.known_hosts.read_text() if home.known_hosts.exists() else ""
-
-
-def _store(home: ClusterHome, known: str) -> None:
-    write_atomically(home.known_hosts, known.encode(), mode=0o600)

@@ -40,6 +40,12 @@ def annotations_of(obj: Object) -> dict[str, str]:
     return (obj.get("metadata") or {}).get("annotations") or {}
 
 
+def is_ready(obj: Object) -> bool:
+    """Return whether a Pod or a Node has the condition Ready."""
+    conditions = (obj.get("status") or {}).get("conditions") or ()
+    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
+
+
 def copy_object(obj: Object) -> Object:
     """Return a deep copy. A JSON round trip is seven times faster than copy.deepcopy."""
     copied: Object = orjson.loads(orjson.dumps(obj))

@@ -28,3 +28,12 @@ def write_atomically(path: Path, content: bytes, *, mode: int = 0o600, durable: 
     except BaseException:
         Path(temporary).unlink(missing_ok=True)
         raise
+
+
+def sync_path(path: Path) -> None:
+    """Flush a file to disk, or a directory, which makes a rename in it durable. Raises OSError."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster.process.atomic_file import sync_path
 from cluster.snapshots.keep import Snapshot, file_name, snapshots_in, surplus
 from cluster.snapshots.programs import EtcdPrograms, checked, counted
 from cluster.snapshots.seal import PIECE, SnapshotLabel, sealed
@@ -77,7 +78,7 @@ def take(plan: Plan, now: dt.datetime) -> Taken:
         partial = unfinished / snapshot.name
         _write(partial, sealed(verified(_read_chunks(raw)), plan.public_key, label))
         partial.replace(snapshot.path)
-        _sync_directory(plan.folder)
+        sync_path(plan.folder)
         _prune(plan, new=snapshot.name)
         return Taken(snapshot, objects, raw.stat().st_size)
 
@@ -169,12 +170,3 @@ def _write(path: Path, parts: Iterable[bytes]) -> None:
             file.write(part)
         file.flush()
         os.fsync(file.fileno())
-
-
-def _sync_directory(folder: Path) -> None:
-    """Sync the directory, so that the rename is durable."""
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -15,16 +15,11 @@ from provisioner.state import ClusterHome, ClusterRecord
 class ExistingMachines:
     """The hosts of an inventory file. The Connect phase checks whether they are reachable."""
 
+    shared_releases: Path | None = None
+    provider_ids: Mapping[str, str] = {}
+
     def observe(self, hosts: Sequence[HostSpec]) -> dict[str, MachineState]:
         return {host.name: MachineState.RUNNING for host in hosts}
-
-    @property
-    def shared_releases(self) -> Path | None:
-        return None
-
-    @property
-    def provider_ids(self) -> Mapping[str, str]:
-        return {}
 
     async def create(self, hosts: Sequence[HostSpec], report: Report) -> None:
         """Create nothing; only check that an SSH client is installed."""

@@ -17,7 +17,6 @@ from pathlib import Path
 
 from cluster import settings
 from cluster.net.families import IPV4, IPV6
-from cluster.process.atomic_file import write_atomically
 from inventory.model import HostSpec
 from provisioner.errors import HostUnfitError
 from provisioner.file_lock import file_lock
@@ -27,8 +26,9 @@ from provisioner.machines.base import MachineState, Report
 from provisioner.machines.base_image import DEFAULT_IMAGE, BaseImage, ensure_base_image
 from provisioner.machines.local_network import BRIDGE_PREFIX, LocalNetwork
 from provisioner.machines.programs import require_programs, run_program
-from provisioner.machines.ssh_keys import ensure_key, ensure_operator_key
+from provisioner.machines.ssh_keys import ensure_key, ensure_operator_key, read_pins, store_pins
 from provisioner.state import ClusterHome
+from provisioner.transports.host_keys import with_pins, without_pin
 
 REAL_DIRECTORIES = {"containerd": "/var/lib/containerd", "etcd": "/var/lib/etcd"}
 """
@@ -53,19 +53,9 @@ ExecStart=/bin/sh -ec 'for c in /sys/fs/cgroup/*/; do \
 WantedBy=sysinit.target
 """
 
-_NETWORK = """\
-[Match]
-Name=host0
-[Network]
-Address={address}/{prefix}
-Gateway={gateway}
-LinkLocalAddressing=no
-"""
-_NETWORK_IPV6 = """\
-[Match]
-Name=host0
-[Network]
-{ipv4}LinkLocalAddressing=ipv6
+_INTERFACE = "[Match]\nName=host0\n[Network]\n"
+_WITH_IPV6 = """\
+LinkLocalAddressing=ipv6
 IPv6AcceptRA=no
 [Address]
 Address={address}/64
@@ -95,7 +85,9 @@ class NspawnMachines:
         self._journal = Journal(home.journal)
         # Two $HANSE_HOMEs may each have a cluster "dev" on this machine.
         tag = hashlib.sha256(str(home.path).encode()).hexdigest()[:5]
-        self._releases = home.releases if share_releases else None
+        self.shared_releases = home.releases if share_releases else None
+        """The directory of the releases that all machines mount, which saves time, memory and disk space."""
+        self.provider_ids: Mapping[str, str] = {}
         self._prefix = int(subnet.rpartition("/")[2]) if subnet else 24
         self._network = LocalNetwork(
             f"{BRIDGE_PREFIX}{home.name[:4]}{tag}", f"hanse_{home.name}_{tag}".replace("-", "_"), subnet, ipv6_subnet
@@ -116,15 +108,6 @@ class NspawnMachines:
         running = self.machine_name(host) in supervised and nspawn_process.inits(folder / "root")
         return MachineState.RUNNING if running else MachineState.STOPPED
 
-    @property
-    def shared_releases(self) -> Path | None:
-        """The directory of the releases that all machines mount, which saves time, memory and disk space."""
-        return self._releases
-
-    @property
-    def provider_ids(self) -> Mapping[str, str]:
-        return {}
-
     async def create(self, hosts: Sequence[HostSpec], report: Report) -> None:
         require_programs()
         images = {host.name: self._image_of_host.get(host.name, self._image) for host in hosts}
@@ -138,39 +121,40 @@ class NspawnMachines:
         for host in todo:
             self._journal.record_creation("machine", host.name)
         making = (asyncio.to_thread(self._make, host, built[images[host.name]]) for host in todo)
-        self._pin(await asyncio.gather(*making))
+        keys = dict(zip((host.address for host in todo), await asyncio.gather(*making), strict=True))
         # Pin the host keys before booting, so that a killed run cannot leave a running machine with an unknown key.
+        store_pins(self._home, with_pins(read_pins(self._home), keys))
         await asyncio.gather(*(asyncio.to_thread(self._start, host.name) for host in todo))
 
     def _prepare(self) -> None:
         self._home.make()
         _require_real_filesystem(self._home.path)
-        if self._releases:
-            self._releases.mkdir(exist_ok=True)
-            self._releases.chmod(0o755)  # the machines' services must be able to enter it
+        if self.shared_releases:
+            self.shared_releases.mkdir(exist_ok=True)
+            self.shared_releases.chmod(0o755)  # the machines' services must be able to enter it
         with _machine_wide_lock():
             self._network.ensure(self._journal)
         ensure_operator_key(self._home.ssh_key)
 
     def _make(self, host: HostSpec, base: Path) -> str:
-        """Create a machine's file system and return its line for known_hosts."""
+        """Create a machine's file system and return its public SSH host key."""
         folder = self._folder(host.name)
         nspawn_process.end_machine(self.machine_name(host.name), folder / "root")
         for part in ("upper", "work", "root", *REAL_DIRECTORIES):
             (folder / part).mkdir(parents=True, exist_ok=True)
         root = folder / "root"
         _mount_overlay(base, folder)
-        public = _ensure_host_key(root)
+        public = ensure_key(root / "etc/ssh/ssh_host_ed25519_key")
         self._write_files(host, root)
         (folder / "made").touch()
-        return f"{host.address} {public}"
+        return public
 
     def _start(self, host: str) -> None:
         folder = self._folder(host)
         binds = {folder / part: inside for part, inside in REAL_DIRECTORIES.items()}
         read_only = {}
-        if self._releases and not self._has_own_releases(folder):
-            read_only[self._releases] = str(settings.RELEASES)
+        if self.shared_releases and not self._has_own_releases(folder):
+            read_only[self.shared_releases] = str(settings.RELEASES)
         name = self.machine_name(host)
         console = folder / "console.log"
         nspawn_process.start_machine(name, host, folder / "root", self._network.bridge, binds, read_only, console)
@@ -226,33 +210,16 @@ class NspawnMachines:
 
     def _settings(self, host: HostSpec) -> str:
         """Return the systemd-networkd configuration of the machine's interface."""
-        own = IPV6.first_of(host.addresses)
-        if not own:
-            return _NETWORK.format(address=host.address, prefix=self._prefix, gateway=self._network.gateway)
-        other = IPV4.first_of(host.addresses)
-        both = f"Address={other}/{self._prefix}\nGateway={self._network.gateway}\n" if other else ""
-        return _NETWORK_IPV6.format(address=own, ipv4=both)
-
-    def _unpin(self, host: HostSpec) -> None:
-        """Remove the host key, because another machine may get the address."""
-        if self._home.known_hosts.exists():
-            kept = [
-                line for line in self._home.known_hosts.read_text().splitlines() if line.split()[:1] != [host.address]
-            ]
-            write_atomically(self._home.known_hosts, "".join(f"{line}\n" for line in kept).encode(), mode=0o600)
-
-    def _pin(self, lines: Sequence[str]) -> None:
-        """Add the generated host keys to known_hosts, so that trust on first use is not needed."""
-        known = self._home.known_hosts.read_text().splitlines() if self._home.known_hosts.exists() else []
-        addresses = {line.split()[0] for line in lines}
-        kept = [line for line in known if line.split()[:1] and line.split()[0] not in addresses]
-        write_atomically(self._home.known_hosts, "".join(f"{x}\n" for x in [*kept, *lines]).encode(), mode=0o600)
+        ipv4, ipv6 = IPV4.first_of(host.addresses), IPV6.first_of(host.addresses)
+        with_ipv4 = f"Address={ipv4}/{self._prefix}\nGateway={self._network.gateway}\n" if ipv4 else ""
+        return _INTERFACE + with_ipv4 + (_WITH_IPV6.format(address=ipv6) if ipv6 else "LinkLocalAddressing=no\n")
 
     async def remove(self, hosts: Sequence[HostSpec], report: Report) -> None:
         for host in hosts:
             report(f"{host.name}: remove the machine")
             await asyncio.to_thread(self._remove_machine, host.name)
-            self._unpin(host)
+            if known := read_pins(self._home):  # another machine may get the address
+                store_pins(self._home, without_pin(known, host.address))
             self._journal.record_removal("machine", host.name)
 
     async def destroy(self, report: Report) -> None:
@@ -304,12 +271,6 @@ def _mount_overlay(base: Path, folder: Path) -> None:
         lower, own = base.relative_to(home), folder.relative_to(home)
         options = f"lowerdir={lower},upperdir={own / 'upper'},workdir={own / 'work'}"
         run_program(["mount", "-t", "overlay", "overlay", "-o", options, str(folder / "root")], cwd=home)
-
-
-def _ensure_host_key(root: Path) -> str:
-    """Create the machine's SSH host key if necessary, and return the public key."""
-    path = root / "etc/ssh/ssh_host_ed25519_key"
-    return ensure_key(path)
 
 
 def _nameservers() -> str:

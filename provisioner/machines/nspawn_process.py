@@ -10,8 +10,10 @@ import errno
 import os
 import signal
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from pathlib import Path
+
+import psutil
 
 from cluster.waiting import Wait
 from provisioner.errors import ProvisionError
@@ -142,7 +144,7 @@ def _remove_cgroup(group: Path, wait: Wait) -> None:
 def supervisors() -> dict[str, list[int]]:
     """Return the process IDs of systemd-nspawn, by machine name."""
     pids: dict[str, list[int]] = {}
-    for process in _processes():
+    for process in psutil.pids():
         try:
             with open(f"/proc/{process}/cmdline", "rb") as file:
                 program, *arguments = os.fsdecode(file.read()).split("\0")
@@ -161,7 +163,7 @@ def inits(root: Path) -> list[int]:
     except FileNotFoundError:
         return []
     pids = []
-    for process in _processes():
+    for process in psutil.pids():
         try:
             status = os.stat(f"/proc/{process}/root")
             if (status.st_dev, status.st_ino) != (wanted.st_dev, wanted.st_ino):
@@ -197,7 +199,3 @@ def end_machine(name: str, root: Path) -> None:
                 why=f"processes {left} or interface {link.name} are still there after {_STOP_TIMEOUT:g} s",
                 next_step="Run again. If it still fails, check with `ps` whether these processes are in state D.",
             )
-
-
-def _processes() -> Iterator[int]:
-    return (int(name) for name in os.listdir("/proc") if name.isdigit())

@@ -1,5 +1,6 @@
-"""Check for and run the programs that the operator's machine needs."""
+"""Check for the programs and packages that the operator's machine needs, and run programs."""
 
+import importlib
 import os
 import shlex
 import shutil
@@ -8,7 +9,8 @@ import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from provisioner.errors import HostUnfitError, ProvisionError
+from cluster.cli_support.extras import install_command
+from provisioner.errors import HostUnfitError, InventoryError, ProvisionError
 
 ALWAYS = {"ssh": "openssh-client"}
 """Program -> Debian package, for all providers. Ansible runs ssh."""
@@ -47,6 +49,16 @@ def require_ssh() -> None:
 
 def require_virsh() -> None:
     _require("cannot use libvirt", {"virsh": "libvirt-clients"})
+
+
+def require_package(package: str, what: str, extra: str) -> None:
+    """Raise InventoryError unless a provider's Python package, which comes with `extra`, can be imported."""
+    try:
+        importlib.import_module(package)
+    except ImportError as error:
+        raise InventoryError(
+            what, why=f"the package {package} is not installed", next_step=f"Install it: `{install_command(extra)}`."
+        ) from error
 
 
 def _require(what: str, packages_of: Mapping[str, str]) -> None:

@@ -1,4 +1,4 @@
-"""SSH keys of the machines that Hanse creates: the operator's login key and the host keys."""
+"""SSH keys of the machines that Hanse creates: the operator's login key and the pinned host keys."""
 
 from pathlib import Path
 
@@ -6,6 +6,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from cluster.process.atomic_file import write_atomically
+from provisioner.state import ClusterHome
 
 
 def ensure_operator_key(path: Path) -> str:
@@ -19,6 +20,15 @@ def login_keys(path: Path) -> list[str]:
     """Return the public keys that new machines accept: that of the login key at `path`, and those beside it."""
     ensure_operator_key(path)
     return [public.read_text().strip() for public in sorted(path.parent.glob("*.pub"))]
+
+
+def read_pins(home: ClusterHome) -> str:
+    """Return the content of the cluster's known_hosts."""
+    return home.known_hosts.read_text() if home.known_hosts.exists() else ""
+
+
+def store_pins(home: ClusterHome, known: str) -> None:
+    write_atomically(home.known_hosts, known.encode(), mode=0o600)
 
 
 def ensure_key(path: Path) -> str:

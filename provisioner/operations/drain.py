@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, is_ready, key_of
 from cluster.machinery.status_errors import Conflict, NotFound, TooManyRequests
 from cluster.waiting import Wait
 from cluster.wording import pluralize
@@ -62,12 +62,7 @@ async def has_active_pods(client: ApiClient, node: str) -> bool:
     """Return whether a Pod on the Node is still serving or blocks its replacement."""
     pods = (await client.list(resources.PODS, field_selector=f"spec.nodeName={node}"))["items"]
     # A DaemonSet re-creates its Pod, which never becomes ready on a dead host.
-    return any(not pod["metadata"].get("deletionTimestamp") and (not is_skipped(pod) or _is_ready(pod)) for pod in pods)
-
-
-def _is_ready(pod: Object) -> bool:
-    conditions = (pod.get("status") or {}).get("conditions") or ()
-    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
+    return any(not pod["metadata"].get("deletionTimestamp") and (not is_skipped(pod) or is_ready(pod)) for pod in pods)
 
 
 async def drain(client: ApiClient, node: str, max_wait: float) -> None:

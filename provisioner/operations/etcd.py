@@ -55,8 +55,7 @@ async def wait_healthy(transport: Transport) -> None:
 
     async def health_error() -> str:
         result = await etcdctl(transport, *_QUORUM_READ)
-        message = (result.stderr or result.stdout).strip()[-300:]
-        return "" if result.exit_code == 0 else message or f"exit code {result.exit_code}"
+        return _message(result) if result.exit_code else ""
 
     if why := await still_pending(health_error, HEALTH_TIMEOUT, hosts=[transport]):
         raise ProvisionError(
@@ -98,13 +97,16 @@ class EtcdState(NamedTuple):
     """The cluster ID in hexadecimal."""
 
 
+async def endpoint_status(transport: Transport, *options: str) -> Any:
+    """Return etcdctl's report on the member, or None if it does not respond."""
+    result = await etcdctl(transport, *options, "endpoint", "status", "-w", "json")
+    return json.loads(result.stdout)[0]["Status"] if result.exit_code == 0 else None
+
+
 async def state(transport: Transport) -> EtcdState | None:
     """Return the member's status, or None if it does not respond."""
-    result = await etcdctl(transport, "endpoint", "status", "-w", "json")
-    if result.exit_code != 0:
+    if (status := await endpoint_status(transport)) is None:
         return None
-    [endpoint_status] = json.loads(result.stdout)
-    status = endpoint_status["Status"]
     own = status["header"]["member_id"]
     return EtcdState(
         version=status["version"],
@@ -123,8 +125,8 @@ async def state(transport: Transport) -> EtcdState | None:
 
 async def store(transport: Transport) -> Store | None:
     """Return the store that the member has, or None if it does not respond."""
-    result = await etcdctl(transport, "--command-timeout=2s", "endpoint", "status", "-w", "json")
-    return _store_in(json.loads(result.stdout)[0]["Status"]) if result.exit_code == 0 else None
+    status = await endpoint_status(transport, "--command-timeout=2s")
+    return _store_in(status) if status else None
 
 
 def _store_in(status: Any) -> Store:
@@ -152,9 +154,7 @@ async def save_snapshot(transport: Transport, path: str, *, endpoint: str = "") 
     """Save and verify a snapshot of the host's own member. Raises ProvisionError."""
     folder = path.rpartition("/")[0]
     await run_checked(transport, ["install", "-d", "-m", "0700", folder], "create the snapshot directory")
-    result = await transport.run(_programs(transport, endpoint).save(path))
-    if result.exit_code != 0:
-        raise _etcd_error(transport, "take a snapshot", result)
+    await run_checked(transport, _programs(transport, endpoint).save(path), "take a snapshot")
     return await snapshot_facts(transport, path)
 
 
@@ -171,31 +171,22 @@ async def receive_snapshot(transport: Transport, path: str, pieces: Iterator[byt
     """Upload a snapshot to the host, readable only by root, and verify it. Raises ProvisionError."""
     script = 'umask 077; mkdir -p "$(dirname "$1")" && cat > "$1.part" && mv "$1.part" "$1"'
     result = await transport.stream_in(["sh", "-c", script, "sh", path], pieces)
-    if result.exit_code != 0:
-        raise ProvisionError(
-            "cannot upload the snapshot",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Check the free space in /var/lib on the host, then run again.",
-            host=transport.host,
-        )
+    next_step = "Check the free space in /var/lib on the host, then run again."
+    result.checked("cannot upload the snapshot", next_step, transport.host)
     return await snapshot_facts(transport, path)
 
 
 async def snapshot_facts(transport: Transport, path: str) -> SnapshotFacts:
     """Return a snapshot's status. Raises ProvisionError if the file is corrupt."""
-    result = await transport.run(EtcdPrograms().check(path))
-    if result.exit_code != 0:
-        raise _etcd_error(transport, "read the snapshot", result)
+    status = await run_checked(transport, EtcdPrograms().check(path), "read the snapshot")
     # etcdutl reports the database size, which excludes the digest at the end of the file.
     size = int(await run_checked(transport, ["stat", "--format=%s", path], "read the snapshot's size"))
-    return SnapshotFacts(*checked(result.stdout), size)
+    return SnapshotFacts(*checked(status), size)
 
 
 async def defragment(transport: Transport) -> None:
     """Defragment the member, which is unavailable meanwhile. Raises ProvisionError."""
-    result = await etcdctl(transport, "--command-timeout=120s", "defrag")
-    if result.exit_code != 0:
-        raise _etcd_error(transport, "defragment", result)
+    await run_checked(transport, _programs(transport).etcdctl("--command-timeout=120s", "defrag"), "defragment")
 
 
 async def compact(transport: Transport, revision: int) -> None:
@@ -207,9 +198,7 @@ async def compact(transport: Transport, revision: int) -> None:
 
 async def disarm(transport: Transport) -> None:
     """Disarm the alarms, so that a member that ran out of space accepts writes again. Raises ProvisionError."""
-    result = await etcdctl(transport, "alarm", "disarm")
-    if result.exit_code != 0:
-        raise _etcd_error(transport, "disarm alarms", result)
+    await run_checked(transport, _programs(transport).etcdctl("alarm", "disarm"), "disarm alarms")
 
 
 async def put_key(transport: Transport, key: str, value: str) -> None:
@@ -243,10 +232,14 @@ async def run_checked(transport: Transport, argv: Sequence[str], what: str, *, o
     return result.stdout
 
 
+def _message(result: CommandResult) -> str:
+    return (result.stderr or result.stdout).strip()[-300:] or result.failure
+
+
 def _etcd_error(transport: Transport, what: str, result: CommandResult) -> ProvisionError:
     return ProvisionError(
         f"etcd could not {what}" if not what.startswith("create") else f"could not {what}",
-        why=(result.stderr or result.stdout).strip()[-300:] or f"exit code {result.exit_code}",
+        why=_message(result),
         next_step="Read `journalctl -u etcd` on the host, correct the cause, then run again.",
         host=transport.host,
     )

@@ -117,7 +117,8 @@ async def _quorum(
     healthy = await _healthy(transport, voting) if health else set(voting)
     ids = {name: entry.id for name, entry in names.items()}
     members = tuple(Member(name, urls[name] in healthy, not entry.is_learner) for name, entry in names.items())
-    leader = await _leader(transport)
+    status = await etcd.endpoint_status(transport) or {}
+    leader = f"{status.get('leader') or 0:x}"
     return Quorum(members, ids, urls, next((name for name, known in ids.items() if known == leader), ""))
 
 
@@ -135,15 +136,6 @@ async def _healthy(transport: Transport, urls: Collection[str]) -> set[str]:
     except ValueError:
         return set()  # etcdctl prints nothing if no member responds
     return {entry["endpoint"] for entry in reported if entry.get("health")}
-
-
-async def _leader(transport: Transport) -> str:
-    """Return the leader's ID in hexadecimal, or "" if this member reports none."""
-    result = await etcd.etcdctl(transport, "endpoint", "status", "-w", "json")
-    if result.exit_code != 0:
-        return ""
-    [reported] = json.loads(result.stdout)
-    return f"{reported['Status'].get('leader') or 0:x}"
 
 
 async def cluster_version(transport: Transport) -> str:

@@ -4,7 +4,6 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from cluster.snapshots.offsite.layout import ON_HOST, REPORT, Report, StateFile, parse_report, states_among
-from provisioner.errors import ProvisionError
 from provisioner.operations import host_snapshots
 from provisioner.transports.base import Transport
 
@@ -44,13 +43,8 @@ async def store_state(transport: Transport, state: StateFile, content: bytes, pr
     """Raises ProvisionError."""
     arguments = [str(ON_HOST), state.name, (previous or state).name, str(len(content))]
     result = await transport.stream_in(["sh", "-c", _STORE, "sh", *arguments], iter([content]))
-    if result.exit_code:
-        raise ProvisionError(
-            "cannot store the encrypted state",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step=f"Check the free space in {ON_HOST} on the host, then run again.",
-            host=transport.host,
-        )
+    next_step = f"Check the free space in {ON_HOST} on the host, then run again."
+    result.checked("cannot store the encrypted state", next_step, transport.host)
 
 
 async def upload(transport: Transport) -> str:

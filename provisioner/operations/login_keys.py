@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 
 from inventory.model import HostSpec
-from provisioner.errors import ProvisionError
 from provisioner.transports.base import Transport
 
 _LOCATE = 'set -eu; file=$(getent passwd "$1" | cut -d: -f6)/.ssh/authorized_keys; '
@@ -34,11 +33,5 @@ async def set_keys(transport: Transport, host: HostSpec, added: Sequence[str], r
 
 async def _run(transport: Transport, script: str, *arguments: str, stdin: bytes = b"") -> str:
     result = await transport.run(["sh", "-c", script, "sh", *arguments], stdin=stdin)
-    if result.exit_code:
-        raise ProvisionError(
-            "cannot update the SSH keys that the host accepts",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step=f"Check ~{arguments[0]}/.ssh/authorized_keys on the host, then run the same command again.",
-            host=transport.host,
-        )
-    return result.stdout
+    next_step = f"Check ~{arguments[0]}/.ssh/authorized_keys on the host, then run the same command again."
+    return result.checked("cannot update the SSH keys that the host accepts", next_step, transport.host)

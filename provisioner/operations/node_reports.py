@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import is_ready
 from cluster.waiting import Wait
 
 NAMESPACE = "kube-node-lease"
@@ -17,7 +17,7 @@ async def still_reporting(client: ApiClient, names: Collection[str], max_wait: f
 
     The Ready condition alone is not enough, because it remains true for 40 s after a host dies.
     """
-    waiting = {node["metadata"]["name"] for node in (await client.list(resources.NODES))["items"] if _is_ready(node)}
+    waiting = {node["metadata"]["name"] for node in (await client.list(resources.NODES))["items"] if is_ready(node)}
     waiting &= set(names)
     before = await _renewals(client) if waiting else {}
     reporting: set[str] = set()
@@ -27,11 +27,6 @@ async def still_reporting(client: ApiClient, names: Collection[str], max_wait: f
         reporting |= {name for name in waiting if now.get(name) != before.get(name)}
         waiting -= reporting
     return reporting
-
-
-def _is_ready(node: Object) -> bool:
-    conditions = (node.get("status") or {}).get("conditions") or ()
-    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
 
 
 async def _renewals(client: ApiClient) -> dict[str, str]:

@@ -46,7 +46,7 @@ async def read_pod_credentials(transport: Transport) -> list[PodCredentials]:
     except ValueError:
         raise HostUnfitError(
             "cannot read the Pods' ServiceAccount credentials",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
+            why=result.failure,
             next_step="Check Python on the host (`python3 --version`), then run again.",
             host=transport.host,
         ) from None

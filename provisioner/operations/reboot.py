@@ -20,13 +20,7 @@ async def start(transport: Transport) -> None:
     """Start the reboot. The connection may close before the command returns."""
     with contextlib.suppress(HostUnreachableError):
         done = await transport.run(["systemctl", "--no-block", "reboot"], once=True)
-        if done.exit_code:
-            raise ProvisionError(
-                "cannot reboot the host",
-                why=done.stderr.strip() or f"exit code {done.exit_code}",
-                next_step="Reboot the host manually, then run again.",
-                host=transport.host,
-            )
+        done.checked("cannot reboot the host", "Reboot the host manually, then run again.", transport.host)
 
 
 async def wait(host: str, before: str, read_boot_id: Callable[[], Awaitable[str]]) -> None:

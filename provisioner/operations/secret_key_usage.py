@@ -8,8 +8,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from cluster import settings
-from provisioner.errors import ProvisionError
+from cluster.snapshots.programs import EtcdPrograms, own_member
 from provisioner.transports.base import Transport
 
 PREFIX = "/registry/secrets/"
@@ -68,28 +67,15 @@ async def scan_secrets(transport: Transport, wanted: str) -> KeyUsage:
     Raises:
         ProvisionError: The member does not respond.
     """
-    pki = settings.ETCD_PKI_DIR
     query = {
-        "etcdctl": [
-            str(settings.CURRENT_RELEASE / "bin" / "etcdctl"),
-            f"--endpoints=https://127.0.0.1:{transport.etcd_port}",
-            f"--cacert={pki}/ca.crt",
-            f"--cert={pki}/healthcheck-client.crt",
-            f"--key={pki}/healthcheck-client.key",
-        ],
+        "etcdctl": EtcdPrograms(endpoint=own_member(transport.etcd_port)).etcdctl("--command-timeout=5s"),
         "prefix": PREFIX,
         "plain": PLAIN,
         "wanted": wanted,
         "most": _MAX_NAMES,
     }
     result = await transport.run(["python3", "-I", "-", json.dumps(query)], stdin=_SCRIPT.encode())
-    if result.exit_code != 0:
-        raise ProvisionError(
-            "cannot read Secrets from etcd",
-            why=result.stderr.strip()[-300:] or "no response",
-            next_step="Check `provision etcd status`, then run again.",
-            host=transport.host,
-        )
-    reported = json.loads(result.stdout)
+    next_step = "Check `provision etcd status`, then run again."
+    reported = json.loads(result.checked("cannot read Secrets from etcd", next_step, transport.host))
     names = (other.partition("/") for other in reported["others"])
     return KeyUsage(reported["counts"], tuple((namespace, name) for namespace, _, name in names))

@@ -11,12 +11,12 @@ import shutil
 import signal
 import textwrap
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 
 from cluster.waiting import Wait
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.progress import Progress
 from provisioner.runbooks.page import Block, Purpose, Runbook
+from provisioner.transports.base import CommandResult
 
 POLL_INTERVAL = 1.0  # seconds between checks of a gate
 _PROGRAMS = ("provision", "federate", "kubectl")
@@ -24,15 +24,6 @@ _PROGRAMS = ("provision", "federate", "kubectl")
 _CANNOT_RUN = (126, 127)  # bash: not executable, or not found
 _SECONDS = re.compile(r"^ *\d+\.\d s  ")  # the timestamp on `provision` output, which would be duplicated
 _LONGEST_LINE = 1 << 24  # bytes
-
-
-@dataclass(frozen=True, slots=True)
-class BlockResult:
-    """The result of one block."""
-
-    exit_code: int
-    output: str
-    """Interleaved stdout and stderr."""
 
 
 async def execute_runbook(
@@ -145,8 +136,8 @@ async def _roll_back(block: Block, environment: Mapping[str, str], progress: Pro
 
 async def _run(
     block: Block, environment: Mapping[str, str], on_line: Callable[[str], None] | None = None
-) -> BlockResult:
-    """Run a block, passing each output line to `on_line`."""
+) -> CommandResult:
+    """Run a block, passing each output line to `on_line`. Its stderr is interleaved with its stdout."""
     argv: Sequence[str] = ["bash", "-euo", "pipefail", "-c", block.commands]
     process = await asyncio.create_subprocess_exec(
         *argv,
@@ -164,13 +155,12 @@ async def _run(
             output += line
             if on_line is not None:
                 on_line(line.decode(errors="replace"))
-        await process.wait()
+        exit_code = await process.wait()
     except asyncio.CancelledError:
         os.killpg(process.pid, signal.SIGTERM)
         await process.wait()
         raise
-    assert process.returncode is not None  # noqa: S101 - the process has exited
-    return BlockResult(process.returncode, output.decode(errors="replace"))
+    return CommandResult(exit_code, output.decode(errors="replace"), "")
 
 
 def _title(block: Block) -> str:
@@ -180,6 +170,6 @@ def _title(block: Block) -> str:
     return textwrap.shorten(sentence or first, 100, placeholder=" …")
 
 
-def _last_line(result: BlockResult) -> str:
-    lines = [line.strip() for line in result.output.splitlines() if line.strip()]
+def _last_line(result: CommandResult) -> str:
+    lines = [line.strip() for line in result.stdout.splitlines() if line.strip()]
     return lines[-1][:300] if lines else ""

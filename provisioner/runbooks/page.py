@@ -58,7 +58,6 @@ class Runbook:
     title: str
     needs: dict[str, str]
     """Variable -> explanation; empty if the name is self-explanatory."""
-    sections: dict[str, str]
     diagnosis: tuple[Block, ...]
     mitigation: tuple[Block, ...]
     rehearsed_by: tuple[str, ...]
@@ -95,7 +94,7 @@ def read_page(name: str, text: str) -> Runbook:
     rehearsed = tuple(re.findall(r"`(tests/[\w./]+(?:::\w+)?)`", sections["Rehearsed by"]))
     if not rehearsed:
         raise InvalidRunbookError(f"{name}: no test is named under ## Rehearsed by")
-    return Runbook(name, lines[0][2:].strip(), needs, sections, diagnosis, mitigation, rehearsed, text)
+    return Runbook(name, lines[0][2:].strip(), needs, diagnosis, mitigation, rehearsed, text)
 
 
 def _sections(name: str, lines: list[str]) -> dict[str, str]:

@@ -18,9 +18,9 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
-from cluster.clock import monotonic
 from cluster.process.atomic_file import write_atomically
 from cluster.stored_formats import STATE_ARCHIVE, migrate_to_current, with_version_header
+from cluster.waiting import Wait
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.state import ClusterHome
 from provisioner.state_files import known_format
@@ -67,7 +67,7 @@ def is_portable(name: str) -> bool:
 
 def read_files(home: ClusterHome) -> dict[str, bytes]:
     """Read the portable files until two passes agree, because another thread may be writing them."""
-    previous, deadline = None, monotonic() + _SETTLE_TIMEOUT
+    previous, wait = None, Wait(_SETTLE_TIMEOUT)
     while True:
         try:
             current = {name: (home.path / name).read_bytes() for name in _names(home.path)}
@@ -79,7 +79,7 @@ def read_files(home: ClusterHome) -> dict[str, bytes]:
             continue
         if current == previous:
             return current
-        if previous is not None and monotonic() > deadline:
+        if previous is not None and wait.is_over:
             raise ProvisionError(
                 f"cannot read the state in {home.path}",
                 why=f"its files have kept changing for {_SETTLE_TIMEOUT:g} s",

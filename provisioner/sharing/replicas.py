@@ -169,7 +169,7 @@ class Replicas:
         else:
             result = await self.transports[host.name].run(["sh", "-c", SERVE, "sh", str(DIRECTORY)], stdin=request)
         if result.exit_code:
-            raise OSError(result.stderr.strip()[-300:] or f"exit code {result.exit_code}")
+            raise OSError(result.failure)
         return result.stdout
 
     def _on_each(self, work: Callable[[HostSpec], Awaitable[None]]) -> None:

@@ -5,6 +5,8 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+from provisioner.errors import ProvisionError
+
 COMMAND_TIMEOUT = 4 * 3600.0
 """Seconds after which a command is killed, for example on a host whose file system hangs. Callers may set less."""
 CHUNK_SIZE = 1 << 20
@@ -15,6 +17,17 @@ class CommandResult(NamedTuple):
     exit_code: int
     stdout: str
     stderr: str
+
+    @property
+    def failure(self) -> str:
+        """The end of the error output, or else the exit code."""
+        return self.stderr.strip()[-300:] or f"exit code {self.exit_code}"
+
+    def checked(self, what: str, next_step: str, host: str, error: type[ProvisionError] = ProvisionError) -> str:
+        """Return the output. If the command failed, raise `error` with `failure` as its reason."""
+        if self.exit_code:
+            raise error(what, why=self.failure, next_step=next_step, host=host)
+        return self.stdout
 
 
 def file_chunks(path: Path) -> Iterator[bytes]:

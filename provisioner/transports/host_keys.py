@@ -27,7 +27,7 @@ def with_additional_pin(known: str, hostname: str, key_type: str, key: str) -> s
 
 def pins_of(known: str, hostname: str) -> list[list[str]]:
     """Return the type, the key and the words of the comment for each of the host's keys."""
-    return [line.split()[1:] for line in known.splitlines() if _is_for_host(line, hostname)]
+    return [line.split()[1:] for line in known.splitlines() if hostname in _names_in(line)]
 
 
 def pins_by_host(known: str) -> dict[str, list[list[str]]]:
@@ -45,11 +45,7 @@ def is_pinned(known: str, hostname: str, key: str) -> bool:
 
 def without_pin(known: str, hostname: str) -> str:
     """The file without that host's keys."""
-    return "".join(f"{line}\n" for line in known.splitlines() if not _is_for_host(line, hostname))
-
-
-def _is_for_host(line: str, hostname: str) -> bool:
-    return hostname in _names_in(line)
+    return "".join(f"{line}\n" for line in known.splitlines() if hostname not in _names_in(line))
 
 
 def _names_in(line: str) -> list[str]:

@@ -77,14 +77,10 @@ async def provide_runtime(shell: Shell, archives: RuntimeArchives) -> HostRuntim
         )
     options, content = ("-xzf", file_chunks(archive)) if gzip_program else ("-xf", _decompressed(archive))
     result = await shell.stream_in(["sh", "-c", _UNPACK, "sh", options], content)
-    if result.exit_code != 0:
-        raise HostUnfitError(
-            "cannot unpack a temporary Python on the host",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Check that the host has tar, and 100 MB of free space in /var/tmp. Then run the command again.",
-            host=shell.host,
-        )
-    directory = result.stdout.strip()
+    next_step = "Check that the host has tar, and 100 MB of free space in /var/tmp. Then run the command again."
+    directory = result.checked(
+        "cannot unpack a temporary Python on the host", next_step, shell.host, HostUnfitError
+    ).strip()
     return HostRuntime(f"{directory}/portable", directory)
 
 

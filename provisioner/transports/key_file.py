@@ -21,27 +21,27 @@ class KeyFileError(HostUnreachableError):
     was_contacted = False
 
 
-def require_usable(path: str, host: str = "") -> None:
+def require_usable(path: str) -> None:
     """Raise KeyFileError for an unusable file. A key with a passphrase is accepted, because an agent may have it."""
     file = Path(path).expanduser()
     try:
         with file.open("rb") as opened:
             content = opened.read(_MAX_SIZE)
     except FileNotFoundError:
-        raise _unusable(file, "there is no such file", "Correct `ssh.key` in the inventory.", host) from None
+        raise _unusable(file, "there is no such file", "Correct `ssh.key` in the inventory.") from None
     except OSError as error:
         next_step = "Specify a private key file that you can read."
-        raise _unusable(file, (error.strerror or str(error)).lower(), next_step, host) from None
+        raise _unusable(file, (error.strerror or str(error)).lower(), next_step) from None
     if _PUBLIC.match(content.lstrip()):
         other = file.with_suffix("") if file.suffix == ".pub" else "the private key"
-        raise _unusable(file, "this is a public key", f"Specify the private key: `ssh.key: {other}`.", host)
+        raise _unusable(file, "this is a public key", f"Specify the private key: `ssh.key: {other}`.")
     if content.startswith(b"PuTTY-User-Key-File"):
         next_step = (
             f"Run `{shell_command('puttygen', file, '-O', 'private-openssh', '-o', 'NEW')}`, and specify the new file."
         )
-        raise _unusable(file, "this key is in PuTTY's format", next_step, host)
+        raise _unusable(file, "this key is in PuTTY's format", next_step)
     if b"PRIVATE KEY" not in content:
-        raise _unusable(file, "this is not a private key", "Correct `ssh.key` in the inventory.", host)
+        raise _unusable(file, "this is not a private key", "Correct `ssh.key` in the inventory.")
 
 
 def is_encrypted(path: str) -> bool:
@@ -81,5 +81,5 @@ def _after(packed: bytes) -> bytes:
     return packed[4 + int.from_bytes(packed[:4]) :]
 
 
-def _unusable(file: Path, why: str, next_step: str, host: str) -> KeyFileError:
-    return KeyFileError(f"the SSH key {file} cannot be used", why=why, next_step=next_step, host=host)
+def _unusable(file: Path, why: str, next_step: str) -> KeyFileError:
+    return KeyFileError(f"the SSH key {file} cannot be used", why=why, next_step=next_step)

@@ -123,16 +123,20 @@ def log_in(spec: HostSpec, access: SshAccess) -> Any:
         HostUnreachableError: The host or its bastion does not respond.
         AuthenticationFailedError, HostKeyError, NoLoginError: It responds, but the login fails.
     """
-    if spec.ssh.key:
-        require_usable(spec.ssh.key, spec.name)
-    hop = spec.ssh.hop
     try:
-        gateway = _connection(access, hop.user, hop.address, hop.port, key=spec.ssh.key) if hop else None
-        route = (spec.ssh.user, spec.reached_at, spec.ssh.port)
-        connection = _connection(access, *route, key=spec.ssh.key, gateway=gateway, password=access.password)
-    except KeyFileError as error:
+        return _log_in(spec, access)
+    except HostUnreachableError as error:
         error.host = spec.name
         raise
+
+
+def _log_in(spec: HostSpec, access: SshAccess) -> Any:
+    if spec.ssh.key:
+        require_usable(spec.ssh.key)
+    hop = spec.ssh.hop
+    gateway = _connection(access, hop.user, hop.address, hop.port, key=spec.ssh.key) if hop else None
+    route = (spec.ssh.user, spec.reached_at, spec.ssh.port)
+    connection = _connection(access, *route, key=spec.ssh.key, gateway=gateway, password=access.password)
     try:
         if gateway is not None:
             try:
@@ -171,8 +175,6 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
     route = f"{endpoint}, through its bastion {spec.ssh.bastion}" if connection.gateway is not None else endpoint
     try:
         connection.open()
-    except HostKeyError as error:
-        raise HostKeyError(error.what, why=error.why, next_step=error.next_step, host=spec.name) from error
     except paramiko.BadHostKeyException as error:
         shown, name = error.key.fingerprint, _pinned_as(connection)
         # A host has two pins while its key is being replaced, but paramiko keeps only one of each type.
@@ -191,7 +193,6 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
         cluster = access.known_hosts.parent.name
         raise HostKeyError(
             f"{subject}'s key has changed",
-            host=spec.name,
             why=f"{error.hostname} shows {shown}, pinned is {error.expected_key.fingerprint}",
             next_step="Another machine may be using its address. If the host was reinstalled, compare with "
             "`ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on its console, then run "
@@ -203,7 +204,6 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
                 f"{subject} does not respond",
                 why=f"{endpoint} did not complete the login within {AUTHENTICATION_TIMEOUT} s",
                 next_step="Check the host's load, then run again.",
-                host=spec.name,
             ) from error
         raise AuthenticationFailedError(
             f"{subject} rejected the login",
@@ -216,7 +216,6 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
                 if access.password
                 else " For a password, add --ask-pass."
             ),
-            host=spec.name,
         ) from error
     except paramiko.ChannelException as error:
         if error.code == _NO_CONNECTION:
@@ -225,13 +224,11 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
                 why=f"{route}: {error.text}",
                 next_step=f"Check that sshd runs there and that the bastion reaches its TCP {connection.port}, "
                 "then run again.",
-                host=spec.name,
             ) from error
         failure = HostUnreachableError(
             "the bastion does not forward connections to the host",
             why=f"{spec.ssh.bastion} refuses a connection to {endpoint}: {error.text}",
             next_step="Check there that sshd has `AllowTcpForwarding yes`.",
-            host=spec.name,
         )
         failure.was_contacted = False
         raise failure from error
@@ -241,14 +238,12 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
                 f"{subject} needs a key or a password",
                 why="there is no `ssh.key`, no SSH agent with a key, and no default key in ~/.ssh",
                 next_step="Set `ssh.key` in the inventory" + ("." if is_bastion else ", or add --ask-pass."),
-                host=spec.name,
             ) from error
         kind = NoLoginError if _is_up(error) else HostUnreachableError
         raise kind(
             f"{subject} does not respond" if is_bastion else "no response",
             why=f"{route}: {str(error) or type(error).__name__}",
             next_step=f"Check that sshd runs there and that TCP {connection.port} is open, then run again.",
-            host=spec.name,
         ) from error
     if isinstance(connection.transport.sock, socket.socket):
         connection.transport.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -391,12 +386,7 @@ def local_address(spec: HostSpec, access: SshAccess) -> str:
         channel.exec_command(shlex.join(["sh", "-c", _ADDRESSES]))
         output = channel.makefile("rb").read().decode(errors="replace")
     except (OSError, EOFError, paramiko.SSHException) as error:
-        raise NoLoginError(
-            "the host accepted the login but does not respond",
-            why=str(error) or type(error).__name__,
-            next_step="Check the host's load and `journalctl -u ssh`, then run again.",
-            host=spec.name,
-        ) from error
+        raise silent_host_error(spec, error) from error
     finally:
         hang_up(connection)
     for address in re.findall(r"\bsrc ([0-9.]+)\s", output):
@@ -406,6 +396,15 @@ def local_address(spec: HostSpec, access: SshAccess) -> str:
         "cannot discover the host's address",
         why="it was not reached over IPv4 and has no IPv4 default route",
         next_step="Set the host's `address` in the inventory.",
+        host=spec.name,
+    )
+
+
+def silent_host_error(spec: HostSpec, error: Exception) -> NoLoginError:
+    return NoLoginError(
+        "the host accepted the login but does not respond",
+        why=str(error) or type(error).__name__,
+        next_step="Check the host's load and `journalctl -u ssh`, then run again.",
         host=spec.name,
     )
 

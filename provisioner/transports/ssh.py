@@ -29,7 +29,7 @@ from provisioner.state import LockedError
 from provisioner.transports import container, host_agent
 from provisioner.transports.base import CHUNK_SIZE, CommandResult
 from provisioner.transports.host_python import PYTHON_CHECK, HostRuntime, provide_runtime
-from provisioner.transports.login import NoLoginError, SshAccess, find_become, hang_up, log_in
+from provisioner.transports.login import SshAccess, find_become, hang_up, log_in, silent_host_error
 
 HEARTBEAT_INTERVAL = 10.0
 """Seconds between heartbeats. The helper responds to each, and exits after a minute without one."""
@@ -79,15 +79,7 @@ class SshTransport:
         return CommandResult(response["exit"], response["out"], response["err"])
 
     async def stream_in(self, argv: Sequence[str], content: Iterator[bytes]) -> CommandResult:
-        stopped = threading.Event()
-        try:
-            return await _in_thread(functools.partial(self._stream, argv, content, stopped))
-        finally:
-            stopped.set()
-
-    def _stream(self, argv: Sequence[str], content: Iterator[bytes], stopped: threading.Event) -> CommandResult:
-        try:
-            channel = self._open(argv)
+        def send(channel: Any, stopped: threading.Event) -> CommandResult:
             for piece in content:
                 if stopped.is_set():
                     channel.close()  # the remote command gets its end of input early and fails
@@ -98,22 +90,12 @@ class SshTransport:
                     if not channel.exit_status_ready() or channel.exit_status < 0:
                         raise
                     break  # the command failed before it had read its input, and its output has the reason
-            channel.shutdown_write()
-            out, err = channel.makefile("rb").read(), channel.makefile_stderr("rb").read()
-            return CommandResult(_exit_code(channel), out.decode(errors="replace"), err.decode(errors="replace"))
-        except (OSError, EOFError, paramiko.SSHException) as error:
-            raise self._connection_lost_error(str(error) or type(error).__name__) from error
+            return _finish(channel)
+
+        return await self._stream(argv, send)
 
     async def stream_out(self, argv: Sequence[str], take: Callable[[bytes], None]) -> CommandResult:
-        stopped = threading.Event()
-        try:
-            return await _in_thread(functools.partial(self._receive, argv, take, stopped))
-        finally:
-            stopped.set()
-
-    def _receive(self, argv: Sequence[str], take: Callable[[bytes], None], stopped: threading.Event) -> CommandResult:
-        try:
-            channel = self._open(argv)
+        def receive(channel: Any, stopped: threading.Event) -> CommandResult:
             channel.shutdown_write()
             while (piece := channel.recv(CHUNK_SIZE)) and not stopped.is_set():
                 take(piece)
@@ -121,8 +103,20 @@ class SshTransport:
                 channel.close()
             err = channel.makefile_stderr("rb").read()
             return CommandResult(_exit_code(channel), "", err.decode(errors="replace"))
+
+        return await self._stream(argv, receive)
+
+    async def _stream(
+        self, argv: Sequence[str], transfer: Callable[[Any, threading.Event], CommandResult]
+    ) -> CommandResult:
+        """Run a command on its own channel. `transfer` runs in a thread, and must stop when its event is set."""
+        stopped = threading.Event()
+        try:
+            return await _in_thread(lambda: transfer(self._open(argv), stopped))
         except (OSError, EOFError, paramiko.SSHException) as error:
             raise self._connection_lost_error(str(error) or type(error).__name__) from error
+        finally:
+            stopped.set()
 
     async def lock(self, path: str) -> None:
         """Acquire a lock on the host until `unlock`. Raises LockedError."""
@@ -340,12 +334,7 @@ async def connect(spec: HostSpec, access: SshAccess) -> SshTransport:
             await _in_thread(functools.partial(transport.start_helper, runtime))
     except (EOFError, OSError, paramiko.SSHException) as error:
         _POOL.submit(hang_up, connection)
-        raise NoLoginError(
-            "the host accepted the login but does not respond",
-            why=str(error) or type(error).__name__,
-            next_step="Check the host's load and `journalctl -u ssh`, then run again.",
-            host=spec.name,
-        ) from error
+        raise silent_host_error(spec, error) from error
     except BaseException:
         _POOL.submit(hang_up, connection)
         raise
@@ -364,9 +353,7 @@ async def run_forced_command(spec: HostSpec, access: SshAccess, stdin: bytes) ->
             channel.exec_command("false")
             for start in range(0, len(stdin), CHUNK_SIZE):
                 channel.sendall(stdin[start : start + CHUNK_SIZE])
-            channel.shutdown_write()
-            out, err = channel.makefile("rb").read(), channel.makefile_stderr("rb").read()
-            return CommandResult(_exit_code(channel), out.decode(errors="replace"), err.decode(errors="replace"))
+            return _finish(channel)
         except (EOFError, paramiko.SSHException) as error:
             raise OSError(str(error) or "the connection ended") from error
         finally:
@@ -391,6 +378,13 @@ def _enter_password(channel: Any, password: str) -> None:
             raise EOFError(stderr.decode(errors="replace").strip() or "the connection ended")
         stderr += byte
     channel.settimeout(None)
+
+
+def _finish(channel: Any) -> CommandResult:
+    """End the command's input, and wait for its result."""
+    channel.shutdown_write()
+    out, err = channel.makefile("rb").read(), channel.makefile_stderr("rb").read()
+    return CommandResult(_exit_code(channel), out.decode(errors="replace"), err.decode(errors="replace"))
 
 
 def _exit_code(channel: Any) -> int:

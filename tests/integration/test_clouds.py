@@ -199,7 +199,7 @@ def test_plan_matches_the_actions_and_contains_no_secrets(aws: None, tmp_path: p
     prices = json.loads((pathlib.Path(cloud_package.__file__).parent / "prices.json").read_text())
     requested, message = calls_of(cluster.session), list[str]()
 
-    planned = {f"create {thing.name}" for thing in cluster.machines().missing_network()}
+    planned = set(cluster.machines().pending_changes([], cluster.machines().observe_all()))
     cost = cluster.machines().monthly_cost(cluster.spec.hosts)
     assert only_reads(requested)
     asyncio.run(cluster.machines().make_network(cluster.spec.hosts, message.append))
@@ -433,7 +433,7 @@ def test_master_is_replaced(aws: None, tmp_path: pathlib.Path) -> None:
         f"address-of/{host.name}" for host in after.masters
     }
     assert counts() == before | {"volumes": before["volumes"] + 1}
-    assert not machines.missing_network()
+    assert not machines.pending_changes([], machines.observe_all())
     cluster.destroy()
 
 
@@ -496,7 +496,7 @@ def test_existing_network_is_unchanged_and_the_api_gets_a_dns_name(aws: None, tm
     reported = names.list_resource_record_sets(HostedZoneId=zone)["ResourceRecordSets"]
     assert [record["Name"] for record in reported if record["Type"] == "CNAME"] == ["api.guest.example.com."]
     assert cluster.spec.api_endpoint == "https://api.guest.example.com:6443"
-    assert not cluster.machines().missing_network()
+    assert not cluster.machines().pending_changes([], cluster.machines().observe_all())
     cluster.destroy()
     reported = names.list_resource_record_sets(HostedZoneId=zone)["ResourceRecordSets"]
     assert "CNAME" not in {record["Type"] for record in reported}

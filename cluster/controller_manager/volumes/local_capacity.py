@@ -19,10 +19,9 @@ from cluster.controller_manager.volumes.local_volumes import (
     has_kubelet,
     hollow_capacity,
     hostname_of,
-    is_ready,
 )
 from cluster.controller_manager.volumes.protection import VOLUMES
-from cluster.machinery.objects import Key, Object, copy_object
+from cluster.machinery.objects import Key, Object, copy_object, is_ready
 from cluster.machinery.quantity import BINARY_SI, Quantity
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 

@@ -33,14 +33,13 @@ from cluster.controller_manager.volumes.local_volumes import (
     has_kubelet,
     hostname_of,
     ignored_parameters,
-    is_ready,
     provisioned,
     unsupported_reason,
     volume_for,
     volume_name,
 )
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.machinery.objects import Key, Object, copy_object, is_ready, key_of
 from cluster.machinery.quantity import BINARY_SI, Quantity
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from cluster.machinery.timestamps import format_time

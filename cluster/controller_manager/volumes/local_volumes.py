@@ -132,11 +132,6 @@ def has_kubelet(node: Object) -> bool:
     return bool((endpoints.get("kubeletEndpoint") or {}).get("Port"))
 
 
-def is_ready(node: Object) -> bool:
-    conditions = (node.get("status") or {}).get("conditions") or ()
-    return any(c["type"] == "Ready" and c["status"] == "True" for c in conditions)
-
-
 @dataclass(frozen=True, slots=True)
 class DiskCapacity:
     """The capacity, in bytes, of the disk that stores a Node's volumes."""

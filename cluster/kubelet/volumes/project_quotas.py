@@ -5,7 +5,6 @@ A directory's project ID is inherited by everything created in it, and the kerne
 directory shows the limit as its size. All functions block. Source: linux/fs.h, linux/quota.h.
 """
 
-import contextlib
 import ctypes
 import errno
 import fcntl
@@ -13,10 +12,10 @@ import logging
 import os
 import struct
 import zlib
-from collections.abc import Iterator
 from pathlib import Path
 
 from cluster.kubelet.volumes.mounts import read_mounts
+from cluster.process.open_files import opened_directory
 
 log = logging.getLogger(__name__)
 
@@ -41,7 +40,7 @@ def begin(directory: Path) -> bool:
     if not _has_project_quotas(directory):
         return False
     try:
-        with _opened(directory) as opened:
+        with opened_directory(directory) as opened:
             flags, *sizes, project, last = _attributes(opened)
             if not project:
                 project = _free_project(opened, directory.name)
@@ -54,7 +53,7 @@ def begin(directory: Path) -> bool:
 
 def limit(directory: Path, size: int) -> None:
     """Limit a directory to `size` bytes, or unlimited if 0. Does nothing without a project ID. Raises OSError."""
-    with _opened(directory) as opened:
+    with opened_directory(directory) as opened:
         if _has_project_quotas(directory) and (project := _attributes(opened)[3]):
             blocks = -(-size // 1024)
             _quota(opened, _SET_QUOTA, project, _QUOTA.pack(blocks, *(0,) * 7, _BLOCK_LIMITS_VALID))
@@ -62,7 +61,7 @@ def limit(directory: Path, size: int) -> None:
 
 def limit_of(directory: Path) -> int:
     """Return the directory's limit in bytes, or 0 if it has none. Raises OSError."""
-    with _opened(directory) as opened:
+    with opened_directory(directory) as opened:
         if not _has_project_quotas(directory) or not (project := _attributes(opened)[3]):
             return 0
         return int(_quota(opened, _GET_QUOTA, project)[0]) * 1024
@@ -103,12 +102,3 @@ def _quota(opened: int, command: int, project: int, value: bytes = b"") -> tuple
             return (0,) * 9
         raise OSError(number, f"cannot access the quota of project {project}: {os.strerror(number)}")
     return _QUOTA.unpack(buffer.raw)
-
-
-@contextlib.contextmanager
-def _opened(directory: Path) -> Iterator[int]:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)

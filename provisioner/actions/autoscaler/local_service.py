@@ -1,7 +1,6 @@
 """Run the node autoscaler on this machine: as a systemd unit, or else as a background process."""
 
 import contextlib
-import fcntl
 import hashlib
 import os
 import subprocess
@@ -14,6 +13,7 @@ import psutil
 from cluster.process.atomic_file import write_atomically
 from provisioner.actions.certs.schedule import exec_argument, unit_value
 from provisioner.execution import failpoints
+from provisioner.file_lock import try_lock
 from provisioner.machines.base import Report
 from provisioner.machines.programs import run_program
 from provisioner.state import ClusterHome, LockedError, hanse_home
@@ -49,14 +49,12 @@ def unit_name(home: ClusterHome) -> str:
 def only_instance(home: ClusterHome) -> Iterator[None]:
     """Mark this process as the autoscaler of this state directory. Raises LockedError if there is one."""
     with _pid_file(home).open("a+") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError as error:
+        if not try_lock(file):
             raise LockedError(
                 f"the node autoscaler of cluster {home.name} already runs on this machine",
                 why=f"process {_pid_file(home).read_text()} holds {file.name}",
                 next_step=f"`{home.command('pools list')}` shows what it is doing.",
-            ) from error
+            )
         file.truncate(0)
         print(os.getpid(), end="", file=file, flush=True)
         yield

@@ -11,7 +11,6 @@ from provisioner.bundle import runtime
 from provisioner.bundle.architectures import Architecture, architecture_of
 from provisioner.bundle.autoscaler import program_digest, write_program
 from provisioner.bundle.model import Bundle, archive_name
-from provisioner.errors import ProvisionError
 from provisioner.operations.login_keys import set_keys
 from provisioner.progress import Progress
 from provisioner.sharing import replicas
@@ -123,11 +122,5 @@ async def _run(transport: Transport, script: str, *arguments: str, content: Iter
     prologue = 'set -eu; umask 077; mkdir -p "$0"; cd "$0"'
     argv = ["sh", "-c", prologue + script, str(replicas.DIRECTORY), *arguments]
     result = await transport.stream_in(argv, iter(content))
-    if result.exit_code:
-        raise ProvisionError(
-            "cannot update the node autoscaler",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Correct the cause, then run the same command again.",
-            host=transport.host,
-        )
-    return result.stdout
+    next_step = "Correct the cause, then run the same command again."
+    return result.checked("cannot update the node autoscaler", next_step, transport.host)

@@ -2,12 +2,13 @@
 
 import functools
 
-from inventory.model import ClusterSpec, HostSpec, Provider
+from inventory.model import Provider
 from inventory.pools.model import MachineSettings
 from inventory.sources.cloud import CloudSettings
 from provisioner.journal import Journal
-from provisioner.machines.aws import choose, cluster_resources
 from provisioner.machines.aws.autoscaler_user import AutoscalerUser
+from provisioner.machines.aws.choose import capacity, choose
+from provisioner.machines.aws.cluster_resources import machine_resources, network_resources
 from provisioner.machines.aws.disk_user import ACCESS_KEY, KEY_ID, DriverUser
 from provisioner.machines.aws.driver import AwsDriver
 from provisioner.machines.aws.images import find_image
@@ -15,8 +16,6 @@ from provisioner.machines.aws.observe import CLUSTER_TAG, interrupted_hosts
 from provisioner.machines.aws.session import Session
 from provisioner.machines.cloud.descriptor import CloudDescriptor, settings_of
 from provisioner.machines.cloud.disks import SECRET, DiskDriver
-from provisioner.machines.cloud.driver import CloudResource
-from provisioner.machines.cloud.options import Choices, CloudOptions
 from provisioner.machines.descriptor import Feature
 from provisioner.state import ClusterHome, ClusterRecord
 
@@ -37,21 +36,15 @@ class AwsDescriptor(CloudDescriptor):
     )
     csi_driver = "ebs.csi.aws.com"
     etcd_gib = 20
-
-    def choose(self, options: CloudOptions) -> Choices:
-        return choose.choose(options)
+    choose = staticmethod(choose)
+    network_resources = staticmethod(network_resources)
+    machine_resources = staticmethod(machine_resources)
 
     def image_exists(self, settings: CloudSettings) -> bool:
         return find_image(Session(settings.region, settings.profile), settings.image) is not None
 
     def driver(self, home: ClusterHome, cluster: str, settings: CloudSettings) -> AwsDriver:
         return AwsDriver(Session(settings.region, settings.profile), cluster, settings, home.ssh_key)
-
-    def network_resources(self, spec: ClusterSpec, settings: CloudSettings) -> list[CloudResource]:
-        return cluster_resources.network_resources(spec, settings)
-
-    def machine_resources(self, host: HostSpec, settings: CloudSettings, identity: str) -> list[CloudResource]:
-        return cluster_resources.machine_resources(host, settings, identity)
 
     def disk_driver(self, settings: CloudSettings) -> DiskDriver:
         return DiskDriver(
@@ -77,7 +70,7 @@ class AwsDescriptor(CloudDescriptor):
 
     def capacity(self, record: ClusterRecord, machine: MachineSettings) -> dict[str, str]:
         settings = settings_of(record)
-        return choose.capacity(_lasting_session(settings.region, settings.profile), machine.instance_types[0])
+        return capacity(_lasting_session(settings.region, settings.profile), machine.instance_types[0])
 
     def interrupted_hosts(self, record: ClusterRecord) -> set[str]:
         settings = settings_of(record)

@@ -12,12 +12,12 @@ from provisioner.machines.aws.group_rules import permission_of, wanted_rules
 from provisioner.machines.aws.identity import Identities, observe_given, observe_identity
 from provisioner.machines.aws.images import require_image
 from provisioner.machines.aws.instances import launch
-from provisioner.machines.aws.leftover_resources import is_gone
 from provisioner.machines.aws.names import ApiName
 from provisioner.machines.aws.observe import CLUSTER_TAG, THING_TAG, main_table, observe, own_name
 from provisioner.machines.aws.permissions import missing_permissions
 from provisioner.machines.aws.quotas import find_shortages
-from provisioner.machines.aws.session import Session, code_of, translate_errors
+from provisioner.machines.aws.removal import delete, unless_gone
+from provisioner.machines.aws.session import Session, translate_errors
 from provisioner.machines.cloud.changes import lacking
 from provisioner.machines.cloud.costs import monthly_cost
 from provisioner.machines.cloud.driver import (
@@ -40,7 +40,8 @@ _RESOURCES = {
     "key": "key-pair",
     "address": "elastic-ip",
     "machine": "instance",
-    **nat.RESOURCES,
+    "nat-table": "route-table",
+    "nat": "natgateway",
 }
 """The AWS resource type of each kind, for tagging."""
 
@@ -84,6 +85,8 @@ class AwsDriver:
             "gateway-attached": self._attach_gateway,
             "way-out": self._add_default_route,
             "subnet": self._subnet,
+            "nat-subnet": self._subnet,
+            "nat-address": self._address,
             "group": self._group,
             "rules": self._rules,
             "key": self._key_pair,
@@ -101,12 +104,12 @@ class AwsDriver:
             "role-of": lambda resource, existing, _: self._identities.attach(resource, existing),
         }
         with translate_errors(f"create {resource.name}"):
-            if resource.kind in nat.KINDS:
-                tags = self._tag_specifications(resource) if resource.kind in nat.RESOURCES else []
-                return nat.make_nat(self._session, resource, existing, token, tags)
+            if resource.kind in calls:
+                return calls[resource.kind](resource, existing, token)
             if self._name and resource.kind == "name":
                 return self._name.make(existing)
-            return calls[resource.kind](resource, existing, token)
+            tags = self._tag_specifications(resource) if resource.kind in _RESOURCES else []
+            return nat.make_nat(self._session, resource, existing, token, tags)
 
     def update(self, resource: CloudResource, existing: Existing) -> None:
         if resource.kind == "way-out":  # its gateway was deleted
@@ -124,7 +127,7 @@ class AwsDriver:
         return [{"Key": key, "Value": value} for key, value in tags.items()]
 
     def _tag_specifications(self, resource: CloudResource, *more: str) -> list[dict[str, Any]]:
-        kinds = (_RESOURCES[resource.kind], *more)
+        kinds = (_RESOURCES[nat.ORDINARY_KINDS.get(resource.kind, resource.kind)], *more)
         return [{"ResourceType": kind, "Tags": self._tags(resource)} for kind in kinds]
 
     # --- creation ---
@@ -149,7 +152,7 @@ class AwsDriver:
             raise NotYetError("the VPC has no route table", why="AWS does not list it yet", next_step="Run again.")
         through = {"GatewayId": existing["gateway"].id}
         if "nat" in existing:
-            nat.wait_available(self._session, existing["nat"].id)
+            nat.wait_for_state(self._session, existing["nat"].id, "available")
             through = {"NatGatewayId": existing["nat"].id}
         self._session.ec2.create_route(RouteTableId=table, DestinationCidrBlock="0.0.0.0/0", **through)
         return ExistingResource(table)
@@ -269,48 +272,20 @@ class AwsDriver:
     # --- deletion ---
 
     def remove(self, name: str, existing: Existing) -> None:
-        ec2, elb, kind, resource = self._session.ec2, self._session.elb, name.partition("/")[0], existing[name]
-        calls: dict[str, Callable[[], object]] = {
-            "vpc": lambda: ec2.delete_vpc(VpcId=resource.id),
-            "gateway": lambda: ec2.delete_internet_gateway(InternetGatewayId=resource.id),
-            "gateway-attached": lambda: ec2.detach_internet_gateway(
-                InternetGatewayId=existing["gateway"].id, VpcId=resource.id
+        (kind, _, which), id_ = name.partition("/"), existing[name].id
+        attachments: dict[str, Callable[[], object]] = {
+            "gateway-attached": lambda: self._session.ec2.detach_internet_gateway(
+                InternetGatewayId=existing["gateway"].id, VpcId=id_
             ),
-            "way-out": lambda: ec2.delete_route(RouteTableId=resource.id, DestinationCidrBlock="0.0.0.0/0"),
-            "subnet": lambda: ec2.delete_subnet(SubnetId=resource.id),
-            "group": lambda: ec2.delete_security_group(GroupId=resource.id),
-            "rules": lambda: self._revoke(resource.id),
-            "key": lambda: ec2.delete_key_pair(KeyName=resource.id),
-            "address": lambda: ec2.release_address(AllocationId=resource.id),
-            "load-balancer": lambda: elb.delete_load_balancer(LoadBalancerArn=resource.id),
-            "targets": lambda: elb.delete_target_group(TargetGroupArn=resource.id),
-            "registered": lambda: self._deregister(resource.id, name.partition("/")[2]),
-            "listener": lambda: elb.delete_listener(ListenerArn=resource.id),
-            "machine": lambda: ec2.terminate_instances(InstanceIds=[resource.id]),
-            "address-of": lambda: ec2.disassociate_address(AssociationId=resource.id),
-            **{nat_kind: lambda: nat.remove_nat(self._session, kind, resource.id) for nat_kind in nat.KINDS},
+            "registered": lambda: self._deregister(id_, which),
             "role-of": lambda: None,  # deleted with the instance
             "name": lambda: self._name.remove(existing) if self._name else None,
         }
-        with translate_errors(f"remove {name}"):
-            try:
-                calls.get(kind, lambda: self._identities.remove(kind))()
-            except Exception as error:
-                if not is_gone(code_of(error)):
-                    raise
+        unless_gone(f"remove {name}", attachments.get(kind, lambda: delete(self._session, kind, id_)))
 
     def _deregister(self, targets: str, address: str) -> None:
         if address:  # older releases journaled all targets as one entry; they are deleted with their group
             self._session.elb.deregister_targets(TargetGroupArn=targets, Targets=[{"Id": address}])
-
-    def _revoke(self, group: str) -> None:
-        """
-        Revoke all rules, including those added by controllers, because groups that reference each other cannot be
-        deleted.
-        """
-        known = self._session.ec2.describe_security_groups(GroupIds=[group])["SecurityGroups"][0]["IpPermissions"]
-        if known:
-            self._session.ec2.revoke_security_group_ingress(GroupId=group, IpPermissions=known)
 
     # --- checks before creation ---
 
@@ -355,10 +330,10 @@ class AwsDriver:
         return leftover_resources.own_disks(self._session, self._cluster_id, ("available",))
 
     def remove_leftover(self, leftover: Leftover) -> None:
-        leftover_resources.remove_leftover(self._session, leftover)
+        unless_gone(f"remove {leftover.id}", lambda: delete(self._session, leftover.kind, leftover.id))
 
     def volumes(self, known: Collection[str]) -> Sequence[Volume]:
         return leftover_resources.volumes(self._session, self._cluster, self._cluster_id, known)
 
     def delete_volume(self, volume: str) -> None:
-        leftover_resources.delete_volume(self._session, volume)
+        unless_gone(f"delete {volume}", lambda: delete(self._session, "volume", volume))

@@ -12,7 +12,7 @@ from inventory.sources.cloud import CloudSettings
 from provisioner.execution.failpoints import reach
 from provisioner.journal import Journal
 from provisioner.machines.aws.observe import CLUSTER_TAG, own_name
-from provisioner.machines.aws.session import Session, code_of, translate_errors
+from provisioner.machines.aws.session import Session, ignoring, translate_errors
 from provisioner.machines.cloud.driver import DeniedError
 
 _POLICY = "hanse"
@@ -57,7 +57,7 @@ class IamUser(ABC):
     def _key_ids(self) -> list[str]:
         """Return the IDs of the user's access keys; none if the user does not exist."""
         keys = []
-        with self._calling(f"list the access keys of {self.name}"), _ignoring("NoSuchEntity"):
+        with self._calling(f"list the access keys of {self.name}"), ignoring("NoSuchEntity"):
             keys = self._iam.list_access_keys(UserName=self.name)["AccessKeyMetadata"]
         return [key["AccessKeyId"] for key in keys]
 
@@ -73,7 +73,7 @@ class IamUser(ABC):
         settings, was_requested = self._settings, self.created()
         self._journal.record_creation(self.journal_kind, self.name)
         try:
-            with self._calling(f"create the user {self.name}"), _ignoring("EntityAlreadyExists"):
+            with self._calling(f"create the user {self.name}"), ignoring("EntityAlreadyExists"):
                 self._iam.create_user(UserName=self.name, Tags=[{"Key": CLUSTER_TAG, "Value": settings.cluster_id}])
         except DeniedError:
             if not was_requested:  # otherwise `destroy` would need the missing permissions
@@ -85,14 +85,14 @@ class IamUser(ABC):
 
     def _delete_keys(self) -> None:
         for key in self._key_ids():
-            with self._calling(f"delete an access key of {self.name}"), _ignoring("NoSuchEntity"):
+            with self._calling(f"delete an access key of {self.name}"), ignoring("NoSuchEntity"):
                 self._iam.delete_access_key(UserName=self.name, AccessKeyId=key)
 
     def delete(self) -> None:
         self._delete_keys()
-        with self._calling(f"delete the policy of {self.name}"), _ignoring("NoSuchEntity"):
+        with self._calling(f"delete the policy of {self.name}"), ignoring("NoSuchEntity"):
             self._iam.delete_user_policy(UserName=self.name, PolicyName=_POLICY)
-        with self._calling(f"delete the user {self.name}"), _ignoring("NoSuchEntity"):
+        with self._calling(f"delete the user {self.name}"), ignoring("NoSuchEntity"):
             self._iam.delete_user(UserName=self.name)
         self._journal.record_removal(self.journal_kind, self.name)
 
@@ -106,12 +106,3 @@ class IamUser(ABC):
             policy = Path(__file__).with_name(self.operator_policy)
             next_step = f"Grant these credentials the permissions in {policy}, or {self.alternative}."
             raise DeniedError(error.what, why=error.why, next_step=next_step) from error
-
-
-@contextlib.contextmanager
-def _ignoring(code: str) -> Iterator[None]:
-    try:
-        yield
-    except Exception as error:
-        if code_of(error) != code:
-            raise

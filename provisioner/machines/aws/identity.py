@@ -12,7 +12,7 @@ from typing import Any
 
 from provisioner.errors import InventoryError
 from provisioner.machines.aws.observe import own_name
-from provisioner.machines.aws.session import Session, code_of, every, filters_for, ignoring, translate_errors
+from provisioner.machines.aws.session import Session, every, filters_for, ignoring, translate_errors
 from provisioner.machines.cloud.driver import TERMINATING_STATES, CloudResource, ExistingResource
 from provisioner.machines.cloud.retries import Backoff
 
@@ -23,7 +23,7 @@ _TRUST = {
     "Version": "2012-10-17",
     "Statement": [{"Effect": "Allow", "Principal": {"Service": "ec2.amazonaws.com"}, "Action": "sts:AssumeRole"}],
 }
-_POLICY = "hanse"
+POLICY = "hanse"
 
 
 class Identities:
@@ -39,7 +39,7 @@ class Identities:
 
     def policy(self) -> ExistingResource:
         document = control_policy(self._cluster_id)
-        self._session.iam.put_role_policy(RoleName=self._name, PolicyName=_POLICY, PolicyDocument=json.dumps(document))
+        self._session.iam.put_role_policy(RoleName=self._name, PolicyName=POLICY, PolicyDocument=json.dumps(document))
         return ExistingResource(self._name)
 
     def profile(self, tags: list[dict[str, str]]) -> ExistingResource:
@@ -67,23 +67,14 @@ class Identities:
     def require_profile(self, name: str) -> None:
         """Raise InventoryError if the user's profile does not exist. The credentials may not be allowed to read it."""
         with translate_errors("read the instance profile"), ignoring("AccessDenied"):
-            if not _get_or_none(lambda: self._session.iam.get_instance_profile(InstanceProfileName=name)):
-                raise InventoryError(
-                    f"the instance profile {name} does not exist",
-                    why="IAM has no profile with that name in this account",
-                    next_step="Specify another with --control-role, or omit the option to have a role created.",
-                )
-
-    def remove(self, kind: str) -> None:
-        name = self._name
-        if kind == "role-in-profile":
-            self._session.iam.remove_role_from_instance_profile(InstanceProfileName=name, RoleName=name)
-        elif kind == "profile":
-            self._session.iam.delete_instance_profile(InstanceProfileName=name)
-        elif kind == "role-policy":
-            self._session.iam.delete_role_policy(RoleName=name, PolicyName=_POLICY)
-        elif kind == "role":
-            self._session.iam.delete_role(RoleName=name)
+            with ignoring("NoSuchEntity"):
+                self._session.iam.get_instance_profile(InstanceProfileName=name)
+                return
+            raise InventoryError(
+                f"the instance profile {name} does not exist",
+                why="IAM has no profile with that name in this account",
+                next_step="Specify another with --control-role, or omit the option to have a role created.",
+            )
 
 
 def control_policy(cluster_id: str) -> dict[str, Any]:
@@ -100,15 +91,18 @@ def policy_text(policy: Mapping[str, Any]) -> str:
 
 def observe_identity(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     """Look up the role and profile by name, because IAM has no filters."""
-    name, existing = own_name(cluster_id), {}
-    if _get_or_none(lambda: session.iam.get_role(RoleName=name)):
+    name, existing, role = own_name(cluster_id), {}, None
+    with ignoring("NoSuchEntity"):
+        role = session.iam.get_role(RoleName=name)
+    if role:
         existing["role"] = ExistingResource(name)
-        if _POLICY in every(session.iam, "list_role_policies", "PolicyNames", RoleName=name):
+        if POLICY in every(session.iam, "list_role_policies", "PolicyNames", RoleName=name):
             existing["role-policy"] = ExistingResource(name)
             with ignoring("AccessDenied"):  # the operator's policy of earlier releases lacks this call
-                document = session.iam.get_role_policy(RoleName=name, PolicyName=_POLICY)["PolicyDocument"]
+                document = session.iam.get_role_policy(RoleName=name, PolicyName=POLICY)["PolicyDocument"]
                 existing["role-policy"] = ExistingResource(name, has=frozenset([policy_text(document)]))
-    if profile := _get_or_none(lambda: session.iam.get_instance_profile(InstanceProfileName=name)):
+    with ignoring("NoSuchEntity"):
+        profile = session.iam.get_instance_profile(InstanceProfileName=name)
         existing["profile"] = ExistingResource(name)
         if profile["InstanceProfile"]["Roles"]:
             existing["role-in-profile"] = ExistingResource(name)
@@ -133,12 +127,3 @@ def observe_given(session: Session, machines: Mapping[str, ExistingResource]) ->
         for instance_id in instance_ids
         if instance_id in names
     }
-
-
-def _get_or_none(call: Any) -> Any:
-    try:
-        return call()
-    except Exception as error:
-        if code_of(error) != "NoSuchEntity":
-            raise
-        return None

@@ -4,11 +4,11 @@ Resources that controllers in a cluster created in its AWS account: volumes of c
 They are not in the journal, and are found by the tags that those controllers set.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from provisioner.machines.aws.observe import CLUSTER_TAG, THING_TAG, own_name
-from provisioner.machines.aws.session import Session, code_of, every, filters_for, translate_errors
+from provisioner.machines.aws.session import Session, every, filters_for, translate_errors
 from provisioner.machines.cloud.costs import volume_cost
 from provisioner.machines.cloud.driver import Leftover, Volume
 
@@ -26,15 +26,14 @@ def volumes(session: Session, cluster: str, cluster_id: str, known: Collection[s
     by_id: dict[str, Volume] = {}
     with translate_errors("list volumes"):
         for way in ways:
-            for page in session.ec2.get_paginator("describe_volumes").paginate(Filters=[way]):
-                for volume in page["Volumes"]:
-                    tags = {tag["Key"]: tag["Value"] for tag in volume.get("Tags", ())}
-                    if THING_TAG not in tags and volume["State"] != "deleting":
-                        claim = [tags[_OF_CLAIM + part] for part in ("namespace", "name") if _OF_CLAIM + part in tags]
-                        is_owned = tags.get(CLUSTER_TAG) == cluster_id
-                        by_id[volume["VolumeId"]] = Volume(
-                            volume["VolumeId"], volume["Size"], "/".join(claim), is_owned, volume_cost(volume["Size"])
-                        )
+            for volume in every(session.ec2, "describe_volumes", "Volumes", Filters=[way]):
+                tags = {tag["Key"]: tag["Value"] for tag in volume.get("Tags", ())}
+                if THING_TAG not in tags and volume["State"] != "deleting":
+                    claim = [tags[_OF_CLAIM + part] for part in ("namespace", "name") if _OF_CLAIM + part in tags]
+                    is_owned = tags.get(CLUSTER_TAG) == cluster_id
+                    by_id[volume["VolumeId"]] = Volume(
+                        volume["VolumeId"], volume["Size"], "/".join(claim), is_owned, volume_cost(volume["Size"])
+                    )
     return [by_id[name] for name in sorted(by_id)]
 
 
@@ -42,18 +41,11 @@ def own_disks(session: Session, cluster_id: str, states: Collection[str]) -> lis
     """Return the disks created with the cluster's instances. Raises CloudError."""
     owned = [{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster_id]}, {"Name": "tag-key", "Values": [THING_TAG]}]
     with translate_errors("list volumes"):
-        pages = session.ec2.get_paginator("describe_volumes").paginate(Filters=owned)
         return [
             Volume(volume["VolumeId"], volume["Size"], is_owned=True, cost=volume_cost(volume["Size"]))
-            for page in pages
-            for volume in page["Volumes"]
+            for volume in every(session.ec2, "describe_volumes", "Volumes", Filters=owned)
             if volume["State"] in states
         ]
-
-
-def delete_volume(session: Session, volume: str) -> None:
-    """Delete a volume if it exists. Raises InUseError, CloudError."""
-    _unless_gone(f"delete {volume}", lambda: session.ec2.delete_volume(VolumeId=volume))
 
 
 def leftovers(session: Session, vpc: str, cluster: str, cluster_id: str) -> list[Leftover]:
@@ -72,42 +64,6 @@ def leftovers(session: Session, vpc: str, cluster: str, cluster_id: str) -> list
     return [*remaining, *(Leftover("group", group["GroupId"]) for group in groups)]
 
 
-def remove_leftover(session: Session, leftover: Leftover) -> None:
-    """Delete a leftover resource if it exists. Raises InUseError, CloudError."""
-    calls: Mapping[str, Callable[[], object]] = {
-        "volume": lambda: session.ec2.delete_volume(VolumeId=leftover.id),
-        "load-balancer": lambda: session.elb.delete_load_balancer(LoadBalancerArn=leftover.id),
-        "targets": lambda: session.elb.delete_target_group(TargetGroupArn=leftover.id),
-        "group": lambda: session.ec2.delete_security_group(GroupId=leftover.id),
-    }
-    _unless_gone(f"remove {leftover.id}", calls[leftover.kind])
-
-
-def is_gone(code: str) -> bool:
-    """Return whether the AWS error code means that the resource does not exist."""
-    return code.endswith((".NotFound", "NotFoundException")) or code in _GONE
-
-
-_GONE = (
-    "LoadBalancerNotFound",
-    "TargetGroupNotFound",
-    "ListenerNotFound",
-    "NatGatewayNotFound",
-    "Gateway.NotAttached",
-    "InvalidTarget",
-    "NoSuchEntity",
-)
-
-
-def _unless_gone(what: str, call: Callable[[], object]) -> None:
-    with translate_errors(what):
-        try:
-            call()
-        except Exception as error:
-            if not is_gone(code_of(error)):
-                raise
-
-
 def _cluster_tag(cluster: str) -> str:
     return f"kubernetes.io/cluster/{cluster}"
 
@@ -120,9 +76,8 @@ def _belongs_to_cluster(tags: Mapping[str, str], cluster: str, cluster_id: str) 
     ) == cluster
 
 
-def _list_in_vpc(client: Any, call: str, result_key: str, vpc: str) -> Iterator[Mapping[str, Any]]:
-    for page in client.get_paginator(call).paginate():
-        yield from (item for item in page[result_key] if item.get("VpcId") == vpc)
+def _list_in_vpc(client: Any, call: str, result_key: str, vpc: str) -> list[Any]:
+    return [item for item in every(client, call, result_key) if item.get("VpcId") == vpc]
 
 
 def _tags(elb: Any, arns: Sequence[str]) -> dict[str, dict[str, str]]:

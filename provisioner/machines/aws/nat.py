@@ -5,7 +5,7 @@ Each resource is created with one call.
 """
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from provisioner.machines.aws.session import Session, every, ignoring
@@ -13,8 +13,8 @@ from provisioner.machines.cloud.driver import CloudError, CloudResource, Existin
 from provisioner.machines.cloud.retries import Backoff
 
 KINDS = ("nat-subnet", "nat-table", "nat-table-way", "nat-table-of", "nat-address", "nat")
-RESOURCES = {"nat-subnet": "subnet", "nat-table": "route-table", "nat-address": "elastic-ip", "nat": "natgateway"}
-"""The AWS resource type of each kind, for tagging."""
+ORDINARY_KINDS = {"nat-subnet": "subnet", "nat-table-way": "way-out", "nat-address": "address"}
+"""The kinds whose AWS resources are those of another kind."""
 GATEWAY_TIMEOUT = 600.0  # seconds for a gateway to be created or deleted
 _ANYWHERE = "0.0.0.0/0"
 Tags = list[dict[str, Any]]
@@ -46,10 +46,6 @@ def make_nat(
     session: Session, resource: CloudResource, existing: Mapping[str, ExistingResource], token: str, tags: Tags
 ) -> ExistingResource:
     ec2, once = session.ec2, session.ec2_once
-    if resource.kind == "nat-subnet":
-        placed = {"AvailabilityZone": resource.settings["zone"], "CidrBlock": resource.settings["network"]}
-        created = ec2.create_subnet(VpcId=existing["vpc"].id, TagSpecifications=tags, **placed)
-        return ExistingResource(created["Subnet"]["SubnetId"])
     if resource.kind == "nat-table":
         created = once.create_route_table(VpcId=existing["vpc"].id, TagSpecifications=tags)
         return ExistingResource(created["RouteTable"]["RouteTableId"])
@@ -60,8 +56,6 @@ def make_nat(
     if resource.kind == "nat-table-of":
         created = ec2.associate_route_table(RouteTableId=existing["nat-table"].id, SubnetId=existing["nat-subnet"].id)
         return ExistingResource(created["AssociationId"])
-    if resource.kind == "nat-address":
-        return ExistingResource(once.allocate_address(Domain="vpc", TagSpecifications=tags)["AllocationId"])
     created = ec2.create_nat_gateway(
         ClientToken=token,
         SubnetId=existing["nat-subnet"].id,
@@ -71,27 +65,13 @@ def make_nat(
     return ExistingResource(created["NatGateway"]["NatGatewayId"])
 
 
-def wait_available(session: Session, nat: str) -> None:
-    """Wait until routes can point to the gateway. Raises CloudError."""
-    _wait(session, nat, "available")
+def delete_gateway(session: Session, nat: str) -> None:
+    session.ec2.delete_nat_gateway(NatGatewayId=nat)
+    wait_for_state(session, nat, "deleted")  # the gateway holds its address until it is deleted
 
 
-def remove_nat(session: Session, kind: str, id_: str) -> None:
-    ec2 = session.ec2
-    calls: Mapping[str, Callable[[], object]] = {
-        "nat-subnet": lambda: ec2.delete_subnet(SubnetId=id_),
-        "nat-table": lambda: ec2.delete_route_table(RouteTableId=id_),
-        "nat-table-way": lambda: ec2.delete_route(RouteTableId=id_, DestinationCidrBlock=_ANYWHERE),
-        "nat-table-of": lambda: ec2.disassociate_route_table(AssociationId=id_),
-        "nat-address": lambda: ec2.release_address(AllocationId=id_),
-        "nat": lambda: ec2.delete_nat_gateway(NatGatewayId=id_),
-    }
-    calls[kind]()
-    if kind == "nat":  # the gateway holds its address until it is deleted
-        _wait(session, id_, "deleted")
-
-
-def _wait(session: Session, nat: str, wanted: str) -> None:
+def wait_for_state(session: Session, nat: str, wanted: str) -> None:
+    """Routes can point to a gateway only when it is `available`. Raises CloudError."""
     pauses = Backoff(GATEWAY_TIMEOUT, 2.0).pauses()
     while True:
         known = []

@@ -5,7 +5,7 @@ from typing import Any
 
 from provisioner.machines.aws.group_rules import reported_rules
 from provisioner.machines.aws.nat import observe_nat
-from provisioner.machines.aws.session import Session, code_of, every, translate_errors
+from provisioner.machines.aws.session import Session, every, ignoring, translate_errors
 from provisioner.machines.cloud.driver import TERMINATING_STATES, ExistingResource
 
 CLUSTER_TAG, THING_TAG = "hanse/cluster-id", "hanse/thing"
@@ -100,12 +100,14 @@ def _addresses(session: Session, cluster_id: str) -> dict[str, ExistingResource]
     return existing
 
 
+def instances_matching(session: Session, filters: list[dict[str, Any]]) -> list[Any]:
+    reservations = every(session.ec2, "describe_instances", "Reservations", Filters=filters)
+    return [instance for reservation in reservations for instance in reservation["Instances"]]
+
+
 def _machines(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     """Return one instance per name: the live one if there is one, otherwise the newest."""
-    pages = session.ec2.get_paginator("describe_instances").paginate(Filters=_filters(cluster_id))
-    listed = [
-        instance for page in pages for reservation in page["Reservations"] for instance in reservation["Instances"]
-    ]
+    listed = instances_matching(session, _filters(cluster_id))
     listed.sort(
         key=lambda instance: (
             _state(instance) != "gone",
@@ -152,12 +154,6 @@ def _load_balancer(session: Session, cluster_id: str) -> dict[str, ExistingResou
 
 
 def _describe_by_name(call: Any, result_key: str, missing: str, name: str) -> Mapping[str, Any] | None:
-    from botocore.exceptions import ClientError
-
-    try:
-        described: Sequence[Mapping[str, Any]] = call(Names=[name])[result_key]
-    except ClientError as error:
-        if code_of(error) in (missing, f"{missing}Exception"):
-            return None
-        raise
-    return described[0] if described else None
+    with ignoring(missing, f"{missing}Exception"):
+        return next(iter(call(Names=[name])[result_key]), None)
+    return None

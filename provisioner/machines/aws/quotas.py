@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from provisioner.machines.aws.observe import instances_matching
 from provisioner.machines.aws.session import Session, every, ignoring, translate_errors
 from provisioner.machines.cloud.driver import CloudResource
 
@@ -81,9 +82,8 @@ def _limit(session: Session, quota: Quota) -> int | None:
 def _cpus_in_use(session: Session) -> int:
     running = [{"Name": "instance-state-name", "Values": ["pending", "running"]}]
     cpus = 0
-    for page in session.ec2.get_paginator("describe_instances").paginate(Filters=running):
-        for instance in (candidate for reservation in page["Reservations"] for candidate in reservation["Instances"]):
-            cores = instance.get("CpuOptions") or {}
-            if instance.get("InstanceLifecycle") != "spot" and is_standard(instance["InstanceType"]):
-                cpus += int(cores.get("CoreCount", 1)) * int(cores.get("ThreadsPerCore", 1))
+    for instance in instances_matching(session, running):
+        cores = instance.get("CpuOptions") or {}
+        if instance.get("InstanceLifecycle") != "spot" and is_standard(instance["InstanceType"]):
+            cpus += int(cores.get("CoreCount", 1)) * int(cores.get("ThreadsPerCore", 1))
     return cpus

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property
 from typing import Any
 
-from cluster.cli_support.extras import install_command
 from provisioner.errors import InventoryError
 from provisioner.machines.cloud.driver import (
     CapacityError,
@@ -23,6 +22,7 @@ from provisioner.machines.cloud.driver import (
     ThrottledError,
     UncertainError,
 )
+from provisioner.machines.programs import require_package
 
 _IN_USE = (
     "DependencyViolation",
@@ -92,6 +92,10 @@ _SERVER_ERROR = 500
 _GLOBAL_REGION = "us-east-1"
 
 
+def _lazy_client(service: str, *, attempts: int = 9, region: str | None = None) -> "cached_property[Any]":
+    return cached_property(lambda session: session._client(service, attempts, region))
+
+
 class Session:
     """
     Clients for one account and region. Raises InventoryError if boto3, credentials or the region are missing.
@@ -99,16 +103,21 @@ class Session:
     Each client is created on first use, because loading its API model is slow.
     """
 
+    ec2 = _lazy_client("ec2")
+    ec2_once = _lazy_client("ec2", attempts=1)
+    """For calls that a retry would duplicate, and RunInstances, which reports insufficient capacity as a 500."""
+    elb = _lazy_client("elbv2")
+    iam = _lazy_client("iam")
+    route53 = _lazy_client("route53")
+    quotas = _lazy_client("service-quotas")
+    sts = _lazy_client("sts")
+    free_tier = _lazy_client("freetier", attempts=2, region=_GLOBAL_REGION)
+
     def __init__(self, region: str, profile: str = "") -> None:
-        try:
-            import boto3
-            from botocore.exceptions import BotoCoreError
-        except ImportError as error:
-            raise InventoryError(
-                "cannot use AWS",
-                why="the package boto3 is not installed",
-                next_step=f"Install it: `{install_command('aws')}`.",
-            ) from error
+        require_package("boto3", "cannot use AWS", "aws")
+        import boto3
+        from botocore.exceptions import BotoCoreError
+
         try:
             self._session = boto3.Session(region_name=region or None, profile_name=profile or None)
         except BotoCoreError as error:
@@ -122,40 +131,7 @@ class Session:
         self.region: str = self._session.region_name
         self._lock = threading.Lock()  # clients are thread-safe, but a boto3 session is not
 
-    @cached_property
-    def ec2(self) -> Any:
-        return self._client("ec2")
-
-    @cached_property
-    def ec2_once(self) -> Any:
-        """For calls that a retry would duplicate, and RunInstances, which reports insufficient capacity as a 500."""
-        return self._client("ec2", attempts=1)
-
-    @cached_property
-    def elb(self) -> Any:
-        return self._client("elbv2")
-
-    @cached_property
-    def iam(self) -> Any:
-        return self._client("iam")
-
-    @cached_property
-    def route53(self) -> Any:
-        return self._client("route53")
-
-    @cached_property
-    def quotas(self) -> Any:
-        return self._client("service-quotas")
-
-    @cached_property
-    def sts(self) -> Any:
-        return self._client("sts")
-
-    @cached_property
-    def free_tier(self) -> Any:
-        return self._client("freetier", attempts=2, region=_GLOBAL_REGION)
-
-    def _client(self, service: str, *, attempts: int = 9, region: str | None = None) -> Any:
+    def _client(self, service: str, attempts: int, region: str | None) -> Any:
         from botocore.config import Config
         from botocore.exceptions import BotoCoreError
 

@@ -159,6 +159,7 @@ class CloudDriver(Protocol):
 
     def shortages(self, cloud_resources: Sequence[CloudResource]) -> Sequence[str]:
         """Return a message for each account quota that creating these resources would exceed. Raises CloudError."""
+        return ()
 
     def check(self, cloud_resources: Sequence[CloudResource], existing: Mapping[str, ExistingResource]) -> None:
         """Raise ProvisionError if these resources cannot be created, quotas aside. Changes nothing."""
@@ -170,6 +171,7 @@ class CloudDriver(Protocol):
         """
         Return the etcd disks of removed machines, which are kept until the cluster is destroyed. Raises CloudError.
         """
+        return ()
 
     def remove_leftover(self, leftover: Leftover) -> None:
         """Delete a leftover resource if it exists. Raises InUseError, CloudError."""

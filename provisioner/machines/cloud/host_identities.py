@@ -3,9 +3,8 @@
 from collections.abc import Container, Sequence
 from pathlib import Path
 
-from cluster.process.atomic_file import write_atomically
 from inventory.model import HostSpec
-from provisioner.machines.ssh_keys import ensure_key
+from provisioner.machines.ssh_keys import ensure_key, read_pins, store_pins
 from provisioner.state import ClusterHome
 from provisioner.transports.host_keys import pins_by_host, pins_of, with_pins, without_pin
 
@@ -17,7 +16,7 @@ def first_identities(home: ClusterHome, hosts: Sequence[HostSpec], *, new: Conta
     Returns the private keys by host name. `new` has the names of the hosts without a machine. An existing machine keeps
     its pin and is left out, because its key is replaced after the first login.
     """
-    known = _read_known_hosts(home)
+    known = read_pins(home)
     pinned = pins_by_host(known)
     public, private = {}, {}
     for host in hosts:
@@ -28,30 +27,24 @@ def first_identities(home: ClusterHome, hosts: Sequence[HostSpec], *, new: Conta
             public[host.reached_at] = " ".join(ensure_key(path).split()[:2])
             private[host.name] = path.read_text()
     if public:
-        _store(home, with_pins(known, public))
+        store_pins(home, with_pins(known, public))
     return private
 
 
 def move_pins(home: ClusterHome, old: str, new: str) -> None:
     """Trust a host's keys at its new public address."""
-    if pins := pins_of(known := _read_known_hosts(home), old):
-        _store(home, without_pin(without_pin(known, old), new) + "".join(f"{new} {' '.join(pin)}\n" for pin in pins))
+    if pins := pins_of(known := read_pins(home), old):
+        store_pins(
+            home, without_pin(without_pin(known, old), new) + "".join(f"{new} {' '.join(pin)}\n" for pin in pins)
+        )
 
 
 def forget_identity(home: ClusterHome, host: HostSpec) -> None:
     """Delete the host's key and its pin, because its address may be reused."""
-    if known := _read_known_hosts(home):
-        _store(home, without_pin(known, host.reached_at))
+    if known := read_pins(home):
+        store_pins(home, without_pin(known, host.reached_at))
     _key_file(home, host).unlink(missing_ok=True)
 
 
 def _key_file(home: ClusterHome, host: HostSpec) -> Path:
     return home.machines / host.name / "ssh_host_ed25519_key"
-
-
-def _read_known_hosts(home: ClusterHome) -> str:
-    return home.known_hosts.read_text() if home.known_hosts.exists() else ""
-
-
-def _store(home: ClusterHome, known: str) -> None:
-    write_atomically(home.known_hosts, known.encode(), mode=0o600)

@@ -62,6 +62,11 @@ def admin_access_message(networks: Collection[str]) -> str:
     return f"allow access only from {', '.join(sorted(networks)) or 'inside the cluster network'}"
 
 
+def _state(host: HostSpec, existing: Mapping[str, ExistingResource]) -> MachineState:
+    machine = existing.get(f"{MACHINE}/{host.name}")
+    return _STATES.get(machine.state, MachineState.ABSENT) if machine else MachineState.ABSENT
+
+
 def _raise_failures(results: Mapping[str, ExistingResource | BaseException]) -> None:
     """Raise the first failure other than a spent token. A capacity error lists all affected hosts."""
     for result in results.values():
@@ -76,6 +81,8 @@ def _raise_failures(results: Mapping[str, ExistingResource | BaseException]) -> 
 
 class CloudMachines:
     """The machines of one cluster and their network."""
+
+    shared_releases: Path | None = None
 
     def __init__(
         self,
@@ -106,8 +113,9 @@ class CloudMachines:
         visibility_timeout = 0.0 if on_hypervisor else visibility_timeout
         self._home, self._driver, self._network, self._machine = home, driver, network, machine
         self._journal = Journal(home.journal, lambda: home.checkpoint())
-        self._ids: dict[str, str] = {}
+        self.provider_ids: dict[str, str] = {}
         self._reach, self._visibility_timeout, self._poll_interval = reach, visibility_timeout, poll_interval
+        self._backoff = Backoff(visibility_timeout, poll_interval)
         self._current_image = current_image
         # Creating a server blocks for a minute, and asyncio's own threads are few.
         self._creators = ThreadPoolExecutor(MAX_CONCURRENT_HOSTS)
@@ -115,16 +123,12 @@ class CloudMachines:
         self._look = SharedCall(self._observe, itertools.repeat(0.0))
         self._poll = SharedCall(self._observe, Backoff(math.inf, poll_interval).pauses())
 
-    @property
-    def _backoff(self) -> Backoff:
-        return Backoff(self._visibility_timeout, self._poll_interval)
-
     def _observe(self) -> dict[str, ExistingResource]:
         return self._backoff.retrying(self._driver.observe)
 
     def observe(self, hosts: Sequence[HostSpec]) -> dict[str, MachineState]:
         existing = self.observe_all()
-        return {host.name: self._state(existing.get(f"{MACHINE}/{host.name}")) for host in hosts}
+        return {host.name: _state(host, existing) for host in hosts}
 
     def observe_all(self) -> Mapping[str, ExistingResource]:
         """Return the cluster's existing resources by name."""
@@ -135,18 +139,7 @@ class CloudMachines:
     def _remember(self, existing: Mapping[str, ExistingResource]) -> None:
         for name, resource in existing.items():
             if name.startswith(f"{MACHINE}/") and resource.provider_id:
-                self._ids[name.partition("/")[2]] = resource.provider_id
-
-    def _state(self, resource: ExistingResource | None) -> MachineState:
-        return _STATES.get(resource.state, MachineState.ABSENT) if resource else MachineState.ABSENT
-
-    @property
-    def shared_releases(self) -> Path | None:
-        return None
-
-    @property
-    def provider_ids(self) -> Mapping[str, str]:
-        return self._ids
+                self.provider_ids[name.partition("/")[2]] = resource.provider_id
 
     def wanted(self, hosts: Sequence[HostSpec]) -> list[CloudResource]:
         """Return all resources that these hosts need, without calling the cloud."""
@@ -181,10 +174,6 @@ class CloudMachines:
             *(f"volume {volume.id}" for volume in self._driver.volumes(())),
         ]
 
-    def missing_network(self) -> list[CloudResource]:
-        """Return the missing resources that machines depend on. Changes nothing."""
-        return missing(self._network, self._observe())
-
     def pending_changes(self, hosts: Sequence[HostSpec], existing: Mapping[str, ExistingResource]) -> list[str]:
         """Describe what `make_network` would do."""
         wanted = self._without_new_machines(hosts, existing)
@@ -194,8 +183,7 @@ class CloudMachines:
     def _without_new_machines(
         self, hosts: Sequence[HostSpec], existing: Mapping[str, ExistingResource]
     ) -> list[CloudResource]:
-        states = {host.name: self._state(existing.get(f"{MACHINE}/{host.name}")) for host in hosts}
-        return self.wanted([host for host in hosts if states[host.name] is MachineState.RUNNING])
+        return self.wanted([host for host in hosts if _state(host, existing) is MachineState.RUNNING])
 
     async def make_network(self, hosts: Sequence[HostSpec], report: Report) -> Mapping[str, ExistingResource]:
         """
@@ -224,9 +212,7 @@ class CloudMachines:
         require_ssh()
         # Machines are not awaited, because their tokens make it safe to request them again.
         existing = await self._observe_until_visible({resource.name for resource in self._network})
-        new = {
-            host.name for host in hosts if self._state(existing.get(f"{MACHINE}/{host.name}")) is MachineState.ABSENT
-        }
+        new = {host.name for host in hosts if _state(host, existing) is MachineState.ABSENT}
         identities = first_identities(self._home, hosts, new=new)
         keys = login_keys(self._home.ssh_key)
         machines = [

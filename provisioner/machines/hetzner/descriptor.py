@@ -1,17 +1,17 @@
 """The descriptor of Hetzner Cloud (`--provider hetzner`)."""
 
 from cluster.net.hetzner_labels import CLUSTER_LABEL
-from inventory.model import ClusterSpec, HostSpec, Provider
+from inventory.model import Provider
 from inventory.pools.model import MachineSettings
 from inventory.sources.cloud import TOKEN, CloudSettings
 from provisioner.errors import InventoryError
 from provisioner.journal import Journal
 from provisioner.machines.cloud.descriptor import CloudDescriptor
 from provisioner.machines.cloud.disks import SECRET, DiskDriver
-from provisioner.machines.cloud.driver import CloudResource
-from provisioner.machines.cloud.options import Choices, CloudOptions
+from provisioner.machines.cloud.driver import CloudDriver
 from provisioner.machines.descriptor import Feature
-from provisioner.machines.hetzner import choose, cluster_resources
+from provisioner.machines.hetzner.choose import capacity, choose, image_exists
+from provisioner.machines.hetzner.cluster_resources import machine_resources, network_resources
 from provisioner.machines.hetzner.cluster_tokens import (
     CONTROLLER_TOKEN,
     DRIVER_TOKEN,
@@ -21,7 +21,7 @@ from provisioner.machines.hetzner.cluster_tokens import (
     StoredToken,
     given_token,
 )
-from provisioner.machines.hetzner.driver import HetznerDriver
+from provisioner.machines.hetzner.session import require_hcloud
 from provisioner.state import ClusterHome, ClusterRecord
 
 
@@ -31,21 +31,18 @@ class HetznerDescriptor(CloudDescriptor):
     features = frozenset({Feature.CONTROL_ROLE})
     csi_driver = "csi.hetzner.cloud"
     firewalls_load_balancers = False
-
-    def choose(self, options: CloudOptions) -> Choices:
-        return choose.choose(options)
+    choose = staticmethod(choose)
+    network_resources = staticmethod(network_resources)
+    machine_resources = staticmethod(machine_resources)
 
     def image_exists(self, settings: CloudSettings) -> bool:
-        return choose.image_exists(settings.image)
+        return image_exists(settings.image)
 
-    def driver(self, home: ClusterHome, cluster: str, settings: CloudSettings) -> HetznerDriver:
+    def driver(self, home: ClusterHome, cluster: str, settings: CloudSettings) -> CloudDriver:
+        require_hcloud()
+        from provisioner.machines.hetzner.driver import HetznerDriver  # imports hcloud, which is optional
+
         return HetznerDriver(cluster, settings.cluster_id, home.ssh_key)
-
-    def network_resources(self, spec: ClusterSpec, settings: CloudSettings) -> list[CloudResource]:
-        return cluster_resources.network_resources(spec, settings)
-
-    def machine_resources(self, host: HostSpec, settings: CloudSettings, identity: str) -> list[CloudResource]:
-        return cluster_resources.machine_resources(host, settings, identity)
 
     def disk_driver(self, settings: CloudSettings) -> DiskDriver:
         return DiskDriver(
@@ -84,4 +81,4 @@ class HetznerDescriptor(CloudDescriptor):
         return AutoscalerToken(settings.cluster_id)
 
     def capacity(self, record: ClusterRecord, machine: MachineSettings) -> dict[str, str]:
-        return choose.capacity(machine.instance_types[0])
+        return capacity(machine.instance_types[0])

@@ -10,11 +10,30 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from hcloud.firewalls import Firewall, FirewallResource, FirewallRule
+from hcloud.images import Image
+from hcloud.load_balancer_types import LoadBalancerType
+from hcloud.load_balancers import (
+    LoadBalancerAlgorithm,
+    LoadBalancerHealthCheck,
+    LoadBalancerHealthCheckHttp,
+    LoadBalancerService,
+    LoadBalancerTarget,
+    LoadBalancerTargetLabelSelector,
+)
+from hcloud.locations import Location
+from hcloud.networks import Network, NetworkSubnet
+from hcloud.primary_ips import PrimaryIP
+from hcloud.server_types import ServerType
+from hcloud.servers import Server, ServerCreatePublicNetwork
+from hcloud.ssh_keys import SSHKey
+
 from cluster.net.hetzner_labels import CLUSTER_LABEL, OWNER_LABEL, SERVICE_LABEL
 from provisioner.errors import InventoryError
 from provisioner.machines.cloud.changes import lacking
 from provisioner.machines.cloud.driver import (
     AddressTakenError,
+    CloudDriver,
     CloudError,
     CloudResource,
     ExistingResource,
@@ -45,8 +64,8 @@ _INVALID = ("invalid_input", "invalid_server_type", "not_found")
 _CREATION = Backoff(timeout=600.0, interval=15.0)
 
 
-class HetznerDriver:
-    """Manages one cluster's resources in one project."""
+class HetznerDriver(CloudDriver):
+    """Manages one cluster's resources in one project. Hetzner does not expose its limits, so there are no shortages."""
 
     kinds: Sequence[str] = KINDS
 
@@ -111,8 +130,6 @@ class HetznerDriver:
         return self._client.ssh_keys.create(name=name, public_key=public, labels=self._labels(resource))
 
     def _network(self, resource: CloudResource, _there: Existing, name: str) -> Any:
-        from hcloud.networks import NetworkSubnet
-
         region = resource.settings["region"]
         parts = [NetworkSubnet(ip_range=part, type="cloud", network_zone=region) for part in resource.settings["parts"]]
         return self._client.networks.create(
@@ -125,19 +142,12 @@ class HetznerDriver:
         return self._client.firewalls.create(name=name, rules=rules, labels=self._labels(resource)).firewall
 
     def _address(self, resource: CloudResource, _there: Existing, name: str) -> Any:
-        from hcloud.locations import Location
-
         location = Location(name=resource.settings["zone"])
         return self._client.primary_ips.create(
             type="ipv4", name=name, location=location, auto_delete=False, labels=self._labels(resource)
         ).primary_ip
 
     def _load_balancer(self, resource: CloudResource, existing: Existing, name: str) -> Any:
-        from hcloud.load_balancer_types import LoadBalancerType
-        from hcloud.load_balancers import LoadBalancerAlgorithm
-        from hcloud.locations import Location
-        from hcloud.networks import Network
-
         created = self._client.load_balancers.create(
             name=name,
             load_balancer_type=LoadBalancerType(name=BALANCER),
@@ -152,14 +162,6 @@ class HetznerDriver:
         return _when_created(created.load_balancer, [created.action])
 
     def _machine(self, resource: CloudResource, existing: Existing, name: str) -> Any:
-        from hcloud.firewalls import Firewall
-        from hcloud.images import Image
-        from hcloud.locations import Location
-        from hcloud.primary_ips import PrimaryIP
-        from hcloud.server_types import ServerType
-        from hcloud.servers import ServerCreatePublicNetwork
-        from hcloud.ssh_keys import SSHKey
-
         wanted, address = resource.settings, existing.get(f"address/{name}")
         created = self._client.servers.create(
             name=name,
@@ -178,9 +180,6 @@ class HetznerDriver:
         return _when_created(created.server, [created.action, *created.next_actions])
 
     def _attach(self, resource: CloudResource, existing: Existing) -> ExistingResource:
-        from hcloud.networks import Network
-        from hcloud.servers import Server
-
         server, address = existing[f"machine/{resource.name.partition('/')[2]}"].id, resource.settings["address"]
         network = Network(id=int(existing["network"].id))
         with translate_errors(f"create {resource.name}"):
@@ -213,8 +212,6 @@ class HetznerDriver:
         }
 
     def _masters(self) -> Any:
-        from hcloud.load_balancers import LoadBalancerTarget, LoadBalancerTargetLabelSelector
-
         selector = LoadBalancerTargetLabelSelector(f"{CLUSTER_LABEL}={self._cluster_id},{MASTER_LABEL}=yes")
         return LoadBalancerTarget(type="label_selector", label_selector=selector, use_private_ip=True)
 
@@ -231,9 +228,6 @@ class HetznerDriver:
 
     def _restore(self, resource: CloudResource, part: str, obj: Any, existing: Existing) -> Sequence[Any]:
         """Request one missing part of `obj`, and return the actions to wait for."""
-        from hcloud.firewalls import Firewall, FirewallResource
-        from hcloud.networks import Network, NetworkSubnet
-
         actions: Sequence[Any] = ()
         match resource.kind, part:
             case "network", _:
@@ -265,8 +259,6 @@ class HetznerDriver:
         return actions
 
     def start(self, machine: str) -> None:
-        from hcloud.servers import Server
-
         with translate_errors(f"start server {machine}"):
             self._client.servers.power_on(Server(id=int(machine)))
 
@@ -320,9 +312,6 @@ class HetznerDriver:
             or any(str(part.network.id) == network for part in balancer.private_net or ())
         ]
 
-    def former_disks(self) -> Sequence[Volume]:
-        return ()
-
     def remove_leftover(self, leftover: Leftover) -> None:
         self._delete(_CLIENTS[leftover.kind], leftover.id, f"{leftover.kind} {leftover.id}")
 
@@ -364,10 +353,6 @@ class HetznerDriver:
                 next_step="Choose another name.",
             )
 
-    def shortages(self, cloud_resources: Sequence[CloudResource]) -> Sequence[str]:
-        """Return nothing: Hetzner does not expose account limits, and only rejects requests that exceed them."""
-        return ()
-
     def monthly_cost(self, cloud_resources: Sequence[CloudResource]) -> str:
         kinds = [resource.settings["type"] for resource in cloud_resources if resource.kind == "machine"]
         with translate_errors("read prices"):
@@ -396,16 +381,12 @@ def _when_created(obj: Any, actions: Sequence[Any]) -> Any:
 
 
 def _admin_rules(networks: Collection[str]) -> list[Any]:
-    from hcloud.firewalls import FirewallRule
-
     ports = _ADMIN if networks else ()
     return [FirewallRule(direction="in", protocol="tcp", port=port, source_ips=sorted(networks)) for port in ports]
 
 
 def _public_rules(parts: Collection[str]) -> list[Any]:
     """Return rules that open ports such as `udp 53` to the Internet."""
-    from hcloud.firewalls import FirewallRule
-
     return [
         FirewallRule(direction="in", protocol=protocol, port=port, source_ips=["0.0.0.0/0", "::/0"])
         for protocol, port in map(str.split, sorted(parts))
@@ -413,8 +394,6 @@ def _public_rules(parts: Collection[str]) -> list[Any]:
 
 
 def _api_service(port: int) -> Any:
-    from hcloud.load_balancers import LoadBalancerHealthCheck, LoadBalancerHealthCheckHttp, LoadBalancerService
-
     http = LoadBalancerHealthCheckHttp(path="/readyz", status_codes=[*HEALTHY_STATUSES], tls=True)
     check = LoadBalancerHealthCheck(protocol="http", port=port, interval=5, timeout=3, retries=2, http=http)
     return LoadBalancerService(

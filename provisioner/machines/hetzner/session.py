@@ -7,7 +7,6 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from cluster.cli_support.extras import install_command
 from cluster.clock import monotonic
 from provisioner.errors import InventoryError
 from provisioner.execution.fan_out import MAX_CONCURRENT_HOSTS
@@ -21,6 +20,7 @@ from provisioner.machines.cloud.driver import (
     ThrottledError,
     UncertainError,
 )
+from provisioner.machines.programs import require_package
 
 TOKEN, ENDPOINT = "HCLOUD_TOKEN", "HCLOUD_ENDPOINT"
 _IN_USE = ("resource_in_use", "locked", "conflict", "must_be_unassigned", "primary_ip_assigned")
@@ -31,16 +31,15 @@ _UNCERTAIN = ("service_error", "server_error", "unavailable", "bad_gateway", "ti
 TIMEOUT = (10.0, 60.0)  # seconds to connect, and to wait for a response
 
 
+def require_hcloud() -> None:
+    require_package("hcloud", "cannot use Hetzner", "hetzner")
+
+
 def open_client(token: str = "") -> Any:
     """Return a client for one project. Raises InventoryError if the package or the token is missing."""
-    try:
-        import hcloud
-    except ImportError as error:
-        raise InventoryError(
-            "cannot use Hetzner",
-            why="the package hcloud is not installed",
-            next_step=f"Install it: `{install_command('hetzner')}`.",
-        ) from error
+    require_hcloud()
+    import hcloud
+
     token = token or os.environ.get(TOKEN, "")
     if not token:
         raise InventoryError(

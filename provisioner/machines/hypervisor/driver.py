@@ -17,12 +17,6 @@ class HypervisorDriver(CloudDriver):
     def monthly_cost(self, cloud_resources: Sequence[CloudResource]) -> str:
         return ""
 
-    def shortages(self, cloud_resources: Sequence[CloudResource]) -> Sequence[str]:
-        return ()
-
-    def former_disks(self) -> Sequence[Volume]:
-        return ()
-
     def volumes(self, known: Collection[str]) -> Sequence[Volume]:
         return ()
 

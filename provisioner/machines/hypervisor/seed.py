@@ -1,24 +1,12 @@
 """The seed image, from which cloud-init's NoCloud data source configures a virtual machine on its first boot."""
 
-import importlib.util
 import io
 import json
 
 import yaml
 
-from cluster.cli_support.extras import install_command
-from provisioner.errors import InventoryError
 from provisioner.machines.cloud.first_boot import user_data
 from provisioner.machines.hypervisor.machine import VirtualMachine
-
-
-def require_seed_library(extra: str) -> None:
-    if importlib.util.find_spec("pycdlib") is None:
-        raise InventoryError(
-            "cannot create virtual machines",
-            why="the package pycdlib is not installed",
-            next_step=f"Install it: `{install_command(extra)}`.",
-        )
 
 
 def seed_files(machine: VirtualMachine, login_key: str) -> dict[str, str]:

@@ -6,9 +6,8 @@ from inventory.model import ClusterSpec, HostSpec, Provider
 from inventory.sources.cloud import CloudSettings, machine_of
 from provisioner.machines.cloud.driver import CloudResource
 from provisioner.machines.cloud.machines import MACHINE
-from provisioner.machines.cloud.options import CloudOptions
 from provisioner.machines.cloud.provider_options import ProviderOption
-from provisioner.machines.hypervisor.descriptor import COMMON_OPTIONS, HypervisorDescriptor, Site
+from provisioner.machines.hypervisor.descriptor import COMMON_OPTIONS, HypervisorDescriptor
 from provisioner.machines.hypervisor.images import short_checksum
 from provisioner.machines.hypervisor.machine import virtual_machine
 from provisioner.machines.libvirt.driver import ACTIVE, AUTOSTART, IMAGE, NETWORK, STORAGE, LibvirtDriver
@@ -24,12 +23,10 @@ class LibvirtDescriptor(HypervisorDescriptor):
         "kvm": ProviderOption("true or false", "true|false"),
         "directory": ProviderOption("an absolute path", "/.*", "/var/lib/libvirt/images"),
     }
+    site = staticmethod(choose_site)
 
     def is_portable(self, record: ClusterRecord) -> bool:
         return bool(record.cloud and urlsplit(record.cloud.provider_options["uri"]).netloc)
-
-    def site(self, options: CloudOptions) -> Site:
-        return choose_site(options)
 
     def driver(self, home: ClusterHome, cluster: str, settings: CloudSettings) -> LibvirtDriver:
         return LibvirtDriver(home, cluster, settings)

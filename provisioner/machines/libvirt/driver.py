@@ -15,11 +15,12 @@ from provisioner.machines.cloud.machines import MACHINE
 from provisioner.machines.hypervisor.driver import HypervisorDriver
 from provisioner.machines.hypervisor.images import image_file, short_checksum
 from provisioner.machines.hypervisor.machine import VirtualMachine
-from provisioner.machines.hypervisor.seed import require_seed_library, seed_image
+from provisioner.machines.hypervisor.seed import seed_image
 from provisioner.machines.libvirt import definitions
 from provisioner.machines.libvirt.site import require_capacity, require_free_network
 from provisioner.machines.libvirt.storage import Storage
 from provisioner.machines.libvirt.virsh import STDIN, Virsh
+from provisioner.machines.programs import require_package
 from provisioner.machines.ssh_keys import ensure_operator_key
 from provisioner.state import ClusterHome
 
@@ -32,7 +33,7 @@ _COMPLETE = ".complete"
 
 class LibvirtDriver(HypervisorDriver):
     def __init__(self, home: ClusterHome, cluster: str, settings: CloudSettings) -> None:
-        require_seed_library("libvirt")
+        require_package("pycdlib", "cannot create virtual machines", "libvirt")
         self._home, self._settings, self._options = home, settings, settings.provider_options
         self._virsh = Virsh(self._options["uri"])
         self._tag = settings.cluster_id[:8]

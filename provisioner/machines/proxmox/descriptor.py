@@ -6,9 +6,8 @@ from inventory.model import ClusterSpec, HostSpec, Provider
 from inventory.sources.cloud import CloudSettings
 from provisioner.machines.cloud.driver import CloudResource
 from provisioner.machines.cloud.machines import MACHINE
-from provisioner.machines.cloud.options import CloudOptions
 from provisioner.machines.cloud.provider_options import ProviderOption
-from provisioner.machines.hypervisor.descriptor import COMMON_OPTIONS, HypervisorDescriptor, Site
+from provisioner.machines.hypervisor.descriptor import COMMON_OPTIONS, HypervisorDescriptor
 from provisioner.machines.hypervisor.machine import virtual_machine
 from provisioner.machines.proxmox.driver import DISK_SIZE, ProxmoxDriver
 from provisioner.machines.proxmox.resources import image_resources
@@ -30,9 +29,7 @@ class ProxmoxDescriptor(HypervisorDescriptor):
         "vlan": ProviderOption("a number from 1 to 4094", r"[1-9]\d{0,2}|[1-3]\d{3}|40[0-8]\d|409[0-4]"),
         "cpu": ProviderOption("a CPU type, such as host", _NAME, "x86-64-v2-AES"),
     }
-
-    def site(self, options: CloudOptions) -> Site:
-        return choose_site(options)
+    site = staticmethod(choose_site)
 
     def driver(self, home: ClusterHome, cluster: str, settings: CloudSettings) -> ProxmoxDriver:
         return ProxmoxDriver(home, settings)

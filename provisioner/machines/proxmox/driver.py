@@ -16,7 +16,8 @@ from provisioner.machines.cloud.machines import MACHINE
 from provisioner.machines.hypervisor.driver import HypervisorDriver
 from provisioner.machines.hypervisor.images import image_file
 from provisioner.machines.hypervisor.machine import VirtualMachine, disk_gib
-from provisioner.machines.hypervisor.seed import require_seed_library, seed_image
+from provisioner.machines.hypervisor.seed import seed_image
+from provisioner.machines.programs import require_package
 from provisioner.machines.proxmox.resources import IMAGE, ROOT_DISK, image_on, image_resources, vm_parameters
 from provisioner.machines.proxmox.session import ContendedError, MissingVmError, Session
 from provisioner.machines.proxmox.site import require_permissions, require_privileges
@@ -48,7 +49,7 @@ def _retrying(attempt: Callable[[], Result]) -> Result:
 
 class ProxmoxDriver(HypervisorDriver):
     def __init__(self, home: ClusterHome, settings: CloudSettings) -> None:
-        require_seed_library("proxmox")
+        require_package("pycdlib", "cannot create virtual machines", "proxmox")
         self._home, self._settings, self._options = home, settings, settings.provider_options
         self._session = Session(self._options)
         self._prefix = f"hanse-{settings.cluster_id}-"

@@ -8,10 +8,10 @@ from http import HTTPStatus
 from typing import Any
 from urllib.parse import urlsplit
 
-from cluster.cli_support.extras import install_command
 from provisioner.errors import InventoryError
 from provisioner.machines.cloud.driver import CloudError, DeniedError
 from provisioner.machines.cloud.retries import Backoff
+from provisioner.machines.programs import require_package
 
 TOKEN = "PROXMOX_VE_API_TOKEN"  # noqa: S105 - a variable name
 TIMEOUT = 60.0  # seconds without data
@@ -32,14 +32,9 @@ class ContendedError(CloudError):
 class Session:
     def __init__(self, options: Mapping[str, str]) -> None:
         """Raises InventoryError if the package or the token is missing."""
-        try:
-            from proxmoxer import ProxmoxAPI
-        except ImportError as error:
-            raise InventoryError(
-                "cannot use Proxmox",
-                why="the package proxmoxer is not installed",
-                next_step=f"Install it: `{install_command('proxmox')}`.",
-            ) from error
+        require_package("proxmoxer", "cannot use Proxmox", "proxmox")
+        from proxmoxer import ProxmoxAPI
+
         if not (token := _TOKEN_FORMAT.fullmatch(os.environ.get(TOKEN, "").strip())):
             raise InventoryError(
                 "no Proxmox API token",

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from provisioner.errors import ProvisionError
 from provisioner.operations.packages.model import BOOT_TIME, WITH_PROXY, Package
-from provisioner.transports.base import CommandResult, Transport
+from provisioner.transports.base import Transport
 
 # Inst libc6 [2.36-9] (2.36-9+deb12u10 Debian:12.10/stable [amd64]); a new package has no version in brackets.
 _LINE = re.compile(r"^Inst (?P<name>\S+) (?:\[(?P<before>[^\]\s]+)\] )?\((?P<after>\S+) ")
@@ -44,20 +44,17 @@ async def list_updates(transport: Transport, *, dry: bool = False) -> tuple[Pack
     finally:
         if dry:
             await transport.run(["rm", "-rf", _TEMPORARY_LISTS])
-    return parse_simulation(simulated.stdout)
+    return parse_simulation(simulated)
 
 
 async def install(transport: Transport, packages: Sequence[Package]) -> None:
     """First finish any installation that an interrupted run left incomplete."""
-    done = await transport.run(["env", "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive", "dpkg", "--configure", "-a"])
-    if done.exit_code:
-        raise _failure(transport, "finish an interrupted dpkg run", done)
+    configure = ["env", "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive", "dpkg", "--configure", "-a"]
+    await _run(transport, "finish an interrupted dpkg run", configure)
     wanted = [f"{package.name}={package.after}" for package in packages]
     await _apt(transport, "install packages", "install", *wanted)
     if new := [package.name for package in packages if not package.before]:  # they are only dependencies
-        done = await transport.run(["apt-mark", "auto", *new])
-        if done.exit_code:
-            raise _failure(transport, "mark new dependencies as automatically installed", done)
+        await _run(transport, "mark new dependencies as automatically installed", ["apt-mark", "auto", *new])
 
 
 async def is_installed(transport: Transport, packages: Sequence[Package]) -> bool:
@@ -68,22 +65,19 @@ async def is_installed(transport: Transport, packages: Sequence[Package]) -> boo
 
 
 async def reboot_due(transport: Transport) -> str:
-    done = await transport.run(["sh", "-c", _REBOOT_DUE])
-    if done.exit_code:
-        raise _failure(transport, "check whether a reboot is required", done)
-    return done.stdout.strip()
+    return (await _run(transport, "check whether a reboot is required", ["sh", "-c", _REBOOT_DUE])).strip()
 
 
-async def _apt(transport: Transport, what: str, *arguments: str) -> CommandResult:
-    done = await transport.run([*_APT, *arguments], once=True)  # an interrupted dpkg needs repair, not a retry
-    if done.exit_code:
-        raise _failure(transport, what, done)
-    return done
+async def _apt(transport: Transport, what: str, *arguments: str) -> str:
+    return await _run(transport, what, [*_APT, *arguments], once=True)  # an interrupted dpkg needs repair, not a retry
 
 
-def _failure(transport: Transport, what: str, done: CommandResult) -> ProvisionError:
+async def _run(transport: Transport, what: str, argv: Sequence[str], *, once: bool = False) -> str:
+    done = await transport.run(argv, once=once)
+    if done.exit_code == 0:
+        return done.stdout
     errors = [line for line in done.stderr.splitlines() if line.startswith(("E:", "dpkg:"))] or done.stderr.splitlines()
-    return ProvisionError(
+    raise ProvisionError(
         f"cannot {what}",
         why=" / ".join(errors[-3:]) or f"exit code {done.exit_code}",
         next_step="Correct the host's /etc/apt or its packages (`apt-get check`), then run again.",

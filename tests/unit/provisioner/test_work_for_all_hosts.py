@@ -62,7 +62,7 @@ def test_keys_of_new_machines_are_pinned_in_one_write(tmp_path: Path, monkeypatc
     home, (existing, moved, *new) = run.home, run.spec.hosts
     before = host_identities.first_identities(home, [existing, moved], new={existing.name, moved.name})
     home.known_hosts.write_text(f"{existing.address} ssh-ed25519 KEPT\n{new[0].address} ssh-rsa STALE\n")
-    writes = record_calls(monkeypatch, host_identities, "_store")
+    writes = record_calls(monkeypatch, host_identities, "store_pins")
 
     keys = host_identities.first_identities(home, run.spec.hosts, new={host.name for host in new})
 

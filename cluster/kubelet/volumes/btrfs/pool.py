@@ -18,6 +18,7 @@ from cluster.kubelet.volumes.local_images import make_image
 from cluster.kubelet.volumes.loop_devices import attached, device_of, fit
 from cluster.kubelet.volumes.mounts import unmount
 from cluster.kubelet.volumes.volume import VolumeError
+from cluster.process.atomic_file import sync_path
 
 DIRECTORY = ".btrfs"
 _MIB = 2**20
@@ -103,11 +104,7 @@ class Pool:
             new.rename(self._image)
         finally:
             new.unlink(missing_ok=True)
-        directory = os.open(self._root, os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            os.fsync(directory)
-        finally:
-            os.close(directory)
+        sync_path(self._root)
         try:
             self._mount()
         except VolumeError as error:

@@ -12,7 +12,6 @@ import contextlib
 import datetime as dt
 import errno
 import logging
-import os
 import re
 import secrets
 import threading
@@ -26,6 +25,7 @@ from cluster.kubelet.volumes.btrfs import subvolumes
 from cluster.kubelet.volumes.btrfs.pool import DIRECTORY, Pool
 from cluster.kubelet.volumes.mounts import read_mounts
 from cluster.kubelet.volumes.volume import VolumeError
+from cluster.process.atomic_file import sync_path
 
 log = logging.getLogger(__name__)
 
@@ -143,7 +143,7 @@ class Store:
             _write(work, msgspec.structs.replace(record, order=order))
             copies = self._volume(volume) / "copies"
             work.rename(copies / record.name)
-        _sync(copies)
+        sync_path(copies)
 
     def has_copy(self, volume: str, record: Record) -> bool:
         existing = self.find(volume, record.name)
@@ -228,12 +228,4 @@ def _read(directory: Path) -> Record:
 
 def _write(directory: Path, record: Record) -> None:
     (directory / _RECORD).write_bytes(msgspec.json.encode(record))
-    _sync(directory / _RECORD)
-
-
-def _sync(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+    sync_path(directory / _RECORD)

@@ -6,10 +6,10 @@ import errno
 import fcntl
 import os
 import struct
-from collections.abc import Iterator
 from pathlib import Path
 
 from cluster.process.file_trees import walk
+from cluster.process.open_files import opened_directory
 
 ROOT_INODE = 256
 """The inode of every subvolume's own directory."""
@@ -33,26 +33,26 @@ def is_btrfs(path: Path) -> bool:
 
 
 def create(path: Path) -> None:
-    with _opened(path.parent) as parent:
+    with opened_directory(path.parent) as parent:
         fcntl.ioctl(parent, _CREATE, _named(path.name))
 
 
 def snapshot(source: Path, target: Path, *, read_only: bool) -> None:
     """The kernel first writes the source's modified pages, including mapped ones, and then commits the snapshot."""
-    with _opened(source) as files, _opened(target.parent) as parent:
+    with opened_directory(source) as files, opened_directory(target.parent) as parent:
         arguments = _SNAPSHOT_ARGUMENTS.pack(files, 0, _READ_ONLY if read_only else 0, os.fsencode(target.name))
         fcntl.ioctl(parent, _SNAPSHOT, bytearray(arguments))
 
 
 def make_read_only(path: Path) -> None:
-    with _opened(path) as files:
+    with opened_directory(path) as files:
         fcntl.ioctl(files, _SET_FLAGS, struct.pack("=Q", _READ_ONLY))
 
 
 def has_children(path: Path) -> bool:
     """Return whether a subvolume contains others. A snapshot has empty directories in their place."""
     result = bytearray(4096)
-    with _opened(path) as files:
+    with opened_directory(path) as files:
         try:
             fcntl.ioctl(files, _CHILDREN, result)
         except OSError as error:
@@ -69,35 +69,35 @@ def destroy(path: Path) -> None:
             for parent, name, is_directory in entries:
                 if is_directory and os.stat(name, dir_fd=parent, follow_symlinks=False).st_ino == ROOT_INODE:
                     fcntl.ioctl(parent, _DESTROY, _named(name))
-    with _opened(path.parent) as parent:
+    with opened_directory(path.parent) as parent:
         fcntl.ioctl(parent, _DESTROY, _named(path.name))
 
 
 def send(path: Path, base: Path | None, output: int) -> None:
     """Write a read-only subvolume, or its difference from `base`, in version 1 of the kernel's stream format."""
     parent = ctypes.c_uint64(_id_of(base) if base else 0)
-    with _opened(path) as files:
+    with opened_directory(path) as files:
         sources = (1, ctypes.addressof(parent)) if base else (0, 0)
         fcntl.ioctl(files, _SEND, bytearray(_SEND_ARGUMENTS.pack(output, *sources, parent.value, 0)))
 
 
 def sync(path: Path) -> None:
     """Write everything in the file system to disk, and begin to free the space of deleted subvolumes."""
-    with _opened(path) as files:
+    with opened_directory(path) as files:
         fcntl.ioctl(files, _SYNC)
 
 
 def allocated_bytes(path: Path) -> int:
     """Return how much of the file system's only device is set apart for either data or metadata."""
     arguments = bytearray(_DEVICE_ARGUMENTS.pack(1, 0))
-    with _opened(path) as files:
+    with opened_directory(path) as files:
         fcntl.ioctl(files, _DEVICE, arguments)
     return int(_DEVICE_ARGUMENTS.unpack(arguments)[1])
 
 
 def fill_device(path: Path) -> None:
     """Grow the file system to the size of its device."""
-    with _opened(path) as files:
+    with opened_directory(path) as files:
         fcntl.ioctl(files, _RESIZE, _named("max"))
 
 
@@ -109,7 +109,7 @@ def exchange(first: Path, second: Path) -> None:
 
 def _id_of(path: Path) -> int:
     arguments = bytearray(_LOOK_UP_ARGUMENTS.pack(0, ROOT_INODE))
-    with _opened(path) as files:
+    with opened_directory(path) as files:
         fcntl.ioctl(files, _LOOK_UP, arguments)
     return int(_LOOK_UP_ARGUMENTS.unpack(arguments)[0])
 
@@ -122,12 +122,3 @@ def _check(result: int, path: Path) -> None:
     if result:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number), str(path))
-
-
-@contextlib.contextmanager
-def _opened(path: Path) -> Iterator[int]:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)
