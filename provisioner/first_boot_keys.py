@@ -125,7 +125,7 @@ async def _require_key(run: Run, host: HostSpec, known: str) -> None:
 async def _script(run: Run, host: HostSpec, script: str) -> str:
     result = await run.transport(host).run(["sh", "-c", script])
     if result.exit_code:
-        raise _error(host, result.stderr.strip()[-300:] or f"exit code {result.exit_code}")
+        raise _error(host, result.failure)
     return result.stdout
 
 

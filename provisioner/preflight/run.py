@@ -73,13 +73,8 @@ async def _examine(run: Run, host: HostSpec) -> Examined:
 
 async def _run_script(transport: Transport, source: bytes, *arguments: str) -> Any:
     result = await transport.run(["python3", "-I", "-", *arguments], stdin=source)
-    if result.exit_code != 0:
-        raise HostUnfitError(
-            "cannot examine the host",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Correct the error on the host, then run again.",
-            host=transport.host,
-        )
+    next_step = "Correct the error on the host, then run again."
+    result.checked("cannot examine the host", next_step, transport.host, HostUnfitError)
     return json.loads(result.stdout)
 
 

@@ -31,13 +31,8 @@ async def check_cis(run: Run) -> list[items.Result]:
 
 async def _host(run: Run, host: HostSpec, logins: Logins) -> Host:
     result = await run.transport(host).run(["python3", "-I", "-"], stdin=inspect.getsource(collect_host).encode())
-    if result.exit_code != 0:
-        raise ProvisionError(
-            "cannot inspect the host",
-            why=result.stderr.strip()[-300:],
-            next_step=f"Check the cluster with `provision status {run.spec.name}`, then run the command again.",
-            host=host.name,
-        )
+    next_step = f"Check the cluster with `provision status {run.spec.name}`, then run the command again."
+    result.checked("cannot inspect the host", next_step, host.name)
     expected = frozenset(service for role, services in _SERVICES.items() if host.has(role) for service in services)
     if not host.runs_kube_proxy:
         expected -= {items.PROXY}

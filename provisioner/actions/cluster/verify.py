@@ -13,7 +13,7 @@ from typing import Any
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, is_ready
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.settings import WEB_DEMO_IMAGE
 from inventory.model import Role
@@ -140,18 +140,13 @@ class _Checks:
 
         async def pending_reasons() -> str:
             pods = (await self._client.list(resources.PODS, namespace=self._namespace))["items"]
-            ready[:] = filter(_is_ready, pods)
+            ready[:] = filter(is_ready, pods)
             reasons = "; ".join(f"{pod['metadata']['name']}: {pending_reason(pod)}" for pod in pods)
             return "" if len(ready) >= 2 else reasons or "no Pod was created"
 
         if why := await still_pending(pending_reasons, RUN_TIMEOUT, hosts=self._hosts):
             self.note("two Pods run", False, f"not within {RUN_TIMEOUT:g} s: {why}")
         return ready[:2]
-
-
-def _is_ready(pod: Object) -> bool:
-    conditions = pod.get("status", {}).get("conditions", [])
-    return any(c["type"] == "Ready" and c["status"] == "True" for c in conditions)
 
 
 def _named(api_version: str, kind: str, name: str) -> dict[str, Any]:

@@ -101,14 +101,8 @@ async def _seal(copy: Path, above: int | None = None) -> int:
 
 
 def _check(transport: Transport, result: CommandResult, verb: str) -> str:
-    if result.exit_code != 0:
-        raise ProvisionError(
-            f"cannot {verb} the federation's store",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Check the free space in /var/lib on the host, then run again.",
-            host=transport.host,
-        )
-    return result.stdout
+    next_step = "Check the free space in /var/lib on the host, then run again."
+    return result.checked(f"cannot {verb} the federation's store", next_step, transport.host)
 
 
 def _chunks(path: Path) -> Iterator[bytes]:

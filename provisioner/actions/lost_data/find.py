@@ -22,7 +22,6 @@ from cluster.wording import printable
 from inventory.model import HostSpec
 from provisioner.actions.describe import describe_record
 from provisioner.actions.lost_data.locations import Location, locations
-from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.machines.base import MachineState
 from provisioner.phases.connect import connect_reachable_hosts
@@ -109,13 +108,8 @@ async def _missing_paths(run: Run, host: HostSpec, found: Sequence[Location], *,
     known = [entry for entry in found if host.name in entry.nodes and (is_new or entry.is_provisioned)]
     asked = [(entry.path, not entry.is_provisioned) for entry in known]
     result = await run.transport(host).run(["python3", "-I", "-c", _LIST_MISSING], stdin=json.dumps(asked).encode())
-    if result.exit_code != 0:
-        raise ProvisionError(
-            "cannot check whether the host has the files of its volumes",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Check the host's disks, then run this again.",
-            host=host.name,
-        )
+    next_step = "Check the host's disks, then run this again."
+    result.checked("cannot check whether the host has the files of its volumes", next_step, host.name)
     return list(json.loads(result.stdout))
 
 
