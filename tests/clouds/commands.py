@@ -49,7 +49,8 @@ class Commands:
                 if action.id in _WITHOUT_SSH and not await step.done():
                     await step.do()
 
-            return add(builder, action, step if action.id == "record" else run_once(do), **how)
+            is_kept = action.id == "record" or action.id.endswith("/machine")
+            return add(builder, action, step if is_kept else run_once(do), **how)
 
         monkeypatch.setattr(PlanBuilder, "add", add_without_ssh)
 
