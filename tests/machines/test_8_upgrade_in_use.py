@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from inventory.pools.model import MemberState
 from tests.machines.conftest import WEB, long_run
 from tests.machines.released_clusters import OLD, created_by, requests_to_the_service
 from tests.machines.writes import RetryingWriter
@@ -28,9 +29,12 @@ spec:
 
 
 def scale_pool(cluster, nodes):
+    record = cluster.kubeconfig.with_name("cluster.json")
+
     def has_scaled():
         ready = cluster.get("deployment", "batch")["status"].get("readyReplicas", 0)
-        return ready == len(cluster.get("nodes", "--selector=hanse.io/pool")["items"]) == nodes
+        members = [member["state"] for member in json.loads(record.read_text())["pools"]["members"]]
+        return ready == nodes and members == [MemberState.READY] * nodes
 
     cluster.kubectl("scale", "deployment/batch", f"--replicas={nodes}")
     eventually(has_scaled, f"the autoscaler has given the pool {nodes} nodes", timeout=300)
@@ -48,10 +52,12 @@ def test_upgrade_and_rollback_lose_no_request_and_the_pool_keeps_scaling(operato
     (tmp_path / "inventory.yaml").write_text(INVENTORY)
     options = ("--nodes=3", "--masters=3", f"--inventory={tmp_path / 'inventory.yaml'}")
     with created_by(RELEASED, operator, tmp_path, *options, shares_cache=True) as cluster:
-        for manifest in (ONE_POD_FOR_EACH_POOL_NODE, *map(json.dumps, POD_RESTRICTIONS["policy"].objects)):
-            cluster.kubectl("create", "-f", "-", stdin=manifest)
-        scale_pool(cluster, 1)
-        assert "denied request" in cluster.try_kubectl("run", "unlabelled", f"--image={WEB}").err
+        cluster.kubectl("create", "-f", "-", stdin=ONE_POD_FOR_EACH_POOL_NODE)
+        scale_pool(cluster, 1)  # under the policy, the autoscaler of 0.2.0 cannot add a node
+        for manifest in POD_RESTRICTIONS["policy"].objects:
+            cluster.kubectl("create", "-f", "-", stdin=json.dumps(manifest))
+        unlabelled = ("run", "unlabelled", f"--image={WEB}", "--dry-run=server")
+        eventually(lambda: "denied request" in cluster.try_kubectl(*unlabelled).err, "the policy is enforced")
         [released], containers = releases(cluster), cluster.containers()
 
         with RetryingWriter(cluster.kubeconfig) as writer, requests_to_the_service(cluster) as requests:

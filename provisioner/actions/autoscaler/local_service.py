@@ -12,8 +12,9 @@ import psutil
 
 from cluster.process.atomic_file import write_atomically
 from provisioner.actions.certs.schedule import exec_argument, unit_value
+from provisioner.bundle.autoscaler import program_digest
 from provisioner.execution import failpoints
-from provisioner.file_lock import try_lock
+from provisioner.file_lock import file_lock, try_lock
 from provisioner.machines.base import Report
 from provisioner.machines.programs import run_program
 from provisioner.state import ClusterHome, LockedError, hanse_home
@@ -70,17 +71,27 @@ def running_process(home: ClusterHome) -> psutil.Process | None:
 
 
 def start_service(home: ClusterHome, report: Report) -> None:
-    """Start the service unless it is running. Raises ProvisionError."""
-    if running_process(home):
+    """Start the service, or restart it if Hanse was updated since. The caller holds the lock. Raises ProvisionError."""
+    process, started_program = running_process(home), home.path / ".autoscaler.program"
+    is_current = started_program.exists() and started_program.read_text() == program_digest()
+    is_operators = not (UNITS / unit_name(home)).exists() and not log_file(home).exists()
+    if process and (is_current or is_operators):
         return
+    write_atomically(started_program, program_digest().encode())
     if has_systemd():
         command = " ".join(map(exec_argument, service_command(home)))
         unit = _SERVICE.format(cluster=home.name, environment=unit_value(f"HANSE_HOME={hanse_home()}"), command=command)
         write_atomically(UNITS / unit_name(home), unit.encode(), mode=0o644)
         run_program(["systemctl", "daemon-reload"])
-        run_program(["systemctl", "enable", "--now", unit_name(home)])
+        run_program(["systemctl", "enable", unit_name(home)])
+        run_program(["systemctl", "restart", unit_name(home)])
         report(f"started the node autoscaler; `journalctl -u {unit_name(home)}` shows its log")
         return
+    if process:
+        with contextlib.suppress(psutil.NoSuchProcess):
+            process.kill()
+        with file_lock(_pid_file(home), "the node autoscaler"):  # granted when the process has ended
+            report("stopped the node autoscaler of another version of Hanse")
     environment = {**os.environ, "HANSE_HOME": str(hanse_home().absolute()), failpoints.VARIABLE: ""}
     with log_file(home).open("ab") as log:
         argv = ["setsid", "--fork", *service_command(home)]

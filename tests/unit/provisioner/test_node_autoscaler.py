@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import itertools
 import math
+import sys
 from unittest import mock
 
 import pytest
@@ -27,6 +28,7 @@ from tests.operators.properties import check_inventory_is_applied
 from tests.operators.simulated.seams import replaced
 from tests.operators.simulated.site import simulated_site
 from tests.operators.site import KILLED
+from tests.waiting import eventually
 
 
 class Cluster:
@@ -180,7 +182,30 @@ def test_the_local_unit_is_enabled_and_removed(tmp_path, monkeypatch):
     assert f'Environment="HANSE_HOME={tmp_path}/100%% mine"\n' in unit.read_text()
     local_service.stop_service(home)
 
-    assert (unit.exists(), commands) == (False, ["daemon-reload", "enable", "disable", "daemon-reload"])
+    assert (unit.exists(), commands) == (False, ["daemon-reload", "enable", "restart", "disable", "daemon-reload"])
+
+
+def test_the_background_process_is_restarted_only_after_an_update_of_hanse(tmp_path, monkeypatch):
+    home = ClusterHome(tmp_path, "dev")
+    home.make()
+    script = f"""
+import pathlib, signal
+from provisioner.actions.autoscaler.local_service import ClusterHome, only_instance
+with only_instance(ClusterHome(pathlib.Path({str(tmp_path)!r}), "dev")):
+    signal.pause()
+"""
+    monkeypatch.setattr(local_service, "has_systemd", lambda: False)
+    monkeypatch.setattr(local_service, "service_command", lambda _: [sys.executable, "-c", script])
+
+    def start(program):
+        monkeypatch.setattr(local_service, "program_digest", lambda: program)
+        local_service.start_service(home, print)
+        return eventually(lambda: local_service.running_process(home), "the autoscaler runs")
+
+    try:
+        assert start("old") == start("old") != start("new")
+    finally:
+        local_service.stop_service(home)
 
 
 def test_status_reports_a_service_that_is_not_running(cluster):
