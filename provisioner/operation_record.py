@@ -6,16 +6,17 @@ See decisions/0031-one-operation-record.md.
 
 import dataclasses
 import json
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, ClassVar, TypeVar, get_type_hints
+from typing import ClassVar, TypeVar
 
 from cluster.clock import utc_now
 from cluster.stored_formats import OPERATION_FILES, OPERATIONS, Content
+from inventory.field import from_json
 from provisioner.errors import ProvisionError
 from provisioner.invocation import typed_command
-from provisioner.state import CLUSTER, OPERATIONS_FILE, RECONCILE, ClusterHome, ClusterRecord, record_of
+from provisioner.state import CLUSTER, OPERATIONS_FILE, RECONCILE, ClusterHome, ClusterRecord
 from provisioner.state_files import encode_stored, read_stored, write_stored
 
 _REPAIRS = ("etcd", "state", "machines", "start", "stop", "backup", "restore", "certs rotate", "nodes accept-key")
@@ -359,7 +360,6 @@ KINDS = (Adoption, Move, Restore, MasterChange, Joining, VersionChange, CaRotati
 """In the order in which to resume them."""
 Kind = TypeVar("Kind", bound=Operation)
 _RUNS = "runs"
-_FROM_JSON: dict[Any, Callable[[Any], Any]] = {ClusterRecord: record_of, tuple[str, ...]: tuple}
 
 
 def read_operation(home: ClusterHome, kind: type[Kind]) -> Kind | None:
@@ -371,11 +371,8 @@ def record_operation(home: ClusterHome, operation: Operation) -> None:
     """Add the operation, or replace the one of its kind. The caller holds the lock."""
     stored = read_operations(home)
     since = stored.operations.get(operation.key, operation).since or utc_now().isoformat()
-    operations = {
-        **stored.operations,
-        operation.key: dataclasses.replace(operation, typed=typed_command(), since=since),
-    }
-    write_operations(home, OperationRecord(operations, stored.runs))
+    entry = dataclasses.replace(operation, typed=typed_command(), since=since)
+    write_operations(home, OperationRecord({**stored.operations, entry.key: entry}, stored.runs))
 
 
 def end_operation(home: ClusterHome, *kinds: type[Operation]) -> None:
@@ -460,14 +457,9 @@ def write_operations(home: ClusterHome, record: OperationRecord) -> None:
 def _parse(content: Content) -> OperationRecord:
     kinds, runs = {kind.key: kind for kind in KINDS}, content.get(_RUNS)
     return OperationRecord(
-        {key: _entry(kinds[key], values) for key, values in content.items() if key != _RUNS},
-        None if runs is None else {RunKind(kind): _entry(OpenRun, values) for kind, values in runs.items()},
+        {key: from_json(kinds[key], values) for key, values in content.items() if key != _RUNS},
+        None if runs is None else {RunKind(kind): from_json(OpenRun, values) for kind, values in runs.items()},
     )
-
-
-def _entry(kind: Any, values: Content) -> Any:
-    types = get_type_hints(kind)
-    return kind(**{name: _FROM_JSON.get(types[name], types[name])(value) for name, value in values.items()})
 
 
 def _store(home: ClusterHome, record: OperationRecord) -> None:

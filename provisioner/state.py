@@ -26,8 +26,8 @@ import re
 import shutil
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field
+from functools import partial
 from pathlib import Path
-from typing import Any
 
 import click
 import psutil
@@ -161,9 +161,8 @@ class ClusterHome:
     def read_record(self) -> ClusterRecord | None:
         """Return the record, or None if the cluster was not created from this machine."""
         self._check_layout()
-        return read_stored(
-            self._record, stored_formats.CLUSTER, record_of, next_step="Restore the file or destroy the cluster."
-        )
+        next_step = "Restore the file or destroy the cluster."
+        return read_stored(self._record, stored_formats.CLUSTER, partial(from_json, ClusterRecord), next_step=next_step)
 
     def subnets_of_others(self) -> list[str]:
         """Return the subnets of the other recorded local clusters, running or not."""
@@ -280,11 +279,6 @@ def current_command() -> str:
     """Return the current command without its arguments, e.g. ` (provision nodes add)`."""
     context = click.get_current_context(silent=True)
     return f" ({context.command_path})" if context else ""
-
-
-def record_of(reported: Any) -> ClusterRecord:
-    """Build a record from JSON. Raises TypeError, ValueError or AttributeError if it is malformed."""
-    return from_json(ClusterRecord, reported)
 
 
 def hanse_home() -> Path:

@@ -33,7 +33,7 @@ def _unfinished(runs: Iterable[RecordedRun]) -> dict[str, RecordedRun]:
                 by_verb.pop(verb, None)
         elif first := by_verb.get(run.verb):
             first.command, first.why = run.command or first.command, run.why
-        elif any(step.outcome != "held already" and step.action != "snapshot" for step in run.steps):
+        elif any(step.outcome != "already done" and step.action != "snapshot" for step in run.steps):
             by_verb[run.verb] = run
     return by_verb
 

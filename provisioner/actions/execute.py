@@ -10,13 +10,12 @@ from provisioner.actions.open_runs import begin_run, end_runs, typed_run
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action
 from provisioner.execution.builder import PlanBuilder
-from provisioner.execution.execute import EntryCallback, Step, execute_plan
+from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.ledger import HOST_LEDGER, Entry, Event, Ledger, line_of
 from provisioner.operation_record import OpenRun, RunKind
 from provisioner.phase_status import PhaseStatus, current_phase
 from provisioner.phase_titles import display_title
 from provisioner.run import Run
-from provisioner.state import ClusterHome
 
 _APPEND = """
 mkdir -p "$(dirname "$1")"; IFS= read -r line
@@ -51,7 +50,6 @@ async def execute(
         for action in plan
         if action.id in builder.phases
     }
-    log = log_actions(run) if phase else _save_state(run.home)
     unrecorded = next((kind for kind in RunKind if kind == plan.verb), None)
 
     async def on_entry(entry: Entry) -> None:
@@ -59,7 +57,7 @@ async def execute(
         if unrecorded and entry.event == "begun" and entry.action != "snapshot":  # which changes nothing
             begin_run(run.home, unrecorded, open_run or typed_run(description))
             unrecorded = None
-        await log(entry)
+        await log_entry(run, entry, per_host=bool(phase))
 
     with run.progress.phase(phase) if phase else contextlib.nullcontext(), ledger.running(description):
         try:
@@ -71,30 +69,19 @@ async def execute(
         end_runs(run.home, verb=plan.verb)
 
 
-def log_actions(run: Run) -> EntryCallback:
-    """Like `_save_state`, but also print each completed action and append each entry to its host's ledger."""
-    save = _save_state(run.home)
+async def log_entry(run: Run, entry: Entry, *, per_host: bool = True) -> None:
+    """
+    Save a shared state around each action. After a failure, the command's end does that.
 
-    async def log_entry(entry: Entry) -> None:
-        if entry.event == "done":
-            run.progress.line(entry.what, entry.host)
-        await save(entry)
-        transport = run.transports.get(entry.host)
-        if transport is not None:
-            append = ["sh", "-c", _APPEND, "sh", HOST_LEDGER, header_line(LEDGER).rstrip()]
-            await transport.run(append, stdin=line_of(entry).encode())
-
-    return log_entry
-
-
-def _save_state(home: ClusterHome) -> EntryCallback:
-    """Return a callback that saves a shared state around each action. After a failure, the command's end does that."""
-
-    async def save(entry: Entry) -> None:
-        if entry.event in ("begun", "done"):
-            await asyncio.to_thread(home.checkpoint)
-
-    return save
+    With `per_host`, also print each completed action and append the entry to its host's ledger.
+    """
+    if per_host and entry.event == "done":
+        run.progress.line(entry.what, entry.host)
+    if entry.event in ("begun", "done"):
+        await asyncio.to_thread(run.home.checkpoint)
+    if per_host and (transport := run.transports.get(entry.host)) is not None:
+        append = ["sh", "-c", _APPEND, "sh", HOST_LEDGER, header_line(LEDGER).rstrip()]
+        await transport.run(append, stdin=line_of(entry).encode())
 
 
 def _shown(run: Run, ledger: Ledger, action: Action, step: Step, phase: str) -> Step:

@@ -271,7 +271,7 @@ def reported(as_json: bool) -> Iterator[Progress]:
         failures = list(_leaves(group))
         for error in failures:
             _print_failure(error, as_json)
-        code = max(_exit_code(error) for error in failures)
+        code = max(error.exit_code if isinstance(error, ProvisionError) else 2 for error in failures)
     except* ApiError as rejections:
         next_step = "Follow the advice of `provision status`, then run the same command again."
         for why in dict.fromkeys(map(str, _leaves(rejections))):
@@ -282,8 +282,7 @@ def reported(as_json: bool) -> Iterator[Progress]:
         refusals = [describe_local_error(error) for error in _leaves(found) if isinstance(error, OSError)]
         if not closed and None in refusals:
             raise
-        for rejected in dict.fromkeys(refusals) if not closed else ():
-            assert rejected is not None  # noqa: S101 - checked above
+        for rejected in dict.fromkeys(filter(None, refusals)) if not closed else ():
             _print_failure(ProvisionError(rejected.what, why=rejected.why, next_step=rejected.next_step), as_json)
         code = 1
     except* (KeyboardInterrupt, asyncio.CancelledError):
@@ -332,16 +331,16 @@ class CommandContext:
         """Ask before a destructive change; see `confirm`."""
         confirm(self.progress, consequences, sure=sure, as_json=self.as_json)
 
-    def upload_state(self) -> None:
-        """Update the off-site copy once, after the command's changes."""
+    def conclude(self) -> None:
+        """Resume the autoscaler and update the off-site copy once, after the command's changes."""
+        self.resume_autoscaler()
         if self.is_upload_pending:
             self.is_upload_pending = False
             update_offsite_copy(self.home, self.progress, self.how)
 
     def print_result(self, text: str, **facts: Any) -> None:
         """End the command's work, then see `print_result`."""
-        self.resume_autoscaler()
-        self.upload_state()
+        self.conclude()
         print_result(self.home, self.progress, self.as_json, text, **facts)
 
 
@@ -376,8 +375,7 @@ def working_on(
             yield (work := CommandContext(home, cluster, progress, connection, as_json, uploads, resume, verb))
             if applies:  # it may have found nothing left to do, and executed no plan
                 end_runs(home, command=typed_command() or None)
-            resume()
-            work.upload_state()
+            work.conclude()
 
 
 def update_offsite_copy(home: ClusterHome, progress: Progress, connection: ConnectionOptions) -> None:
@@ -419,10 +417,6 @@ def _leaves(group: BaseExceptionGroup[Any]) -> Iterator[Exception]:
             yield from _leaves(error)
         else:
             yield error
-
-
-def _exit_code(error: Exception) -> int:
-    return error.exit_code if isinstance(error, ProvisionError) else 2
 
 
 def _print_failure(error: Exception, as_json: bool) -> None:

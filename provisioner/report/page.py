@@ -27,7 +27,7 @@ dl {{ display: grid; grid-template-columns: 8rem 1fr; margin: .5rem 0; }} dd {{ 
 .bars {{ position: relative; height: 1.1rem; background: #8882; border-radius: 3px; }}
 .bars i {{ position: absolute; height: 100%; border-radius: 3px; opacity: .85; }}
 .done {{ background: var(--done); }} .failed {{ background: var(--failed); }}
-.held-already {{ background: var(--held); }} .cut-off {{ background: var(--cut); }}
+.already-done {{ background: var(--held); }} .interrupted {{ background: var(--cut); }}
 table {{ border-collapse: collapse; width: 100%; }}
 td, th {{ text-align: left; padding: .15rem .6rem .15rem 0; vertical-align: top; overflow-wrap: anywhere; }}
 td:first-child, td:nth-child(4) {{ white-space: nowrap; }}
@@ -52,7 +52,7 @@ def _run(run: RecordedRun) -> str:
         ("Started", f"{run.began:%Y-%m-%d %H:%M:%S} UTC"),
         ("Duration", f"{seconds:.1f} s"),
         ("By", run.operator or "unknown"),
-        ("Result", run.outcome if run.outcome != "cut off" else "unfinished: interrupted or still running"),
+        ("Result", run.outcome if run.outcome != "interrupted" else "unfinished: interrupted or still running"),
         *([("Error", run.why)] if run.why else []),
         ("Changed", f"{len(run.changed)} of {len(run.steps)} steps made changes"),
     ]
@@ -71,7 +71,7 @@ def _bar(run: RecordedRun, step: Step) -> str:
     duration = (run.ended - run.began).total_seconds() or 1.0
     left = max(0.0, min(100.0, (step.began - run.began).total_seconds() / duration * 100))
     width = max(_MIN_BAR_WIDTH, min(100.0 - left, _seconds(step) / duration * 100))
-    message = f"{step.what}: {_label(step.outcome)}, {_seconds(step):.1f} s"
+    message = f"{step.what}: {step.outcome}, {_seconds(step):.1f} s"
     return (
         f'<i class="{_class(step.outcome)}" style="left:{left:.2f}%;width:{width:.2f}%" title="{_text(message)}"></i>'
     )
@@ -81,7 +81,7 @@ def _table(run: RecordedRun) -> str:
     if not run.steps:
         return ""
     rows = "".join(
-        f"<tr><td>{_mark(step.outcome)}{_label(step.outcome)}</td><td>{_text(step.host or 'all')}</td>"
+        f"<tr><td>{_mark(step.outcome)}{step.outcome}</td><td>{_text(step.host or 'all')}</td>"
         f"<td>{_text(step.what)}{': ' + _text(step.why) if step.why else ''}</td><td>{_seconds(step):.1f} s</td></tr>"
         for step in run.steps
     )
@@ -95,10 +95,6 @@ def _seconds(step: Step) -> float:
 
 def _mark(outcome: str) -> str:
     return f'<span class="mark {_class(outcome)}"></span>'
-
-
-def _label(outcome: str) -> str:
-    return {"held already": "already done", "cut off": "interrupted"}.get(outcome, outcome)
 
 
 def _class(outcome: str) -> str:

@@ -7,8 +7,8 @@ from typing import Literal
 
 from provisioner.execution.ledger import Entry
 
-Outcome = Literal["done", "failed", "held already", "cut off"]
-_ENDS: dict[str, Outcome] = {"done": "done", "failed": "failed", "held-already": "held already"}
+Outcome = Literal["done", "failed", "already done", "interrupted"]
+_ENDS: dict[str, Outcome] = {"done": "done", "failed": "failed", "held-already": "already done"}
 
 
 @dataclass(slots=True)
@@ -20,7 +20,7 @@ class Step:
     what: str
     began: dt.datetime
     ended: dt.datetime
-    outcome: Outcome = "cut off"
+    outcome: Outcome = "interrupted"
     why: str = ""
 
 
@@ -35,7 +35,7 @@ class RecordedRun:
     began: dt.datetime
     ended: dt.datetime
     """For an unfinished run, the time of its last entry."""
-    outcome: Outcome = "cut off"
+    outcome: Outcome = "interrupted"
     why: str = ""
     steps: list[Step] = field(default_factory=list)
     command: str = ""
@@ -69,17 +69,17 @@ def runs_in(entries: Iterable[Entry]) -> list[RecordedRun]:
             _finish_step(run, entry, at)
     for run in runs.values():
         for step in run.steps:
-            step.ended = run.ended if step.outcome == "cut off" else step.ended
+            step.ended = run.ended if step.outcome == "interrupted" else step.ended
     return list(runs.values())
 
 
 def _finish_step(run: RecordedRun, entry: Entry, at: dt.datetime) -> None:
-    open_steps = (s for s in reversed(run.steps) if s.action == entry.action and s.outcome == "cut off")
+    open_steps = (s for s in reversed(run.steps) if s.action == entry.action and s.outcome == "interrupted")
     step = next(open_steps, None)
     if step is None:
         step = Step(entry.action, entry.host, entry.what, at, at)
         run.steps.append(step)
-    step.ended, step.outcome, step.why = at, _ENDS.get(entry.event, "cut off"), entry.why
+    step.ended, step.outcome, step.why = at, _ENDS.get(entry.event, "interrupted"), entry.why
 
 
 def _with_timestamps(entries: Iterable[Entry]) -> Iterator[tuple[Entry, dt.datetime]]:

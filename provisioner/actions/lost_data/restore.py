@@ -5,6 +5,7 @@ import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from cluster.api.resources import Resource
 from cluster.backups.errors import Reason
 from cluster.backups.kinds import RESTORES, SCHEDULES
 from cluster.backups.selection import list_all
@@ -69,25 +70,22 @@ async def restore_lost_claims(run: Run, dead: Sequence[str] = ()) -> Outcome:
     return outcome
 
 
-async def list_schedules(client: ApiClient) -> list[Object]:
+async def list_if_served(client: ApiClient, resource: Resource, selector: str = "") -> list[Object]:
     try:
-        return await list_all(client, SCHEDULES)
+        return await list_all(client, resource, selector=selector)
     except NotFound:  # an older release
         return []
 
 
 async def unfinished_restores(client: ApiClient) -> list[Object]:
-    try:
-        restores = await list_all(client, RESTORES, selector=LABEL)
-    except NotFound:  # an older release
-        return []
+    restores = await list_if_served(client, RESTORES, LABEL)
     return [restore for restore in restores if (restore.get("status") or {}).get("phase") != "Completed"]
 
 
 async def _restore(
     run: Run, client: ApiClient, lost: Sequence[Object], running: Sequence[Object], outcome: Outcome
 ) -> None:
-    plan, started = plan_restores(lost, await list_schedules(client), running), list(running)
+    plan, started = plan_restores(lost, await list_if_served(client, SCHEDULES), running), list(running)
     outcome.lost_claims |= {str(claim): why for claim, why in plan.obstacles.items()}
     for restore in plan.restores:
         try:

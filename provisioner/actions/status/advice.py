@@ -129,7 +129,7 @@ def _invalid_certificates(status: ClusterStatus) -> Iterator[Advice]:
     if status.invalid_authorities:
         names = status.invalid_authorities
         yield Advice(status.command("certs rotate-ca"), f"CA {', '.join(names)} {are(len(names))} not valid.")
-    elif status.invalid_certificates and (_has_unknown_host(status) or not any(_stopped(status))):
+    elif status.invalid_certificates and (any(host.is_unknown for host in status.hosts) or not any(_stopped(status))):
         # Otherwise `provision cluster` is advised, which renews them too.
         reason = f"Certificate {status.invalid_certificates[0]} has expired, is not yet valid or is damaged."
         yield Advice(f"{status.command('certs rotate')} --due", reason)
@@ -214,10 +214,6 @@ def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
         without = "".join(f" --without {host.name}" for host in deleted)
         loss = "" if others else " Writes after the snapshot are lost."
         yield _about((*deleted, *empty), f"{status.command('etcd restore')}{source}{without}", f"{reason}{loss}")
-
-
-def _has_unknown_host(status: ClusterStatus) -> bool:
-    return any(host.is_unknown for host in status.hosts)
 
 
 def _unknown_hosts(status: ClusterStatus) -> Iterator[Advice]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterable
 
+from cluster.backups.kinds import SCHEDULES
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, key_of, labels_of, name_of
 from cluster.node_autoscaler.snapshot import is_ready
@@ -9,7 +10,7 @@ from cluster.pki import vouching
 from cluster.wording import printable
 from provisioner.actions.lost_data.find import find_losses
 from provisioner.actions.lost_data.plan import claims_of, plan_restores
-from provisioner.actions.lost_data.restore import list_schedules, unfinished_restores
+from provisioner.actions.lost_data.restore import list_if_served, unfinished_restores
 from provisioner.actions.status.model import LostClaim
 from provisioner.run import Run
 
@@ -23,7 +24,8 @@ async def read_lost_claims(run: Run, client: ApiClient) -> list[LostClaim]:
     }
     if not reasons:
         return []
-    obstacles = plan_restores([claim for claim, _ in losses.claims], await list_schedules(client), running).obstacles
+    schedules = await list_if_served(client, SCHEDULES)
+    obstacles = plan_restores([claim for claim, _ in losses.claims], schedules, running).obstacles
     return [LostClaim(str(key), printable(why), obstacles.get(key, "")) for key, why in sorted(reasons.items())]
 
 

@@ -16,7 +16,7 @@ from functools import partial
 from cluster.client.rest import ApiClient
 from inventory.model import HostSpec, Role
 from provisioner.actions.etcd.snapshot import SNAPSHOT, take_snapshot
-from provisioner.actions.execute import execute, log_actions
+from provisioner.actions.execute import execute, log_entry
 from provisioner.actions.postconditions import have_release
 from provisioner.actions.upgrade.plan import (
     EtcdVersions,
@@ -195,7 +195,7 @@ class Installation:
 
     async def _roll_back_hosts(self, before: Mapping[str, str], changed: Sequence[HostSpec], ledger: Ledger) -> None:
         """Roll back the hosts in reverse order. Raises ProvisionError if that fails."""
-        on_entry = log_actions(self._run)
+        on_entry = partial(log_entry, self._run)
         with self._run.progress.phase("Roll back"):
             for host in reversed(changed):
                 action, old = f"{host.name}/roll back", before[host.name]

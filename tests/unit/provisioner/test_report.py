@@ -47,13 +47,13 @@ def test_runs_steps_and_interruptions_are_distinguished() -> None:
     first, second = runs_in(STORY)
 
     assert [(step.action, step.outcome) for step in first.steps] == [
-        ("a/release", "held already"),
+        ("a/release", "already done"),
         ("a/upgrade", "done"),
         ("b/upgrade", "failed"),
     ]
     assert (first.outcome, first.operator, first.hosts) == ("failed", "eve@desk", ["a", "b"])
     assert [step.action for step in first.changed] == ["a/upgrade"]
-    assert (second.outcome, second.steps[0].outcome) == ("cut off", "cut off")
+    assert (second.outcome, second.steps[0].outcome) == ("interrupted", "interrupted")
 
 
 class Reader(html.parser.HTMLParser):

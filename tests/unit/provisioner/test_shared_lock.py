@@ -6,7 +6,7 @@ import io
 import pytest
 
 from inventory.model import ClusterSpec
-from provisioner.actions.execute import log_actions
+from provisioner.actions.execute import log_entry
 from provisioner.actions.team_state import attach_state, locked_state, refresh_state, share_state, unlock_state
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, ActionPlan, chain
@@ -135,7 +135,7 @@ def run_actions(home, **work):
 
     plan = ActionPlan("test", "prod", chain([Action(name, name) for name in work]))
     steps = {name: step(name) for name in work}
-    asyncio.run(execute_plan(plan, steps, Ledger(home.ledger, "test"), on_entry=log_actions(run)))
+    asyncio.run(execute_plan(plan, steps, Ledger(home.ledger, "test"), on_entry=lambda entry: log_entry(run, entry)))
 
 
 def test_state_is_saved_before_and_after_each_action(bucket, first, second):
