@@ -172,13 +172,8 @@ async def read_facts(transport: Transport, host: HostSpec) -> HostFacts:
     before = unix_time()
     result = await transport.run(["python3", "-I", "-", request], stdin=FACTS_SCRIPT)
     after = unix_time()
-    if result.exit_code != 0:
-        raise HostUnfitError(
-            "cannot collect the host's facts",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Correct the error on the host, then run again.",
-            host=host.name,
-        )
+    next_step = "Correct the error on the host, then run again."
+    result.checked("cannot collect the host's facts", next_step, host.name, HostUnfitError)
     data = json.loads(result.stdout)
     _reject_newer_format(data, host.name)
     return parse_facts(data, before, after)

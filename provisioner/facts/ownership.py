@@ -114,13 +114,8 @@ class LocalIdentity:
 async def require_own_host(transport: Transport, home: ClusterHome, skipped_checks: Collection[str] = ()) -> None:
     """Raise ForeignHostError unless the host is unused or belongs to the cluster in `home`."""
     result = await transport.run(["sh", "-c", SCRIPT, "sh", "", *SCRIPT_PATHS])
-    if result.exit_code:
-        raise HostUnfitError(
-            "cannot determine which cluster the host belongs to",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step=f"Make sure that root can read {_PKI} on the host, then run again.",
-            host=transport.host,
-        )
+    next_step = f"Make sure that root can read {_PKI} on the host, then run again."
+    result.checked("cannot determine which cluster the host belongs to", next_step, transport.host, HostUnfitError)
     if error := find_conflict(parse_identity(result.stdout), home, skipped_checks):
         error.host = transport.host
         raise error

@@ -49,13 +49,8 @@ async def _clean(run: Run, host: HostSpec, step: str) -> None:
     argv = ["python3", "-I", "-", step, run.spec.control_plane.virtual_address, ",".join(sorted(host.roles))]
     argv += [f"{target}={source}" for target, source in bind_mounts(host).items()]
     result = await run.transport(host).run(argv, stdin=inspect.getsource(clean_host).encode())
-    if result.exit_code != 0:
-        raise ProvisionError(
-            "cannot clean the host",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Run the command again; it skips anything already removed.",
-            host=host.name,
-        )
+    next_step = "Run the command again; it skips anything already removed."
+    result.checked("cannot clean the host", next_step, host.name)
 
 
 async def forget_hosts(run: Run, names: Collection[str]) -> None:

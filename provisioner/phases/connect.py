@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence
 
-from cluster.clock import monotonic
+from cluster.waiting import Wait
 from inventory.model import HostSpec
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import failures_in, for_each, raise_together
@@ -72,29 +72,21 @@ async def connection_failure(run: Run, host: HostSpec) -> Exception | None:
 
 
 async def _connect_when_booted(run: Run, host: HostSpec) -> SshTransport:
-    last: HostUnreachableError | None = None
-    refused_since: float | None = None
-    try:
-        async with asyncio.timeout(descriptor_of(run.spec.provider).boot_timeout):
-            while True:
-                try:
-                    return await connect(host, run.access)
-                except HostKeyError:
-                    raise
-                except AuthenticationFailedError as error:
-                    # In cloud images, sshd may start before cloud-init has created the user and keys.
-                    refused_since = refused_since or monotonic()
-                    if not run.spec.provider.is_cloud or monotonic() - refused_since > CLOUD_USER_TIMEOUT:
-                        raise
-                    last = error
-                    await asyncio.sleep(_FAILED_LOGIN_DELAY)
-                except HostUnreachableError as error:
-                    last = error
-                await asyncio.sleep(_RETRY_INTERVAL)
-    except TimeoutError:
-        if last is None:
+    wait = Wait(descriptor_of(run.spec.provider).boot_timeout, _RETRY_INTERVAL)
+    wait_for_user: Wait | None = None
+    while True:
+        try:
+            return await connect(host, run.access)
+        except HostKeyError:
             raise
-        raise last from None
+        except AuthenticationFailedError:
+            # In cloud images, sshd may start before cloud-init has created the user and keys.
+            wait_for_user = wait_for_user or Wait(CLOUD_USER_TIMEOUT, _FAILED_LOGIN_DELAY)
+            if not run.spec.provider.is_cloud or wait.is_over or not await wait_for_user.pause():
+                raise
+        except HostUnreachableError:
+            if not await wait.pause():
+                raise
 
 
 async def skewed_hosts(run: Run, hosts: Sequence[HostSpec]) -> list[ProvisionError]:

@@ -32,13 +32,8 @@ async def etcdutl_on(run: Run, transport: Transport) -> str:
     )
     content = _program(bundle.archive(architecture), architecture)
     result = await transport.stream_in(["sh", "-c", _RECEIVE, "sh", ON_HOST], content)
-    if result.exit_code != 0:
-        raise ProvisionError(
-            "cannot send etcdutl",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Check the free space in /var/lib on the host, then run the command again.",
-            host=transport.host,
-        )
+    next_step = "Check the free space in /var/lib on the host, then run the command again."
+    result.checked("cannot send etcdutl", next_step, transport.host)
     return ON_HOST
 
 

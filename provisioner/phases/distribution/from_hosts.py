@@ -87,7 +87,7 @@ class ReleaseCopier:
             with received.open("wb") as out:
                 result = await transport.stream_out(pack_command(release), lambda data: _write(out, data))
             if result.exit_code != 0:
-                raise _copy_error("cannot pack it", result.stderr.strip()[-300:] or f"exit code {result.exit_code}")
+                raise _copy_error("cannot pack it", result.failure)
             try:
                 with current_phase().waiting("verifying the copy of the release"):
                     actual = await asyncio.to_thread(repack, received, archive)

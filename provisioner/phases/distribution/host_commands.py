@@ -118,10 +118,6 @@ async def unpack(
 
 
 def _require_success(transport: Transport, result: CommandResult, what: str) -> None:
-    if result.exit_code != 0:
-        raise (NoSpaceError if "No space left" in result.stderr else TransferFailedError)(
-            what,
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step=f"Check the free space in {settings.INSTALL_ROOT}, then run the command again.",
-            host=transport.host,
-        )
+    error = NoSpaceError if "No space left" in result.stderr else TransferFailedError
+    next_step = f"Check the free space in {settings.INSTALL_ROOT}, then run the command again."
+    result.checked(what, next_step, transport.host, error)

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from inventory.model import ClusterSpec, HostSpec, Role
-from provisioner.errors import InventoryError, ProvisionError
+from provisioner.errors import InventoryError
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.collect_facts import PRELOADED_IMAGES
 from provisioner.phases.settings.files import local_path
@@ -98,10 +98,5 @@ def _unwanted(run: Run, host: HostSpec, archives: Sequence[ImageArchive]) -> dic
 
 
 def _require(transport: Transport, result: CommandResult, what: str) -> None:
-    if result.exit_code != 0:
-        raise ProvisionError(
-            f"cannot {what}",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Check that containerd runs and that the image is for the host's architecture, then run again.",
-            host=transport.host,
-        )
+    next_step = "Check that containerd runs and that the image is for the host's architecture, then run again."
+    result.checked(f"cannot {what}", next_step, transport.host)
