@@ -56,7 +56,6 @@ class ScaledPool:
                 "execute": create_and_register,
                 "expecting_files": nothing,
                 "locked_hosts": nothing,
-                "ReleaseSender": nothing,
                 "require_clock_of_a_master": mock.AsyncMock(),
             },
             pools_apply: {

@@ -9,7 +9,7 @@ from pathlib import Path
 from cluster.clock import utc_now
 from cluster.snapshots import store_file
 from cluster.snapshots.keep import Snapshot, file_name
-from cluster.snapshots.seal import PIECE, SnapshotLabel, opened, sealed
+from cluster.snapshots.seal import SnapshotLabel, opened, sealed
 from provisioner.actions.etcd.restore import highest_revision
 from provisioner.errors import ProvisionError
 from provisioner.facts.host_facts import FEDERATION_UNITS
@@ -21,7 +21,7 @@ from provisioner.run import Run
 from provisioner.snapshots.check import check_snapshot
 from provisioner.snapshots.fetch import fetch_file
 from provisioner.snapshots.keys import ensure_keys, private_key
-from provisioner.transports.base import CommandResult, Transport
+from provisioner.transports.base import CommandResult, Transport, file_chunks
 
 STORE = "/var/lib/hanse-federation/store.db"
 _COPY = f"{STORE}.copy"
@@ -47,7 +47,7 @@ async def back_up_store(run: Run) -> Snapshot:
         taken = utc_now()
         label = SnapshotLabel(run.spec.name, revision, 0, taken.isoformat(timespec="seconds"))
         partial, target = Path(scratch, "sealed"), run.home.snapshots / file_name(run.spec.name, taken, revision)
-        await asyncio.to_thread(_write, partial, sealed(_chunks(copy), ensure_keys(run.home.pki), label))
+        await asyncio.to_thread(_write, partial, sealed(file_chunks(copy), ensure_keys(run.home.pki), label))
         await asyncio.to_thread(run.home.checkpoint)  # colleagues need a new key to open the snapshot
         run.home.snapshots.mkdir(mode=0o700, exist_ok=True)
         await asyncio.to_thread(partial.replace, target)
@@ -70,7 +70,9 @@ async def restore_store(run: Run, snapshot: Path) -> None:
             copy = Path(scratch, "store.db")
             await asyncio.to_thread(_write, copy, opened(snapshot, private_key(run.home.pki)))
             await _seal(copy, above=revision)
-            _check(transport, await transport.stream_in(["sh", "-c", _UPLOAD, "sh", STORE], _chunks(copy)), "upload")
+            _check(
+                transport, await transport.stream_in(["sh", "-c", _UPLOAD, "sh", STORE], file_chunks(copy)), "upload"
+            )
             await stop_units(transport, FEDERATION_UNITS[::-1])
             _check(transport, await transport.run(["sh", "-c", _SWAP, "sh", STORE], once=True), "replace")
             await gather_facts(run, [host])
@@ -103,12 +105,6 @@ async def _seal(copy: Path, above: int | None = None) -> int:
 def _check(transport: Transport, result: CommandResult, verb: str) -> str:
     next_step = "Check the free space in /var/lib on the host, then run again."
     return result.checked(f"cannot {verb} the federation's store", next_step, transport.host)
-
-
-def _chunks(path: Path) -> Iterator[bytes]:
-    with path.open("rb") as file:
-        while piece := file.read(PIECE):
-            yield piece
 
 
 def _write(path: Path, pieces: Iterator[bytes]) -> None:
