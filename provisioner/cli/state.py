@@ -29,7 +29,7 @@ from provisioner.cli.frame import (
     update_offsite_copy,
     working_on,
 )
-from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
+from provisioner.cli.plans import DRY_RUN_PLAN, approval
 from provisioner.cli.secret_input import passphrase
 from provisioner.errors import InventoryError
 from provisioner.phases.operator_files import read_operator_files
@@ -208,7 +208,7 @@ def adopt(
         run = new_run(home, described, progress, connection)
         run = dataclasses.replace(run, operator_files=read_operator_files(run.spec))
         with home.lock():
-            review = functools.partial(should_execute_plan, digest=digest, dry_run=dry_run, as_json=as_json)
+            review = approval(digest, dry_run=dry_run, as_json=as_json)
             adopting = adopt_cluster(run, described.record, overwrite=overwrite, should_execute=review)
             if not run_to_end(connected(run, adopting)):
                 return

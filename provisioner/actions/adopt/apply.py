@@ -10,7 +10,7 @@ import contextlib
 import dataclasses
 import datetime as dt
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
 
 from cluster import settings
@@ -44,7 +44,7 @@ from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
 from provisioner.actions.kubernetes_version import stated_version
 from provisioner.actions.write_files import files_step, group_by_release, with_etcd_as_it_runs, write_files
 from provisioner.errors import HostUnreachableError, InventoryError
-from provisioner.execution.actions import Action, ActionPlan, hash_inputs
+from provisioner.execution.actions import Action, Approval, hash_inputs
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import run_and_check, run_once
 from provisioner.execution.fan_out import for_each
@@ -97,9 +97,7 @@ def describe_adoption(home: ClusterHome, options: ClusterOptions) -> DescribedCl
     )
 
 
-async def adopt_cluster(
-    run: Run, record: ClusterRecord, *, overwrite: bool, should_execute: Callable[[ActionPlan], bool]
-) -> bool:
+async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool, should_execute: Approval) -> bool:
     """
     Adopt the cluster, or resume, and return True. The caller holds the local lock. Raises ProvisionError.
 
