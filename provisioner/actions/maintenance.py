@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from cluster.client.rest import ApiClient
 from cluster.fencing import maintenance
 from cluster.machinery.status_errors import ApiError
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.run import Run
 
 log = logging.getLogger(__name__)

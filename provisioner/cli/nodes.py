@@ -8,7 +8,7 @@ import click
 
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.cluster.cloud import TRYING_FALLBACK, with_fallback_placement
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
 from provisioner.actions.nodes.add import Addition, add_nodes

@@ -24,7 +24,7 @@ from cluster.process.atomic_file import write_atomically
 from inventory.defaults import ON_MASTERS
 from inventory.model import HostSpec, Provider, Role
 from inventory.settings.service_accounts import with_earlier_issuers
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.adopt.read_hosts import (
     HostFiles,
     defaults_of,

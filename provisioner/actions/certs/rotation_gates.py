@@ -21,7 +21,7 @@ from cluster.pki.authority import PkiError, load_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.operation_record import Stage

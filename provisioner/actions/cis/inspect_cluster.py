@@ -7,7 +7,7 @@ import json
 from cluster.api import resources
 from cluster.machinery.status_errors import ApiError
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.cis import collect_host, items
 from provisioner.actions.cis.evidence import Host, Logins, parse_host
 from provisioner.errors import ProvisionError

@@ -16,7 +16,7 @@ from pathlib import Path
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from inventory.model import ClusterSpec, HostSpec, Role
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.cluster.cloud import NETWORK, TRYING_FALLBACK, ensure_endpoints, with_fallback_placement
 from provisioner.actions.cluster.ingress_kinds import wait_for_ingress_kinds
 from provisioner.actions.cluster.observe import build_bundle, is_stored, observe, with_file_changes

@@ -9,7 +9,7 @@ from cluster.api import resources
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.stored_formats import CLAIMED_VOLUMES, Content
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.machines.cloud.driver import Volume
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.run import Run

@@ -6,7 +6,7 @@ import contextlib
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
 from cluster.settings import CLOUD_SECRET
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.cluster.disks import API_TIMEOUT
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.execution.actions import Action, Change

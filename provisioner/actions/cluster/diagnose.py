@@ -19,7 +19,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.diagnosis import collect_host
 from provisioner.diagnosis.redact import redacted
 from provisioner.errors import ProvisionError

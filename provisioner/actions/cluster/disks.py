@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import AsyncIterator
 
 from cluster.machinery.status_errors import ApiError
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.cloud_disks.prepare import CloudDisks, DiskStep, check_credentials, values_file
 from provisioner.execution.actions import Action, Change
 from provisioner.run import Run

@@ -8,7 +8,7 @@ from cluster.api import resources
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.describe import describe_record
 from provisioner.bundle.build import ensure_bundle
 from provisioner.bundle.model import UNBUILT, Bundle

@@ -14,7 +14,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from inventory.model import ClusterSpec, HostSpec, PodNetwork, Role
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, Change
 from provisioner.operations import smoke

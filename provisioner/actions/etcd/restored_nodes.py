@@ -9,7 +9,7 @@ from cluster.machinery.objects import labels_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.pki import vouching
 from inventory.model import ClusterSpec, Role
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.lost_data.find import find_losses, mark_losses
 from provisioner.errors import ProvisionError
 from provisioner.phases.join_nodes import label_nodes

@@ -15,7 +15,7 @@ from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import ApiError, BadRequest, NotFound
 from cluster.wording import printable
 from inventory.model import Role
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.lost_data.find import find_losses, mark_losses
 from provisioner.actions.lost_data.plan import LABEL, claims_of, plan_restores
 from provisioner.errors import ProvisionError

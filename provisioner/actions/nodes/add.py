@@ -12,7 +12,7 @@ from cluster.machinery.status_errors import NotFound
 from inventory.model import HostSpec
 from inventory.topology import with_changes
 from provisioner import operation_record
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.autoscaler.location import is_on_master
 from provisioner.actions.execute import execute
 from provisioner.actions.hooks import with_hooks

@@ -6,7 +6,7 @@ from cluster.api import resources
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.machinery.status_errors import NotFound
 from cluster.settings import SERVERS_EXTENSION
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.run import Run
 
 _NAMESPACE, _NAME = "kube-public", "cluster-info"

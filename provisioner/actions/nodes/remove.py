@@ -13,7 +13,7 @@ from cluster.node_autoscaler.local_data import DataHolder
 from inventory.model import HostSpec, Role
 from inventory.pools.model import MemberState
 from inventory.topology import with_changes
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.describe import describe_record
 from provisioner.actions.execute import execute
 from provisioner.actions.hooks import AROUND_DRAIN, with_hooks

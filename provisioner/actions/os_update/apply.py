@@ -14,7 +14,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import NotFound
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.etcd.federation_store import back_up_store
 from provisioner.actions.etcd.snapshot import SNAPSHOT, take_snapshot
 from provisioner.actions.execute import execute

@@ -9,7 +9,7 @@ from functools import partial
 from cluster.api import resources
 from cluster.machinery.status_errors import ApiError, NotFound
 from inventory.pools.model import MemberState, NodePool, NodePools, PoolMember
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.cluster.cloud import TRYING_FALLBACK, with_fallback_placement
 from provisioner.actions.cluster.observe import is_stored
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named

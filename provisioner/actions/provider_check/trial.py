@@ -11,7 +11,7 @@ from cluster.machinery.status_errors import ApiError
 from cluster.version import VERSION
 from cluster.waiting import Wait
 from cluster.wording import pluralize
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.cluster.apply import RunFactory
 from provisioner.actions.cluster.cloud import expected_cost
 from provisioner.actions.cluster.destroy import destroy_cluster

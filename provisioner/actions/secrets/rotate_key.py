@@ -21,7 +21,7 @@ from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.net import connection_errors
 from cluster.pki import encryption_config
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.execute import execute
 from provisioner.actions.write_files import are_written, files_step
 from provisioner.errors import InventoryError, ProvisionError

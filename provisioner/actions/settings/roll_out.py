@@ -19,7 +19,7 @@ from typing import NamedTuple
 from inventory.field import Change as FieldChange, fields_of
 from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.topology import CONTROL_PLANE_TAINT
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.execute import execute
 from provisioner.actions.open_runs import resume_with_stored_inventory
 from provisioner.actions.write_files import are_written, group_by_release, write_files

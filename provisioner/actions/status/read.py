@@ -19,7 +19,7 @@ from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.offsite.layout import location_of
 from inventory.model import HostSpec, Role
 from inventory.settings.offsite import url_for
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.autoscaler import status as autoscaler_status
 from provisioner.actions.certs.schedule import is_scheduled
 from provisioner.actions.certs.status import invalid_authorities, read_certificates

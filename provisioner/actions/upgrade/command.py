@@ -9,7 +9,7 @@ import dataclasses
 from dataclasses import dataclass
 
 from cluster.client.rest import ApiClient
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.execute import execute
 from provisioner.actions.hooks import require_playbooks
 from provisioner.actions.upgrade.apply import (

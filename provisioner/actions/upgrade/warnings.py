@@ -13,7 +13,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.wording import printable
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.certs.schedule import is_scheduled
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.model import Bundle
