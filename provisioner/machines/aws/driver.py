@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from inventory.sources.cloud import MADE, CloudSettings
-from provisioner.machines.aws import leftover_resources, nat
+from provisioner.machines.aws import identity, leftover_resources, nat
 from provisioner.machines.aws.admin_access import admin_access_diffs, apply_access_diff
 from provisioner.machines.aws.cluster_resources import KINDS, inside_access
 from provisioner.machines.aws.group_rules import permission_of, wanted_rules
@@ -97,15 +97,13 @@ class AwsDriver:
             "listener": self._listener,
             "machine": self._machine,
             "address-of": self._associate,
-            "role": lambda resource, _, __: self._identities.role(self._tags(resource)),
-            "role-policy": lambda _, __, ___: self._identities.policy(),
-            "profile": lambda resource, _, __: self._identities.profile(self._tags(resource)),
-            "role-in-profile": lambda _, __, ___: self._identities.join(),
             "role-of": lambda resource, existing, _: self._identities.attach(resource, existing),
         }
         with translate_errors(f"create {resource.name}"):
             if resource.kind in calls:
                 return calls[resource.kind](resource, existing, token)
+            if resource.kind in identity.KINDS:
+                return self._identities.make(resource.kind, self._tags(resource))
             if self._name and resource.kind == "name":
                 return self._name.make(existing)
             tags = self._tag_specifications(resource) if resource.kind in _RESOURCES else []

@@ -11,11 +11,10 @@ from typing import Any, ClassVar
 from inventory.sources.cloud import CloudSettings
 from provisioner.execution.failpoints import reach
 from provisioner.journal import Journal
+from provisioner.machines.aws.identity import POLICY
 from provisioner.machines.aws.observe import CLUSTER_TAG, own_name
 from provisioner.machines.aws.session import Session, ignoring, translate_errors
 from provisioner.machines.cloud.driver import DeniedError
-
-_POLICY = "hanse"
 
 
 class IamUser(ABC):
@@ -81,7 +80,7 @@ class IamUser(ABC):
             raise
         policy = json.dumps(self.policy(self._iam.meta.partition))
         with self._calling(f"set the policy of {self.name}"):
-            self._iam.put_user_policy(UserName=self.name, PolicyName=_POLICY, PolicyDocument=policy)
+            self._iam.put_user_policy(UserName=self.name, PolicyName=POLICY, PolicyDocument=policy)
 
     def _delete_keys(self) -> None:
         for key in self._key_ids():
@@ -91,7 +90,7 @@ class IamUser(ABC):
     def delete(self) -> None:
         self._delete_keys()
         with self._calling(f"delete the policy of {self.name}"), ignoring("NoSuchEntity"):
-            self._iam.delete_user_policy(UserName=self.name, PolicyName=_POLICY)
+            self._iam.delete_user_policy(UserName=self.name, PolicyName=POLICY)
         with self._calling(f"delete the user {self.name}"), ignoring("NoSuchEntity"):
             self._iam.delete_user(UserName=self.name)
         self._journal.record_removal(self.journal_kind, self.name)

@@ -16,6 +16,7 @@ from provisioner.machines.aws.session import Session, every, filters_for, ignori
 from provisioner.machines.cloud.driver import TERMINATING_STATES, CloudResource, ExistingResource
 from provisioner.machines.cloud.retries import Backoff
 
+KINDS = ("role", "role-policy", "profile", "role-in-profile")
 _PROPAGATION = Backoff(timeout=120.0, interval=2.0)
 """How long it takes until a new instance profile can be attached."""
 _NOT_YET = ("InvalidParameterValue", "IncorrectState", "IncorrectInstanceState")
@@ -33,22 +34,19 @@ class Identities:
         self._session = session
         self._cluster_id, self._name = cluster_id, own_name(cluster_id)
 
-    def role(self, tags: list[dict[str, str]]) -> ExistingResource:
-        self._session.iam.create_role(RoleName=self._name, AssumeRolePolicyDocument=json.dumps(_TRUST), Tags=tags)
-        return ExistingResource(self._name)
-
-    def policy(self) -> ExistingResource:
-        document = control_policy(self._cluster_id)
-        self._session.iam.put_role_policy(RoleName=self._name, PolicyName=POLICY, PolicyDocument=json.dumps(document))
-        return ExistingResource(self._name)
-
-    def profile(self, tags: list[dict[str, str]]) -> ExistingResource:
-        self._session.iam.create_instance_profile(InstanceProfileName=self._name, Tags=tags)
-        return ExistingResource(self._name)
-
-    def join(self) -> ExistingResource:
-        self._session.iam.add_role_to_instance_profile(InstanceProfileName=self._name, RoleName=self._name)
-        return ExistingResource(self._name)
+    def make(self, kind: str, tags: list[dict[str, str]]) -> ExistingResource:
+        """Create a resource of one of the KINDS."""
+        iam, name = self._session.iam, self._name
+        if kind == "role":
+            iam.create_role(RoleName=name, AssumeRolePolicyDocument=json.dumps(_TRUST), Tags=tags)
+        elif kind == "role-policy":
+            document = control_policy(self._cluster_id)
+            iam.put_role_policy(RoleName=name, PolicyName=POLICY, PolicyDocument=json.dumps(document))
+        elif kind == "profile":
+            iam.create_instance_profile(InstanceProfileName=name, Tags=tags)
+        else:
+            iam.add_role_to_instance_profile(InstanceProfileName=name, RoleName=name)
+        return ExistingResource(name)
 
     def attach(self, resource: CloudResource, existing: Mapping[str, ExistingResource]) -> ExistingResource:
         """Attach the profile to a master, retrying until the instance runs and IAM has propagated the profile."""
