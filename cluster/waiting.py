@@ -42,7 +42,7 @@ class Wait:
         return obstacle
 
     async def pause(self) -> bool:
-        """Sleep until the next check is due and return True, or return False at once if the time is up."""
+        """Sleep until the next check is due and return True, or return False immediately if the time is up."""
         if self.is_over:
             return False
         await asyncio.sleep(self._next_pause())

@@ -115,13 +115,9 @@ async def _copy_store(run: Run, host: HostSpec) -> None:
         "keys": len(keys),
     }
     argv = ["python3", "-I", "-c", inspect.getsource(fill_etcd), json.dumps(job)]
-    if (result := await transport.stream_in(argv, requests_for(keys, leases))).exit_code:
-        raise HostUnfitError(
-            "cannot copy the store into etcd",
-            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Correct the cause, then run the command again. The federation still uses its file.",
-            host=host.name,
-        )
+    result = await transport.stream_in(argv, requests_for(keys, leases))
+    next_step = "Correct the cause, then run the command again. The federation still uses its file."
+    result.checked("cannot copy the store into etcd", next_step, host.name, HostUnfitError)
     finish = ["sh", "-c", 'chown -R hanse-etcd: "$1" && sync -f "$1"', "sh", str(settings.ETCD_DATA_DIR)]
     await etcd.run_checked(transport, finish, "store the data")
     write_atomically(highest_revision_file(run.home), str(revision + BUMP).encode(), mode=0o600)
