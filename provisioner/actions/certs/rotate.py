@@ -36,8 +36,6 @@ from provisioner.phases.issue_certificates import (
 )
 from provisioner.run import Run
 
-VERB = "certs rotate"
-
 CONNECT_TIMEOUT = 30.0
 """Seconds until a host counts as unreachable."""
 
@@ -74,7 +72,7 @@ async def renew_certificates(run: Run, *, only_due: bool, should_execute: Approv
     now = utc_now()
     resumes = RunKind.RENEWAL in open_runs(run.home)
     if only_due and not resumes and not pending_certificates(run.spec, pki, now):
-        should_execute(ActionPlan(VERB, run.spec.name))
+        should_execute(ActionPlan(RunKind.RENEWAL, run.spec.name))
         return 0
     require_valid_authorities(run.home, now)
     served = run.narrowed(host for host in reachable if all(host.name != error.host for error in skewed))
@@ -113,7 +111,7 @@ def _plan(
     issued = tuple(Difference(f"new for {holder}", "", ", ".join(own)) for holder, own in names.items())
     installed = (Difference("hosts", "", ", ".join(host.name for host in hosts)),) if hosts else ()
     stored = hashlib.sha256(b"".join(path.read_bytes() for _, _, path in leaves if path.exists()))
-    builder = PlanBuilder(VERB, run.spec.name, stored.hexdigest())
+    builder = PlanBuilder(RunKind.RENEWAL, run.spec.name, stored.hexdigest())
     builder.add(Action("issue", "issue certificates", changes=issued), issue)
     builder.add(Action("files", "install the certificates", changes=installed), files_step(run, hosts))
     return builder

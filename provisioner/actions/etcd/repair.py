@@ -20,6 +20,7 @@ from provisioner.errors import InventoryError, ProvisionError
 from provisioner.execution.actions import Action, Approval, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once, step_for
+from provisioner.operation_record import RunKind
 from provisioner.operations import etcd, etcd_guard
 from provisioner.operations.etcd_members import connected_members
 from provisioner.phases.connect import connection_failure, locked_hosts
@@ -89,7 +90,7 @@ class Repair:
         """The plan is empty if there is nothing to do. Raises ProvisionError if a repair cannot fix the problem."""
         require_repairable(self._run.spec.name, self._spaces)
         hosts = {host.name: host for host in self._run.spec.hosts}
-        builder, cleared = PlanBuilder("etcd repair", self._run.spec.name), {}
+        builder, cleared = PlanBuilder(RunKind.ETCD_REPAIR, self._run.spec.name), {}
         for space in self._spaces:
             if space.left_over and short_of_disk(space):
                 name, size = space.host, Difference("bytes left over", str(space.left_over), "0")

@@ -19,6 +19,7 @@ from provisioner.execution.actions import Action, Approval, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_and_check, run_once
 from provisioner.facts.host_facts import ETCD_UNIT, NAME_SERVER_UNIT, SERVING_UNITS, units_of
+from provisioner.operation_record import RunKind
 from provisioner.operations import etcd, etcd_guard, etcd_members
 from provisioner.operations.etcd_members import Quorum
 from provisioner.operations.membership import Member, MembershipStep, StepKind, after, require_safe
@@ -99,7 +100,7 @@ class Replacement:
             InventoryError: There is no other member to sync from.
             QuorumRefusalError: The other members would not have quorum.
         """
-        name, builder = self._host.name, PlanBuilder("etcd replace", self._run.spec.name)
+        name, builder = self._host.name, PlanBuilder(RunKind.MEMBER_REPLACEMENT, self._run.spec.name)
         existing = next((member for member in members if member.name == name), None)
         if not any(member.voter and member.name != name for member in members):
             raise InventoryError(

@@ -24,7 +24,7 @@ from provisioner.execution.actions import Action, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step
 from provisioner.machines.base import MachineState
-from provisioner.operation_record import OpenRun
+from provisioner.operation_record import OpenRun, RunKind
 from provisioner.operations import drain, node_traffic, node_volumes
 from provisioner.operations.node_taints import taint_actions
 from provisioner.phases.clean_hosts import clean_hosts, forget_hosts
@@ -57,7 +57,7 @@ class Removal:
         """
         self._run, self._record, self._client, self._dead = run, record, admin_client(run), dead
         self._names = [host.name for host in leaving]
-        self.builder = PlanBuilder("nodes remove", run.spec.name)
+        self.builder = PlanBuilder(RunKind.WORKER_REMOVAL, run.spec.name)
         remaining = dataclasses.replace(run, spec=describe_record(run.home, record))
         for action in taint_actions(run.spec, with_changes(run.spec, self._names, {})):
             self.builder.add(action, master_taint_step(remaining, self._client, action), after=())

@@ -25,6 +25,7 @@ from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once
 from provisioner.execution.fan_out import for_each
 from provisioner.machines.base import MachineState
+from provisioner.operation_record import RunKind
 from provisioner.operations import drain, reboot
 from provisioner.operations.packages.detect import package_manager_of
 from provisioner.operations.packages.model import Package
@@ -110,7 +111,7 @@ def plan_os_update(
     run: Run, client: ApiClient, locks: HostLocks, states: Mapping[str, OsState], options: UpdateOptions
 ) -> PlanBuilder:
     """`states` has the pending updates by host name."""
-    builder = PlanBuilder("os-update", run.spec.name)
+    builder = PlanBuilder(RunKind.OS_UPDATE, run.spec.name)
     work = {
         host.name: list(_HostUpdate(run, client, locks, host, states[host.name]).actions(options))
         for host in run.spec.hosts

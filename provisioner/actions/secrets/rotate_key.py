@@ -29,6 +29,7 @@ from provisioner.execution.actions import Action, Approval, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.execution.fan_out import for_each
+from provisioner.operation_record import RunKind
 from provisioner.operations import etcd
 from provisioner.operations.api_probe import operator_tls
 from provisioner.operations.secret_key_usage import KeyUsage, scan_secrets
@@ -127,7 +128,7 @@ class KeyRotation:
             behind: The file has a single key but not all masters have that file, because an earlier run was
                 interrupted in its last step. Only that step is planned.
         """
-        builder, target = PlanBuilder("rotate-key", self._run.spec.name), self._target
+        builder, target = PlanBuilder(RunKind.SECRET_KEY_ROTATION, self._run.spec.name), self._target
         if behind:
             self._roll_out(builder, "drop", (), keys)
             return builder

@@ -19,6 +19,7 @@ from provisioner.execution.actions import Action
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step
 from provisioner.machines.ssh_keys import ensure_operator_key
+from provisioner.operation_record import RunKind
 from provisioner.operations.login_keys import has_keys, set_keys
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.run import Run
@@ -44,7 +45,7 @@ class LoginKeyRotation:
                 next_step=f"Add a new key on the hosts, set it as `ssh.key`, run `{run.home.reconcile_command}` with "
                 "that inventory, and remove the old key.",
             )
-        builder = PlanBuilder("nodes rotate-key", run.spec.name)
+        builder = PlanBuilder(RunKind.LOGIN_KEY_ROTATION, run.spec.name)
         for host in run.spec.hosts:
             accept = Action(f"{host.name}/accept", "accept the new SSH key", host.name)
             builder.add(accept, self._keys_step(host, list), after=())
