@@ -18,7 +18,7 @@ from cluster.api.resources import Resource
 from cluster.client.caching.trimming import check_whole
 from cluster.client.server_pool import DISCONNECTED, ServerPool
 from cluster.machinery.objects import Object, key_of
-from cluster.machinery.status_errors import ServiceUnavailable, from_status
+from cluster.machinery.status_errors import NotFound, ServiceUnavailable, from_status
 from cluster.net.connection_errors import ResponseTooLarge
 from cluster.net.streams import read_body
 
@@ -209,6 +209,14 @@ class ApiClient(ServerPool):
         )
         response: Object = orjson.loads(content) if content else {}
         return response
+
+
+async def get_or_none(client: ApiClient, resource: Resource, name: str, namespace: str = "") -> Object | None:
+    """Return the object, or None if it does not exist. Raises ApiError."""
+    try:
+        return await client.get(resource, name, namespace=namespace)
+    except NotFound:
+        return None
 
 
 async def finish_reading(response: aiohttp.ClientResponse) -> None:

@@ -10,10 +10,7 @@ from pathlib import Path
 import yaml
 
 from cluster.api import resources
-from cluster.api.resources import Resource
-from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import NotFound
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.process.atomic_file import write_atomically
 from inventory.model import Provider
 from inventory.sources.cloud import CloudSettings
@@ -84,7 +81,7 @@ class CloudDisks:
         secret = CredentialSecret(self._client, SECRET, self._credentials, MANAGED)
         if not await secret.is_current():
             steps.append(DiskStep(f"store the driver's credentials in Secret {NAMESPACE}/{SECRET}", secret.store))
-        existing = await self._get(STORAGE_CLASSES, driver.storage_class)
+        existing = await get_or_none(self._client, STORAGE_CLASSES, driver.storage_class)
         if existing is None:
             create = partial(self._client.create, STORAGE_CLASSES, driver.storage_class_object())
             steps.append(DiskStep(f"create StorageClass {driver.storage_class}", create))
@@ -114,7 +111,7 @@ class CloudDisks:
             (STORAGE_CLASSES, driver.storage_class, ""),
             (resources.SECRETS, SECRET, NAMESPACE),
         ):
-            obj = await self._get(resource, name, namespace)
+            obj = await get_or_none(self._client, resource, name, namespace)
             if obj and MANAGED.items() <= (obj["metadata"].get("labels") or {}).items():
                 delete = partial(self._client.delete, resource, name, namespace=namespace)
                 steps.append(DiskStep(f"delete {resource.kind} {name}", delete))
@@ -122,9 +119,3 @@ class CloudDisks:
             revoke = partial(revoke_credentials, self._home, self._provider, self._settings, report)
             steps.append(DiskStep("revoke the driver's access", revoke))
         return [*steps, DiskStep("delete the Helm values", partial(asyncio.to_thread, self._values.unlink))]
-
-    async def _get(self, resource: Resource, name: str, namespace: str = "") -> Object | None:
-        try:
-            return await self._client.get(resource, name, namespace=namespace)
-        except NotFound:
-            return None

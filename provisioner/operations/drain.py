@@ -9,7 +9,7 @@ import contextlib
 from collections.abc import Sequence
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, is_ready, key_of
 from cluster.machinery.status_errors import Conflict, NotFound, TooManyRequests
 from cluster.waiting import Wait
@@ -22,10 +22,8 @@ _MIRROR = "kubernetes.io/config.mirror"
 
 async def is_cordoned(client: ApiClient, node: str) -> bool:
     """Return whether the Node is unschedulable or does not exist."""
-    try:
-        return bool((await client.get(resources.NODES, node))["spec"].get("unschedulable"))
-    except NotFound:
-        return True
+    obj = await get_or_none(client, resources.NODES, node)
+    return obj is None or bool(obj["spec"].get("unschedulable"))
 
 
 async def cordon(client: ApiClient, node: str, *, unschedulable: bool = True) -> None:

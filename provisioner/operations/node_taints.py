@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Conflict, NotFound
 from inventory.model import ClusterSpec
@@ -58,9 +58,7 @@ def taint_step(client: ApiClient, action: Action) -> Step:
 
 
 async def _has_taint(client: ApiClient, node: str, *, wanted: bool) -> bool:
-    try:
-        obj = await client.get(resources.NODES, node)
-    except NotFound:
+    if (obj := await get_or_none(client, resources.NODES, node)) is None:
         return True
     _, is_tainted = _other_taints(obj)
     return is_tainted == wanted

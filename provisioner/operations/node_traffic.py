@@ -3,8 +3,7 @@
 import asyncio
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
-from cluster.machinery.status_errors import NotFound
+from cluster.client.rest import ApiClient, get_or_none
 from provisioner.operations import drain
 from provisioner.polling import still_pending
 
@@ -23,9 +22,7 @@ async def take_out_of_service(client: ApiClient, name: str) -> None:
 
 
 async def is_out_of_service(client: ApiClient, name: str) -> bool:
-    try:
-        node = await client.get(resources.NODES, name)
-    except NotFound:
+    if (node := await get_or_none(client, resources.NODES, name)) is None:
         return True
     is_excluded = not node["spec"].get("providerID") or EXCLUDED in (node["metadata"].get("labels") or {})
     return is_excluded and bool(node["spec"].get("unschedulable"))

@@ -7,9 +7,9 @@ from collections.abc import Collection, Mapping
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.status_errors import ApiError
 from cluster.settings import WEB_DEMO_IMAGE
 from provisioner.errors import ProvisionError
 from provisioner.polling import still_pending
@@ -77,10 +77,8 @@ def cannot_run(pod: Object) -> bool:
 
 
 async def get_or_create(client: ApiClient, resource: Resource, wanted: Object) -> Object:
-    try:
-        return await client.get(resource, wanted["metadata"]["name"], namespace=NAMESPACE)
-    except NotFound:
-        return await client.create(resource, wanted)
+    existing = await get_or_none(client, resource, wanted["metadata"]["name"], NAMESPACE)
+    return existing or await client.create(resource, wanted)
 
 
 def web_pod(name: str, node: str, labels: Mapping[str, str]) -> Object:

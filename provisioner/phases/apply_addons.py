@@ -11,7 +11,7 @@ from typing import Any
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.cli_support.grafana.login import QUERY_RULES
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.status_errors import NotFound
 from cluster.net.cluster_proxy import FOR_SYSTEM, FOR_TENANTS, SECRET
@@ -207,9 +207,8 @@ async def _differences(client: ApiClient, spec: ClusterSpec) -> list[tuple[str, 
     differences = []
     for resource, wanted in addons(spec):
         metadata = wanted["metadata"]
-        try:
-            actual = await client.get(resource, metadata["name"], namespace=metadata.get("namespace", ""))
-        except NotFound:
+        actual = await get_or_none(client, resource, metadata["name"], metadata.get("namespace", ""))
+        if actual is None:
             if wanted.get("data") != _NO_ADDRESSES:
                 differences.append(("create", resource, wanted))
             continue

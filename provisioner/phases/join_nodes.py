@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Collection, Mapping, Sequence
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.pki import vouching
@@ -157,10 +157,8 @@ async def _read_nodes(client: ApiClient, spec: ClusterSpec) -> list[Object]:
     """Return at least the Nodes of the spec's hosts. The steps of a single host do not list the whole cluster."""
     if len(spec.hosts) != 1:
         return list((await client.list(resources.NODES))["items"])
-    try:
-        return [await client.get(resources.NODES, spec.hosts[0].name)]
-    except NotFound:
-        return []
+    node = await get_or_none(client, resources.NODES, spec.hosts[0].name)
+    return [node] if node else []
 
 
 def not_ready(spec: ClusterSpec, nodes: Sequence[Object], *, strict: bool = False) -> dict[str, str]:

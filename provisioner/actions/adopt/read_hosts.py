@@ -50,13 +50,8 @@ async def read_hosts(run: Run) -> dict[str, HostFiles]:
         paths = [f"{PKI_DIR}/{name}" for name in host_files(host, run.home.pki)]
         units = (_KUBECONFIG, _APISERVER, _CONTROLLER_MANAGER, _KUBELET, _ETCD, _ETCD_SERVERS, ON_MASTERS, _ADDONS)
         result = await run.transport(host).run(["python3", "-I", "-c", _READ, *units, *paths])
-        if result.exit_code:
-            raise HostUnfitError(
-                "cannot read the host's certificates",
-                why=result.stderr.strip()[-300:],
-                next_step=f"Make sure that root can read {PKI_DIR}, then run again.",
-                host=host.name,
-            )
+        next_step = f"Make sure that root can read {PKI_DIR}, then run again."
+        result.checked("cannot read the host's certificates", next_step, host.name, HostUnfitError)
         return {path: base64.b64decode(content) for path, content in json.loads(result.stdout).items()}
 
     return dict(await for_each(run.spec.hosts, read))

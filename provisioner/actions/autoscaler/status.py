@@ -8,7 +8,7 @@ import msgspec
 
 from cluster.api import resources
 from cluster.api.node_pools.autoscaler_status import NAME as NAME, NAMESPACE as NAMESPACE, POOLS, ScalablePool
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import parse_time
@@ -33,10 +33,8 @@ def api_client(home: ClusterHome) -> ApiClient:
 
 
 async def read_data(client: ApiClient) -> dict[str, str]:
-    try:
-        return dict((await client.get(_CONFIG_MAPS, NAME, namespace=NAMESPACE)).get("data") or {})
-    except NotFound:
-        return {}
+    config_map = await get_or_none(client, _CONFIG_MAPS, NAME, NAMESPACE) or {}
+    return dict(config_map.get("data") or {})
 
 
 async def publish(

@@ -9,7 +9,7 @@ from cluster.api.resources import Resource
 from cluster.backups.errors import Reason
 from cluster.backups.kinds import RESTORES, SCHEDULES
 from cluster.backups.selection import list_all
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import ApiError, BadRequest, NotFound
@@ -126,10 +126,9 @@ async def _result(client: ApiClient, restore: Object) -> Object:
     (namespace, name), phase = key_of(restore), current_phase()
     failing_since: float | None = None
     while True:
-        try:
-            status = (await client.get(RESTORES, name, namespace=namespace)).get("status") or {}
-        except NotFound:
+        if (current := await get_or_none(client, RESTORES, name, namespace)) is None:
             return {"phase": "Failed", "message": f"VolumeRestore {name} was deleted"}
+        status = current.get("status") or {}
         if status.get("phase") == "Completed":
             return status
         if status.get("phase") != "Failed":

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import NotFound
 from inventory.model import HostSpec
@@ -252,9 +252,7 @@ class Joining:
         await label_nodes(self._client, self._only.spec)
 
     async def _is_ready(self) -> bool:
-        try:
-            node = await self._client.get(resources.NODES, self._host.name)
-        except NotFound:
+        if (node := await get_or_none(self._client, resources.NODES, self._host.name)) is None:
             return False
         return not not_ready(self._only.spec, [node]) and not await missing_labels(self._client, self._only.spec)
 

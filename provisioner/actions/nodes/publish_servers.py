@@ -4,7 +4,7 @@ import json
 
 from cluster.api import resources
 from cluster.client.kubeconfig import load_kubeconfig
-from cluster.machinery.status_errors import NotFound
+from cluster.client.rest import get_or_none
 from cluster.settings import SERVERS_EXTENSION
 from provisioner.actions.admin_client import admin_client
 from provisioner.run import Run
@@ -16,9 +16,7 @@ async def publish_servers(run: Run) -> None:
     """Copy the servers of the operator's kubeconfig, as `federate join --pull` does. Raises ApiError."""
     servers = list(load_kubeconfig(run.home.kubeconfig).servers)
     async with admin_client(run) as client:
-        try:
-            info = await client.get(resources.CONFIG_MAPS, _NAME, namespace=_NAMESPACE)
-        except NotFound:
+        if (info := await get_or_none(client, resources.CONFIG_MAPS, _NAME, _NAMESPACE)) is None:
             return  # no member has joined in pull mode
         kubeconfig = json.loads(info["data"]["kubeconfig"])
         extension = {"name": SERVERS_EXTENSION, "extension": {"servers": servers}}

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.node_autoscaler.local_data import DataHolder
 from inventory.model import HostSpec, Role
@@ -172,11 +172,7 @@ class Leaving:
             await self._client.delete(resources.NODES, self._host.name)
 
     async def _has_no_node(self) -> bool:
-        try:
-            await self._client.get(resources.NODES, self._host.name)
-        except NotFound:
-            return True
-        return False
+        return await get_or_none(self._client, resources.NODES, self._host.name) is None
 
     async def _wait_for_traffic_to_move(self) -> None:
         host, spec = self._host, self._run.narrowed([self._host]).spec

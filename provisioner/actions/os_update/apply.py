@@ -10,8 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
-from cluster.machinery.status_errors import NotFound
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
 from provisioner.actions.admin_client import admin_client
@@ -178,9 +177,7 @@ class _HostUpdate:
         await self._client.patch(resources.NODES, self._host.name, change)
 
     async def _is_uncordoned(self) -> bool:
-        try:
-            node = await self._client.get(resources.NODES, self._host.name)
-        except NotFound:
+        if (node := await get_or_none(self._client, resources.NODES, self._host.name)) is None:
             return True
         return CORDONED_FOR not in (node["metadata"].get("annotations") or {})
 

@@ -5,7 +5,6 @@ Each returns what it has shown. The cluster's spec and the provider's features d
 """
 
 import asyncio
-import contextlib
 import ssl
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
@@ -13,8 +12,7 @@ from http import HTTPStatus
 import aiohttp
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
-from cluster.machinery.status_errors import NotFound
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.net.connection_errors import why
 from cluster.net.server_verification import unverified_context
 from inventory.sources.cloud import CloudSettings, InternetAccess
@@ -128,10 +126,8 @@ async def service_load_balancer(run: Run, client: ApiClient, settings: CloudSett
         return "; ".join(["the Service has no address", *sorted(warnings)])
 
     async def why_not_deleted() -> str:
-        with contextlib.suppress(NotFound):
-            await client.get(resources.SERVICES, name, namespace=_NAMESPACE)
-            return "the Service's load balancer was not deleted"
-        return ""
+        exists = await get_or_none(client, resources.SERVICES, name, _NAMESPACE)
+        return "the Service's load balancer was not deleted" if exists else ""
 
     await _require_eventually(why_unreachable)
     await client.delete(resources.SERVICES, name, namespace=_NAMESPACE)

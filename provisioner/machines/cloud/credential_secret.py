@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.status_errors import NotFound
 from provisioner.machines.cloud.disks import NAMESPACE, DiskCredentials
 
@@ -19,9 +19,7 @@ class CredentialSecret:
     labels: Mapping[str, str] = field(default_factory=dict)
 
     async def is_current(self) -> bool:
-        try:
-            secret = await self.client.get(resources.SECRETS, self.name, namespace=NAMESPACE)
-        except NotFound:
+        if (secret := await get_or_none(self.client, resources.SECRETS, self.name, NAMESPACE)) is None:
             return False
         data = {key: base64.b64decode(value) for key, value in (secret.get("data") or {}).items()}
         return await asyncio.to_thread(self.credentials.is_current, data)
