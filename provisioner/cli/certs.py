@@ -12,15 +12,7 @@ from provisioner.actions.certs.rotate_ca import AuthorityRotation
 from provisioner.actions.certs.rotation_stages import describe_rotation, stage_before, stages_ahead
 from provisioner.actions.certs.schedule import schedule as schedule_renewals, unschedule
 from provisioner.actions.certs.status import SOON_EXIT_CODE, advice, invalid_authorities, lines, read_certificates
-from provisioner.cli.frame import (
-    ASK_BECOME_PASS,
-    FEDERATION,
-    JSON,
-    ConnectionOptions,
-    print_json,
-    without_options,
-    working_on,
-)
+from provisioner.cli.frame import ASK_BECOME_PASS, FEDERATION, JSON, print_json, without_options, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, approval, should_execute_plan
 from provisioner.operation_record import CaRotation, Stage
 from provisioner.phases.ca_generations import read_rotation
@@ -37,14 +29,14 @@ def certs() -> None:
 @NAME
 @JSON
 @ASK_BECOME_PASS
-def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
+def status(name: str, as_json: bool) -> None:
     """
     Show every certificate in use and the days until it expires. Read-only.
 
     For an unreachable host, shows the last known certificates. Exits with 1 if a certificate has expired or is not yet
     valid, and with 5 if one expires within 14 days.
     """
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, changes=False) as work:
         run, pki = work.run(), work.home.pki
         for failure in work.finish(run, read_host_certificates(run)):
             click.echo(
@@ -98,10 +90,8 @@ def rotate(timer: str | None, **options: Any) -> None:
         _rotate_certificates(**options)
 
 
-def _rotate_certificates(
-    name: str, due: bool, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool
-) -> None:
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+def _rotate_certificates(name: str, due: bool, dry_run: bool, digest: str, as_json: bool) -> None:
+    with working_on(name, as_json) as work:
         run = work.run()
         should_execute = approval(digest, dry_run=dry_run, as_json=as_json)
         count = work.finish(run, renew_certificates(run, only_due=due, should_execute=should_execute))
@@ -123,7 +113,7 @@ def schedule(**options: Any) -> None:
 
 
 def _schedule(name: str, remove: bool, as_json: bool) -> None:
-    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
+    with working_on(name, as_json, changes=False) as work:
         if remove:
             gone = unschedule(work.home)
             message = "Removed the timer." if gone else "No timer is installed."
@@ -145,9 +135,7 @@ def _schedule(name: str, remove: bool, as_json: bool) -> None:
 @DRY_RUN_PLAN
 @JSON
 @ASK_BECOME_PASS
-def rotate_ca(
-    name: str, until: str | None, rollback: bool, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool
-) -> None:
+def rotate_ca(name: str, until: str | None, rollback: bool, dry_run: bool, digest: str, as_json: bool) -> None:
     """
     Rotate all CAs in stages, without downtime. Also rotates the ServiceAccount signing key.
 
@@ -157,7 +145,7 @@ def rotate_ca(
     """
     if rollback and until:
         raise click.UsageError("--rollback reverts one stage and cannot be combined with --stage")
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+    with working_on(name, as_json) as work:
         run, pki = work.run(), work.home.pki
         rotation = read_rotation(work.home)
         dead = bool(invalid_authorities(pki, utc_now()))

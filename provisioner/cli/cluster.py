@@ -20,16 +20,14 @@ from provisioner.actions.kubeconfig_files import ensure_reachable_server
 from provisioner.cli import lifecycle
 from provisioner.cli.cloud_options import cloud_options, read_cloud_options
 from provisioner.cli.frame import (
-    ACCEPT_NEW_HOST_KEYS,
     ASK_BECOME_PASS,
     FORGET_UNREACHABLE,
     JSON,
+    NEW_HOSTS,
     PROVIDER,
     PURGE,
-    SKIP,
     YES,
     CommandContext,
-    ConnectionOptions,
     connected,
     new_run,
     print_json,
@@ -38,7 +36,7 @@ from provisioner.cli.frame import (
     reported,
     resolve_home,
     run_to_end,
-    sudo_password,
+    typed_connection,
     working_on,
 )
 from provisioner.cli.plans import DRY_RUN_PLAN
@@ -115,22 +113,17 @@ NAME = click.argument("name", default="dev")
 @YES
 @JSON
 @click.option("--no-merge", is_flag=True, help="Do not merge the credentials into your kubeconfig.")
-@ACCEPT_NEW_HOST_KEYS
-@ASK_BECOME_PASS
-@SKIP
+@NEW_HOSTS
 def cluster(
     name: str,
     inventory: Path | None,
     provider: str | None,
     addons: tuple[str, ...],
     no_merge: bool,
-    accept_new_host_keys: bool,
-    ask_become_pass: bool,
-    skipped: tuple[str, ...],
     **flags: Any,
 ) -> None:
     """Create a cluster, or reconcile it with its inventory. Safe to run repeatedly."""
-    connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    connection = typed_connection()
     how = {key: flags[key] for key in ("digest", "dry_run", "as_json", "sure")}
     with reported(flags["as_json"]) as progress:
         home, file = resolve_home(name, inventory, progress, connection)
@@ -174,18 +167,13 @@ def _ready(home: ClusterHome, *, merged: bool) -> str:
 @click.option("--inventory", type=click.Path(path_type=Path), help="Inventory file of a new cluster.")
 @click.option("--offline", is_flag=True, help="Validate the inventory only; do not connect to hosts.")
 @click.option("--list", "listed", is_flag=True, help="List all checks without running them.")
-@SKIP
-@ACCEPT_NEW_HOST_KEYS
-@ASK_BECOME_PASS
+@NEW_HOSTS
 @JSON
 def preflight(
     name: str,
     inventory: Path | None,
     offline: bool,
     listed: bool,
-    skipped: tuple[str, ...],
-    accept_new_host_keys: bool,
-    ask_become_pass: bool,
     as_json: bool,
 ) -> None:
     """
@@ -202,12 +190,12 @@ def preflight(
                 click.echo(f"{check.id:<28}{check.severity:<9}{check.title}")
         return
 
-    connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    connection = typed_connection()
     with reported(as_json) as progress:
         home, file = resolve_home(name, inventory, progress, None if offline else connection)
         described = describe_options(home, ClusterOptions(inventory=file)) if file else read_cluster(home)
         run = new_run(home, described, progress, connection)
-        results = run_offline_checks(run.spec, skipped)
+        results = run_offline_checks(run.spec, connection.skipped)
         is_invalid = any(result.severity == "error" for result in results)
         if not offline and not is_invalid:
             results += run_to_end(connected(run, check_hosts(run)))
@@ -220,7 +208,7 @@ def preflight(
                 click.echo(f"{result.severity}: {result}")
         errors = sum(result.severity == "error" for result in results)
         checks = [check for check in CHECKS if check.offline or not (offline or is_invalid)]
-        check_count = sum(check.id not in skipped for check in checks)
+        check_count = sum(check.id not in connection.skipped for check in checks)
         if as_json:
             print_json({"event": "checked", "checks": check_count, "errors": errors, "warnings": len(results) - errors})
         else:
@@ -257,7 +245,7 @@ def print_inventory(name: str, show_secrets: bool, as_json: bool) -> None:
 
     Passing the output to `provision cluster --inventory` changes nothing. Hidden values then keep their content.
     """
-    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
+    with working_on(name, as_json, changes=False) as work:
         document = current_inventory(work.home, work.cluster.record)
         document = document if show_secrets else without_secrets(document)
         work.progress.end()
@@ -279,7 +267,7 @@ def print_kubeconfig(name: str, user: str | None, groups: tuple[str, ...], ttl: 
         lifetime = parse_lifetime("24h" if ttl is None else ttl)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--ttl") from error
-    with working_on(name, False, ConnectionOptions(), changes=False) as work:
+    with working_on(name, False, changes=False) as work:
         _require_reachable_master(work)
         if user is None:
             click.echo(work.home.kubeconfig.read_text(), nl=False)
@@ -298,7 +286,7 @@ def print_kubeconfig(name: str, user: str | None, groups: tuple[str, ...], ttl: 
 @JSON
 def print_ui(name: str, view: bool, hours: int, as_json: bool) -> None:
     """Print the web UI's URL, a login token, and how to trust its certificate."""
-    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
+    with working_on(name, as_json, changes=False) as work:
         _require_reachable_master(work)
         login = run_to_end(page_login(work.home, hours, view=view))
         print_json(login.to_json()) if as_json else click.echo(login.to_text())

@@ -5,7 +5,7 @@ from pathlib import Path
 import click
 
 from provisioner.actions.cluster.diagnose import diagnose as collect
-from provisioner.cli.frame import ASK_BECOME_PASS, JSON, ConnectionOptions, working_on
+from provisioner.cli.frame import ASK_BECOME_PASS, JSON, working_on
 from provisioner.cli.report import report
 
 
@@ -20,9 +20,7 @@ from provisioner.cli.report import report
 @JSON
 @ASK_BECOME_PASS
 @click.pass_context
-def diagnose(
-    context: click.Context, name: str, output: Path | None, runs: int | None, as_json: bool, ask_become_pass: bool
-) -> None:
+def diagnose(context: click.Context, name: str, output: Path | None, runs: int | None, as_json: bool) -> None:
     """
     Collect logs, status and objects into a support bundle, with secrets redacted.
 
@@ -31,7 +29,7 @@ def diagnose(
     if runs:
         context.invoke(report, name=name, output=output, count=runs, as_json=as_json)
         return
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, changes=False) as work:
         target = output or Path(f"{name}-diagnosis.tar.gz")
         run = work.run()
         missing = work.finish(run, collect(run, target))

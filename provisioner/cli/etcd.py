@@ -25,18 +25,7 @@ from provisioner.actions.etcd.status import as_json as status_as_json, lines, re
 from provisioner.actions.lost_data.restore import restore_lost_claims
 from provisioner.actions.nodes.publish_servers import publish_servers
 from provisioner.cli.cloud_options import machine_options
-from provisioner.cli.frame import (
-    ACCEPT_NEW_HOST_KEYS,
-    ASK_BECOME_PASS,
-    JSON,
-    SKIP,
-    YES,
-    ConnectionOptions,
-    print_json,
-    sudo_password,
-    without_options,
-    working_on,
-)
+from provisioner.cli.frame import ASK_BECOME_PASS, JSON, NEW_HOSTS, YES, print_json, without_options, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, approval, confirmed, should_execute_plan
 from provisioner.cli.snapshots import (
     NAME,
@@ -69,9 +58,9 @@ for command in (snapshot, snapshots, collect, upload, recovery_key):
 @NAME
 @ASK_BECOME_PASS
 @JSON
-def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
+def status(name: str, as_json: bool) -> None:
     """Show each member's health, size, lag and alarms. Read-only."""
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, changes=False) as work:
         run = with_etcd(work.run())
         members = work.finish(run, read_members(run))
         work.progress.end()
@@ -102,8 +91,6 @@ _TYPES = click.option("--instance-type", default="", help="Cloud: more types to 
 @_NEW_HOSTS
 @_IMAGE
 @_TYPES
-@ACCEPT_NEW_HOST_KEYS
-@SKIP
 @click.option(
     "--from-data-dir",
     "survivor",
@@ -128,7 +115,7 @@ _TYPES = click.option("--instance-type", default="", help="Cloud: more types to 
 @DRY_RUN_PLAN
 @YES
 @JSON
-@ASK_BECOME_PASS
+@NEW_HOSTS
 def restore(on_new_hosts: bool, **options: Any) -> None:
     """
     Restore the cluster from a snapshot.
@@ -160,13 +147,12 @@ def _restore_in_place(
     digest: str,
     sure: bool,
     as_json: bool,
-    ask_become_pass: bool,
 ) -> None:
     if survivor and snapshot:
         raise click.UsageError(
             "--from-data-dir cannot be combined with a snapshot: specify only one source to restore from"
         )
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+    with working_on(name, as_json) as work:
         run = with_etcd(work.run())
         left = without_hosts(run.spec, without)
         earlier = read_operation(work.home, Restore)
@@ -227,9 +213,7 @@ def _surviving_member(run: Run, survivor: str, without: tuple[str, ...]) -> Host
 @DRY_RUN_PLAN
 @YES
 @JSON
-@ACCEPT_NEW_HOST_KEYS
-@ASK_BECOME_PASS
-@SKIP
+@NEW_HOSTS
 def restore_elsewhere(**options: Any) -> None:
     """The same as `restore --on-new-hosts`."""
     _restore_on_new_hosts(**options)
@@ -247,12 +231,8 @@ def _restore_on_new_hosts(
     digest: str,
     sure: bool,
     as_json: bool,
-    accept_new_host_keys: bool,
-    ask_become_pass: bool,
-    skipped: tuple[str, ...],
 ) -> None:
-    connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
-    with working_on(name, as_json, connection) as work:
+    with working_on(name, as_json) as work:
         earlier = read_operation(work.home, Move)
         file = chosen_snapshot(work, snapshot or (earlier.snapshot if earlier else ""), s3_url, s3_endpoint)
         hosts = work.inventory(inventory)
@@ -306,8 +286,8 @@ def defragment(**options: Any) -> None:
     _defragment(**options)
 
 
-def _defragment(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+def _defragment(name: str, as_json: bool) -> None:
+    with working_on(name, as_json) as work:
         run = with_etcd(work.run())
         freed = work.finish(run, defragment_etcd(run))
         work.print_result(f"Freed {freed / 1e6:.1f} MB.", freed_bytes=freed)
@@ -340,8 +320,8 @@ def repair(only_defragment: bool, host: str | None, sure: bool, **options: Any) 
         _repair(**options)
 
 
-def _repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+def _repair(name: str, dry_run: bool, digest: str, as_json: bool) -> None:
+    with working_on(name, as_json) as work:
         run = with_etcd(work.run())
         if work.finish(run, repair_etcd(run, approval(digest, dry_run=dry_run, as_json=as_json))):
             work.print_result(f"etcd of {work.home.kind} {name} is writable.")
@@ -359,10 +339,8 @@ def replace(**options: Any) -> None:
     _replace(**options)
 
 
-def _replace(
-    name: str, host: str, dry_run: bool, digest: str, sure: bool, as_json: bool, ask_become_pass: bool
-) -> None:
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+def _replace(name: str, host: str, dry_run: bool, digest: str, sure: bool, as_json: bool) -> None:
+    with working_on(name, as_json) as work:
         run = with_etcd(work.run())
         consequences = f"This deletes the etcd data on {host}, and copies that of the other members."
         approve = confirmed(approval(digest, dry_run=dry_run, as_json=as_json), work, consequences, sure=sure)

@@ -34,7 +34,7 @@ from provisioner.cli.frame import (
     reported,
     resolve_home,
     run_to_end,
-    sudo_password,
+    typed_connection,
     working_on,
 )
 from provisioner.cli.machines import kill, start
@@ -88,9 +88,6 @@ def init(
     dry_run: bool,
     digest: str,
     as_json: bool,
-    accept_new_host_keys: bool,
-    ask_become_pass: bool,
-    skipped: tuple[str, ...],
     **flags: Any,
 ) -> None:
     """
@@ -102,7 +99,7 @@ def init(
     served, keys = _zone(
         {key: message for key, message in flags.items() if key.startswith("dns_") and key != "dns_name"}
     )
-    connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    connection = typed_connection()
     with reported(as_json) as progress:
         home, file = resolve_home(name, inventory, progress, connection)
         options = ClusterOptions(
@@ -180,9 +177,9 @@ def _zone(flags: Mapping[str, Any]) -> tuple[ZoneSettings | None, dict[str, Path
 @KEEP
 @JSON
 @ASK_BECOME_PASS
-def backup(name: str, keep: int, as_json: bool, ask_become_pass: bool) -> None:
+def backup(name: str, keep: int, as_json: bool) -> None:
     """Back up the store to an encrypted snapshot. It is verified and kept on this machine."""
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+    with working_on(name, as_json) as work:
         run = work.run()
         taken = work.finish(run, take_snapshot(run, keep=keep) if run.spec.with_role(Role.ETCD) else back_up_store(run))
         prune_local_snapshots(run, keep)
@@ -197,17 +194,16 @@ def backup(name: str, keep: int, as_json: bool, ask_become_pass: bool) -> None:
 @JSON
 @ASK_BECOME_PASS
 @click.pass_context
-def restore(
-    context: click.Context, name: str, snapshot: Path, sure: bool, as_json: bool, ask_become_pass: bool
-) -> None:
+def restore(context: click.Context, name: str, snapshot: Path, sure: bool, as_json: bool) -> None:
     """Restore the store from a snapshot. Everything written after the snapshot is lost."""
-    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
+    with working_on(name, as_json, changes=False) as work:
         has_etcd = bool(work.cluster.spec.with_role(Role.ETCD))
     if has_etcd:
-        options = {"snapshot": str(snapshot.absolute()), "as_json": as_json, "ask_become_pass": ask_become_pass}
-        context.invoke(etcd.commands["restore"], name=name, sure=sure, **options)
+        context.invoke(
+            etcd.commands["restore"], name=name, sure=sure, snapshot=str(snapshot.absolute()), as_json=as_json
+        )
         return
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+    with working_on(name, as_json) as work:
         run = work.run()
         work.confirm(f"Everything written to federation {name} after {snapshot.name} is lost.", sure=sure)
         work.finish(run, restore_store(run, snapshot))
@@ -218,9 +214,9 @@ def restore(
 @NAME
 @JSON
 @ASK_BECOME_PASS
-def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
+def stop(name: str, as_json: bool) -> None:
     """Stop the services on the hosts. Their data is kept, and `init` starts them again."""
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+    with working_on(name, as_json) as work:
         run = work.run()
         stopped = work.finish(run, stop_services(run))
         text = f"Stopped {', '.join(stopped)}." if stopped else "No service was running."

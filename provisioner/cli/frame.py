@@ -8,6 +8,7 @@ interrupted by Ctrl-C, 1 any other error.
 import asyncio
 import contextlib
 import errno
+import functools
 import getpass
 import json
 import os
@@ -24,12 +25,7 @@ from rich.console import Console
 
 from cluster.cli_support import options
 from cluster.cli_support.operator_files import describe_local_error, is_output_closed
-from cluster.cli_support.options import (
-    ACCEPT_NEW_HOST_KEYS as ACCEPT_NEW_HOST_KEYS,
-    PASSWORD_FILE as PASSWORD_FILE,
-    PROVIDER as PROVIDER,
-    SKIP as SKIP,
-)
+from cluster.cli_support.options import PASSWORD_FILE as PASSWORD_FILE, PROVIDER as PROVIDER
 from cluster.machinery.status_errors import ApiError
 from inventory.errors import InvalidInventoryError
 from provisioner.actions.certs.operator_certificate import is_kubeconfig_due, renew_kubeconfig
@@ -65,8 +61,25 @@ from provisioner.transports.login import SshAccess
 ResultT = TypeVar("ResultT")
 
 CLUSTER, FEDERATION = "cluster", "federation"
-ASK_BECOME_PASS = options.combined((ASK_PASS, options.ASK_BECOME_PASS))
+_SUDO_PASSWORD = "hanse.sudo_password"  # noqa: S105 - a key in click's context
+
+
+def _for_connection(command: Callable[..., None]) -> Callable[..., None]:
+    """Keep the options that `typed_connection` reads out of the command's arguments."""
+
+    @functools.wraps(command)
+    def call(*arguments: Any, **values: Any) -> None:
+        for name in ("accept_new_host_keys", "ask_become_pass", "skipped"):
+            values.pop(name, None)
+        command(*arguments, **values)
+
+    return call
+
+
+ASK_BECOME_PASS = options.combined((ASK_PASS, options.ASK_BECOME_PASS, _for_connection))
 """Adds both password options to a command that logs in to hosts."""
+NEW_HOSTS = options.combined((options.ACCEPT_NEW_HOST_KEYS, ASK_BECOME_PASS, options.SKIP))
+"""Adds the options of a command that may log in to hosts for the first time, and checks them."""
 JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON, one object per line.")
 FORGET_UNREACHABLE = click.option(
     "--forget-unreachable", is_flag=True, help="Skip unreachable hosts; nothing is removed from them."
@@ -199,10 +212,14 @@ class ConnectionOptions:
     skipped: tuple[str, ...] = ()
     """IDs of the preflight checks to skip."""
 
-    @classmethod
-    def from_prompt(cls, ask_become_pass: bool, **more: Any) -> "ConnectionOptions":
-        """Create the options, prompting for the sudo password if requested."""
-        return cls(password=sudo_password(ask_become_pass), **more)
+
+def typed_connection() -> ConnectionOptions:
+    """Return the current command's options. The first call prompts for the sudo password, if that is requested."""
+    context = click.get_current_context()
+    if _SUDO_PASSWORD not in context.meta:
+        context.meta[_SUDO_PASSWORD] = sudo_password(context.params.get("ask_become_pass", False))
+    accepts, skipped = context.params.get("accept_new_host_keys", False), context.params.get("skipped", ())
+    return ConnectionOptions(accepts, context.meta[_SUDO_PASSWORD], skipped)
 
 
 def new_run(
@@ -345,9 +362,7 @@ class CommandContext:
 
 
 @contextlib.contextmanager
-def working_on(
-    name: str, as_json: bool, connection: ConnectionOptions, *, changes: bool = True, command: str = ""
-) -> Iterator[CommandContext]:
+def working_on(name: str, as_json: bool, *, changes: bool = True, command: str = "") -> Iterator[CommandContext]:
     """
     Set up a command on an existing cluster: convert errors to messages and exit codes, require the cluster record, and
     take the lock.
@@ -355,10 +370,10 @@ def working_on(
     Args:
         name: Name of the cluster or federation.
         as_json: Whether to report in JSON.
-        connection: Options for connecting to hosts.
         changes: Whether the command needs the lock, and must wait for unfinished operations.
         command: The command line by which an operation of this command is resumed.
     """
+    connection = typed_connection()
     with reported(as_json) as progress:
         home = home_of(name)
         require_record(home)  # otherwise the lock would create a directory for a nonexistent cluster

@@ -6,7 +6,7 @@ import click
 
 from cluster.cli_support.grafana.render import NEXT_STEP
 from provisioner.actions.cluster.grafana import write_grafana_files
-from provisioner.cli.frame import JSON, ConnectionOptions, run_to_end, working_on
+from provisioner.cli.frame import JSON, run_to_end, working_on
 
 
 @click.command()
@@ -20,7 +20,7 @@ from provisioner.cli.frame import JSON, ConnectionOptions, run_to_end, working_o
 @JSON
 def grafana(name: str, output: Path | None, days: int, as_json: bool) -> None:
     """Write a data source and dashboards for your own Grafana. Requires a cluster with `--monitoring`."""
-    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
+    with working_on(name, as_json, changes=False) as work:
         folder = output or Path(f"{name}-grafana")
         run_to_end(write_grafana_files(work.run(), folder, days))
         work.print_result(NEXT_STEP.format(folder=folder), folder=str(folder), days=days)

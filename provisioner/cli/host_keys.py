@@ -6,7 +6,7 @@ import click
 
 from provisioner.actions.describe import hosts_named
 from provisioner.actions.secrets.rotate_login_key import LoginKeyRotation
-from provisioner.cli.frame import JSON, ConnectionOptions, working_on
+from provisioner.cli.frame import JSON, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.phases.connect import connect_hosts
 
@@ -23,7 +23,7 @@ def accept_key(name: str, host: str, fingerprint: str, as_json: bool) -> None:
     Without --fingerprint, prints both fingerprints and changes nothing. To get the fingerprint, run this on the host's
     console: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub
     """
-    with working_on(name, as_json, ConnectionOptions()) as work:
+    with working_on(name, as_json) as work:
         run, pins = work.run(), work.home.known_hosts
         run = dataclasses.replace(run, access=dataclasses.replace(run.access, accepted_fingerprint=fingerprint))
         before = pins.read_bytes() if pins.exists() else b""
@@ -45,7 +45,7 @@ def rotate_key(name: str, dry_run: bool, digest: str, as_json: bool) -> None:
 
     Also replaces the node autoscaler's key. All hosts must be reachable. The same command resumes an interrupted run.
     """
-    with working_on(name, as_json, ConnectionOptions()) as work:
+    with working_on(name, as_json) as work:
         run = work.run()
         rotation = LoginKeyRotation(run)
         if should_execute_plan(rotation.plan().plan, digest, dry_run=dry_run, as_json=as_json):

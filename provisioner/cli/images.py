@@ -9,7 +9,7 @@ import click
 
 from inventory.model import Role
 from provisioner.actions.settings.load_images import load_images
-from provisioner.cli.frame import ASK_BECOME_PASS, JSON, ConnectionOptions, working_on
+from provisioner.cli.frame import ASK_BECOME_PASS, JSON, working_on
 from provisioner.phases.settings.image_archive import read_archive
 
 
@@ -23,7 +23,7 @@ def images() -> None:
 @click.argument("archives", nargs=-1, required=True, metavar="ARCHIVE...")
 @JSON
 @ASK_BECOME_PASS
-def load(name: str, archives: tuple[str, ...], as_json: bool, ask_become_pass: bool) -> None:
+def load(name: str, archives: tuple[str, ...], as_json: bool) -> None:
     """
     Import image archives on every node.
 
@@ -31,7 +31,7 @@ def load(name: str, archives: tuple[str, ...], as_json: bool, ask_become_pass: b
     standard input, as in `docker save app:1 | provision images load dev -`.
     """
     with (
-        working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work,
+        working_on(name, as_json, changes=False) as work,
         tempfile.TemporaryDirectory(prefix="hanse-images-") as folder,
     ):
         piped = Path(folder, "standard-input")

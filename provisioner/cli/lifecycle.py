@@ -31,6 +31,7 @@ from provisioner.cli.frame import (
     reported,
     require_record,
     run_to_end,
+    typed_connection,
     update_offsite_copy,
 )
 from provisioner.cli.plans import plan_event, require_digest
@@ -179,13 +180,13 @@ def _operator_files(spec: ClusterSpec, options: ClusterOptions, progress: Progre
         return None
 
 
-def destroy(name: str, as_json: bool, ask_become_pass: bool, sure: bool, **options: bool) -> None:
+def destroy(name: str, as_json: bool, sure: bool, **options: bool) -> None:
     """
     Destroy a cluster. On a terminal, the user must confirm by typing its name unless `sure` is set.
 
     `options` are those of `destroy_cluster`.
     """
-    connection = ConnectionOptions.from_prompt(ask_become_pass)
+    connection = typed_connection()
     with reported(as_json) as progress:
         home = home_of(name)
         exists = home.read_record() is not None

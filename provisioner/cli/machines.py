@@ -3,7 +3,7 @@
 import click
 
 from provisioner.actions.cluster.machines import kill_machine, start_machine
-from provisioner.cli.frame import ConnectionOptions, working_on
+from provisioner.cli.frame import working_on
 
 
 @click.group()
@@ -16,7 +16,7 @@ def machines() -> None:
 @click.argument("machine")
 def kill(name: str, machine: str) -> None:
     """Power off a local machine immediately."""
-    with working_on(name, False, ConnectionOptions(), changes=False) as work:
+    with working_on(name, False, changes=False) as work:
         ran = kill_machine(work.home, work.cluster.record, work.cluster.spec, machine)
         click.echo(f"{machine} is powered off." if ran else f"{machine} was not running.")
 
@@ -26,6 +26,6 @@ def kill(name: str, machine: str) -> None:
 @click.argument("machine")
 def start(name: str, machine: str) -> None:
     """Start a local machine again, keeping its disks."""
-    with working_on(name, False, ConnectionOptions()) as work:
+    with working_on(name, False) as work:
         started = start_machine(work.home, work.cluster.record, work.cluster.spec, machine)
         click.echo(f"{machine} is starting." if started else f"{machine} is already running.")

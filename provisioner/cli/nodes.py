@@ -25,16 +25,13 @@ from provisioner.actions.nodes.new_inventory import removed_host_warnings
 from provisioner.actions.nodes.remove import Removal
 from provisioner.actions.nodes.resize import check_addition, with_new_hosts, with_replaced_hosts
 from provisioner.cli.frame import (
-    ACCEPT_NEW_HOST_KEYS,
     ASK_BECOME_PASS,
     JSON,
-    SKIP,
+    NEW_HOSTS,
     YES,
     CommandContext,
-    ConnectionOptions,
     home_of,
     read_cluster,
-    sudo_password,
     working_on,
 )
 from provisioner.cli.host_keys import accept_key, rotate_key
@@ -85,9 +82,7 @@ nodes.add_command(rotate_key)
 @INVENTORY
 @DRY_RUN_PLAN
 @JSON
-@ACCEPT_NEW_HOST_KEYS
-@ASK_BECOME_PASS
-@SKIP
+@NEW_HOSTS
 def add(
     name: str,
     count: int | None,
@@ -96,17 +91,13 @@ def add(
     dry_run: bool,
     digest: str,
     as_json: bool,
-    accept_new_host_keys: bool,
-    ask_become_pass: bool,
-    skipped: tuple[str, ...],
 ) -> None:
     """Add workers or masters. Adding masters reconfigures every host, and the first worker taints the masters."""
-    connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     command_line = _command_line(
         "add", name, *(("--control-plane",) if control_plane else ()), count=count, inventory=inventory
     )
     wanted = approval(digest, dry_run=dry_run, as_json=as_json)
-    with working_on(name, as_json, connection, command=command_line) as work:
+    with working_on(name, as_json, command=command_line) as work:
         joining = read_operation(work.home, Joining)
         if pending := read_operation(work.home, MasterChange):
             names = _resume_adding_masters(work, pending, wanted)
@@ -143,16 +134,14 @@ def remove(
     dry_run: bool,
     digest: str,
     as_json: bool,
-    ask_become_pass: bool,
 ) -> None:
     """
     Drain and remove hosts. Evicts their Pods, cleans the hosts and deletes their Nodes.
 
     Masters are removed two at a time, and leave etcd first.
     """
-    connection = ConnectionOptions(False, sudo_password(ask_become_pass))
     command_line = _command_line("remove", name, *hosts)
-    with working_on(name, as_json, connection, command=command_line) as work:
+    with working_on(name, as_json, command=command_line) as work:
         home, pending = work.home, read_operation(work.home, MasterChange)
         if pending and pending.undo_command(home):
             work.cluster, pending = DescribedCluster(describe_record(home, pending.after), pending.after), None
@@ -199,9 +188,7 @@ def remove(
 @YES
 @DRY_RUN_PLAN
 @JSON
-@ACCEPT_NEW_HOST_KEYS
-@ASK_BECOME_PASS
-@SKIP
+@NEW_HOSTS
 def replace(
     name: str,
     hosts: tuple[str, ...],
@@ -213,14 +200,10 @@ def replace(
     dry_run: bool,
     digest: str,
     as_json: bool,
-    accept_new_host_keys: bool,
-    ask_become_pass: bool,
-    skipped: tuple[str, ...],
 ) -> None:
     """Replace running or dead hosts with new ones. Works for any master."""
-    connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     command_line = _command_line("replace", name, *hosts, inventory=inventory)
-    with working_on(name, as_json, connection, command=command_line) as work:
+    with working_on(name, as_json, command=command_line) as work:
         home, spec = work.home, work.cluster.spec
         pending = read_operation(home, MasterChange)
         resumed = pending is not None

@@ -3,7 +3,7 @@
 import click
 
 from provisioner.actions.os_update.apply import UpdateOptions, update_os
-from provisioner.cli.frame import ASK_BECOME_PASS, JSON, ConnectionOptions, working_on
+from provisioner.cli.frame import ASK_BECOME_PASS, JSON, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, approval
 
 
@@ -35,10 +35,9 @@ def os_update(
     dry_run: bool,
     digest: str,
     as_json: bool,
-    ask_become_pass: bool,
 ) -> None:
     """Update the OS packages on every host. Updates masters one at a time, then workers in batches."""
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+    with working_on(name, as_json) as work:
         run, approve = work.run(), approval(digest, dry_run=dry_run, as_json=as_json)
         done = work.finish(run, update_os(run, UpdateOptions(reboot, batch, drain_timeout), approve, dry=dry_run))
         if done is None:

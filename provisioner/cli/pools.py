@@ -19,7 +19,7 @@ from provisioner.actions.nodes.add import require_clock_of_a_master
 from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.actions.pools.plan import losses, pool_summary
 from provisioner.cli.autoscale import autoscale
-from provisioner.cli.frame import JSON, YES, CommandContext, ConnectionOptions, print_json, run_to_end, working_on
+from provisioner.cli.frame import JSON, YES, CommandContext, print_json, run_to_end, working_on
 from provisioner.cli.nodes import DELETE_VOLUMES, DRAIN_TIMEOUT
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.errors import InventoryError
@@ -70,7 +70,7 @@ pools.add_command(autoscale)
 @JSON
 def list_pools(name: str, as_json: bool) -> None:
     """List a cluster's pools, and explain the autoscaler's decisions."""
-    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
+    with working_on(name, as_json, changes=False) as work:
         record = work.cluster.record
         summaries = [pool_summary(record.pools, pool, recorded_context(name, record)) for pool in record.pools.pools]
         status, autoscaler = AutoscalerStatus(), None
@@ -253,7 +253,7 @@ def _change(
     newest_image: bool = False,
     **run_options: Any,
 ) -> None:
-    with working_on(name, as_json, ConnectionOptions()) as work:
+    with working_on(name, as_json) as work:
         _require_pools_possible(work)
         before, requested = work.cluster.record, wanted(work)
         record = with_requested_pool(before, requested, newest_image=newest_image)

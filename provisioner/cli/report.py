@@ -6,7 +6,7 @@ import click
 
 from cluster.process.atomic_file import write_atomically
 from cluster.wording import pluralize
-from provisioner.cli.frame import JSON, ConnectionOptions, working_on
+from provisioner.cli.frame import JSON, working_on
 from provisioner.errors import ProvisionError
 from provisioner.execution.ledger import read_entries
 from provisioner.report.page import render
@@ -22,7 +22,7 @@ from provisioner.report.runs import runs_in
 @JSON
 def report(name: str, output: Path | None, count: int, as_json: bool) -> None:
     """Write an HTML report of recent runs, per host. Redacts secrets and contacts no host."""
-    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
+    with working_on(name, as_json, changes=False) as work:
         target = output or Path(f"{name}-report.html")
         runs = runs_in(read_entries(work.home.ledger))[-count:]
         try:

@@ -4,7 +4,7 @@ import click
 
 from cluster.wording import pluralize
 from provisioner.actions.secrets.rotate_key import read_key_usage, rotate_secret_key
-from provisioner.cli.frame import ASK_BECOME_PASS, JSON, ConnectionOptions, working_on
+from provisioner.cli.frame import ASK_BECOME_PASS, JSON, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, approval
 from provisioner.operations.secret_key_usage import KeyUsage
 from provisioner.phases.connect import connect_hosts
@@ -23,13 +23,13 @@ def secrets() -> None:
 @NAME
 @JSON
 @ASK_BECOME_PASS
-def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
+def status(name: str, as_json: bool) -> None:
     """
     Show how many Secrets in etcd are encrypted with each key. Read-only.
 
     Exits with 1 if any Secret is encrypted with a key other than the first.
     """
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, changes=False) as work:
         run = work.run()
         keys = [key.name for key in read_keys(work.home.pki)]
         counts = work.finish(run, _count_secrets(run, keys[0]))
@@ -51,13 +51,13 @@ async def _count_secrets(run: Run, wanted: str) -> KeyUsage:
 @DRY_RUN_PLAN
 @JSON
 @ASK_BECOME_PASS
-def rotate_key(name: str, rollback: bool, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
+def rotate_key(name: str, rollback: bool, dry_run: bool, digest: str, as_json: bool) -> None:
     """
     Rotate the encryption key, without downtime. Re-encrypts every Secret and removes the old key.
 
     If interrupted, run the same command to resume. Older snapshots need the old key, so it is kept on this machine.
     """
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+    with working_on(name, as_json) as work:
         run, approve = work.run(), approval(digest, dry_run=dry_run, as_json=as_json)
         if target := work.finish(run, rotate_secret_key(run, approve, back=rollback)):
             work.print_result(

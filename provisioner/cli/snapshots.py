@@ -21,7 +21,6 @@ from provisioner.cli.frame import (
     CLUSTER,
     JSON,
     CommandContext,
-    ConnectionOptions,
     current_kind,
     print_json,
     without_options,
@@ -83,9 +82,9 @@ def snapshot(offsite: bool, is_collecting: bool, **options: Any) -> None:
         _snapshot(**options)
 
 
-def _snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
+def _snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool) -> None:
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+    with working_on(name, as_json) as work:
         run = with_etcd(work.run())
         taken = work.finish(run, take_snapshot(run, keep=keep, despite_alarm=True))
         if bucket is not None:
@@ -105,10 +104,10 @@ def _snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool
 @S3_ENDPOINT
 @JSON
 @ASK_BECOME_PASS
-def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
+def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: bool) -> None:
     """List snapshots, oldest first. Includes those on this machine, on the hosts and in S3."""
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=verify) as work:
+    with working_on(name, as_json, changes=verify) as work:
         run = with_etcd(work.run())
         if not verify:
             for listed in work.finish(run, list_snapshots(run, bucket)):
@@ -144,9 +143,9 @@ def collect(**options: Any) -> None:
     _collect(**options)
 
 
-def _collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
+def _collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool) -> None:
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+    with working_on(name, as_json) as work:
         run = with_etcd(work.run())
         done = work.finish(run, collect_snapshots(run, keep=keep, bucket=bucket))
         message = f"Collected {pluralize(len(done.fetched), 'snapshot')}" + (
@@ -167,8 +166,8 @@ def upload(**options: Any) -> None:
     _upload(**options)
 
 
-def _upload(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+def _upload(name: str, as_json: bool) -> None:
+    with working_on(name, as_json) as work:
         run = work.run()
         if run.spec.etcd.offsite is None:
             raise InventoryError(
@@ -186,9 +185,9 @@ def _upload(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
 @JSON
 @ASK_BECOME_PASS
-def recovery_key(name: str, file: Path, as_json: bool, ask_become_pass: bool) -> None:
+def recovery_key(name: str, file: Path, as_json: bool) -> None:
     """Write the key of the off-site copy to a file. With the bucket, it gives full access to the cluster."""
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+    with working_on(name, as_json) as work:
         save_recovery_key(work.home, file)
         work.print_result(f"Wrote the recovery key to {file}. Keep it away from this machine.", file=str(file))
 

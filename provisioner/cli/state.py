@@ -6,17 +6,16 @@ from pathlib import Path
 
 import click
 
+from cluster.cli_support.options import ACCEPT_NEW_HOST_KEYS
 from cluster.process.atomic_file import write_atomically
 from provisioner.actions import team_state, user_kubeconfigs
 from provisioner.actions.adopt.apply import adopt_cluster, describe_adoption
 from provisioner.actions.describe import ClusterOptions
 from provisioner.actions.etcd.offsite import recover_state
 from provisioner.cli.frame import (
-    ACCEPT_NEW_HOST_KEYS,
     ASK_BECOME_PASS,
     JSON,
     YES,
-    ConnectionOptions,
     confirm,
     connected,
     home_of,
@@ -26,6 +25,7 @@ from provisioner.cli.frame import (
     require_record,
     resolve_home,
     run_to_end,
+    typed_connection,
     update_offsite_copy,
     working_on,
 )
@@ -59,7 +59,7 @@ def state() -> None:
 @JSON
 def export(name: str, file: Path, as_json: bool) -> None:
     """Write the state to an encrypted file. It does not include etcd snapshots or release archives."""
-    with working_on(name, as_json, ConnectionOptions()) as work:
+    with working_on(name, as_json) as work:
         write_atomically(file, team_state.export_state(work.home, _new_passphrase), mode=0o600)
         work.print_result(f"Exported the state of {work.home.kind} {name} to {file}.", file=str(file))
 
@@ -82,7 +82,7 @@ def import_(file: Path, replace: bool, as_json: bool) -> None:
 @JSON
 def share(name: str, url: str, endpoint: str, as_json: bool) -> None:
     """Upload the state to a bucket. From then on, every command uses and locks the shared state."""
-    with working_on(name, as_json, ConnectionOptions()) as work:
+    with working_on(name, as_json) as work:
         location = team_state.share_state(work.home, url, endpoint, _new_passphrase)
         attach = f"{work.home.command('state attach')} {url}" + (f" --s3-endpoint {endpoint}" if endpoint else "")
         work.print_result(f"The state is shared in {location}. On other machines, run `{attach}`.", url=location)
@@ -188,8 +188,6 @@ def adopt(
     dry_run: bool,
     digest: str,
     sure: bool,
-    accept_new_host_keys: bool,
-    ask_become_pass: bool,
     as_json: bool,
 ) -> None:
     """
@@ -198,7 +196,7 @@ def adopt(
     Replaces the keys that no host has: the etcd CA, the front proxy CA and the snapshot key. Other copies of the state
     stop working. If interrupted, run the same command to resume.
     """
-    connection = ConnectionOptions.from_prompt(ask_become_pass, accept_new_host_keys=accept_new_host_keys)
+    connection = typed_connection()
     with reported(as_json) as progress:
         home, file = resolve_home(name, inventory, progress, connection)
         described = describe_adoption(home, ClusterOptions(inventory=file, masters=masters, etcd_members=etcd_members))

@@ -22,16 +22,7 @@ from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.build import ensure_bundle, expected_digest
 from provisioner.bundle.files import export_bundle, forget_imported, import_bundle, imported_digests
 from provisioner.bundle.model import Bundle
-from provisioner.cli.frame import (
-    ASK_BECOME_PASS,
-    JSON,
-    ConnectionOptions,
-    home_of,
-    print_json,
-    reported,
-    run_to_end,
-    working_on,
-)
+from provisioner.cli.frame import ASK_BECOME_PASS, JSON, home_of, print_json, reported, run_to_end, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.phases.gather_facts import find_releases
 from provisioner.phases.push_bundle import architectures_of
@@ -83,7 +74,6 @@ def upgrade(
     dry_run: bool,
     digest: str,
     as_json: bool,
-    ask_become_pass: bool,
 ) -> None:
     """
     Upgrade hosts to another release in a rolling update. Rolls back automatically if a host becomes unhealthy.
@@ -96,7 +86,7 @@ def upgrade(
         raise click.UsageError("--to, --from and --back are mutually exclusive")
     if kubernetes and back:
         raise click.UsageError("--kubernetes and --back are mutually exclusive")
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+    with working_on(name, as_json) as work:
         run, temporary = work.run(), False
         if file is not None:
             before = imported_digests(work.home.cache)

@@ -6,7 +6,7 @@ import click
 
 from provisioner.actions.describe import hosts_named
 from provisioner.actions.lost_data.restore import restore_lost_claims
-from provisioner.cli.frame import ASK_BECOME_PASS, JSON, YES, ConnectionOptions, working_on
+from provisioner.cli.frame import ASK_BECOME_PASS, JSON, YES, working_on
 from provisioner.phases.require_dead import require_dead
 
 
@@ -21,13 +21,13 @@ from provisioner.phases.require_dead import require_dead
 @YES
 @JSON
 @ASK_BECOME_PASS
-def restore_lost(name: str, dead: tuple[str, ...], sure: bool, as_json: bool, ask_become_pass: bool) -> None:
+def restore_lost(name: str, dead: tuple[str, ...], sure: bool, as_json: bool) -> None:
     """
     Restore the claims whose files were lost with a host.
 
     Each claim gets the last good backup of its BackupSchedule. Exits with 1 if a claim could not be restored.
     """
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+    with working_on(name, as_json) as work:
         run = work.run()
         if dead:
             advice = "Power it off if its data is lost, and run this again."

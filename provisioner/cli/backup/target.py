@@ -18,7 +18,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.names import dns_label
 from cluster.machinery.status_errors import ApiError
 from cluster.wording import printable
-from provisioner.cli.frame import JSON, ConnectionOptions, print_json, reported, run_to_end, working_on
+from provisioner.cli.frame import JSON, print_json, reported, run_to_end, working_on
 from provisioner.cli.secret_input import secret_in_file
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.progress import PROMPTING, Progress
@@ -88,7 +88,7 @@ def targeting(failure: str, given: dict[str, Any], *, creates: bool = False) -> 
         raise click.UsageError("Specify either the NAME of a cluster or --kubeconfig.")
     with contextlib.ExitStack() as stack:
         if name:
-            work = stack.enter_context(working_on(name, as_json, ConnectionOptions(), changes=False))
+            work = stack.enter_context(working_on(name, as_json, changes=False))
             progress, kubeconfig = work.progress, work.home.path / "admin.conf"
         else:
             progress = stack.enter_context(reported(as_json))

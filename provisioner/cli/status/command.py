@@ -14,9 +14,9 @@ from provisioner.cli.frame import (
     ASK_BECOME_PASS,
     JSON,
     CommandContext,
-    ConnectionOptions,
     print_json,
     run_to_end,
+    typed_connection,
     working_on,
 )
 from provisioner.cli.status.overview import show_overview
@@ -38,7 +38,6 @@ def status(
     findings: tuple[str, ...],
     until: dt.datetime | None,
     as_json: bool,
-    ask_become_pass: bool,
 ) -> None:
     """Show machines, etcd members, API servers, nodes and certificates."""
     is_named = click.get_current_context().get_parameter_source("name") is not ParameterSource.DEFAULT
@@ -46,11 +45,10 @@ def status(
         raise click.UsageError("--all cannot be combined with a name or with --acknowledge")
     if bool(findings) != bool(until):
         raise click.UsageError("--acknowledge and --until need each other")
-    connection = ConnectionOptions.from_prompt(ask_become_pass)
     if everything:
-        show_overview(connection, as_json=as_json)
+        show_overview(typed_connection(), as_json=as_json)
         return
-    with working_on(name, as_json, connection, changes=bool(findings)) as work:
+    with working_on(name, as_json, changes=bool(findings)) as work:
         if until:
             _acknowledge(work, findings, until.date())
             return

@@ -5,7 +5,7 @@ import click
 from cluster.cli_support.notification_test import request_test, result_lines
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
-from provisioner.cli.frame import JSON, ConnectionOptions, run_to_end, working_on
+from provisioner.cli.frame import JSON, run_to_end, working_on
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.state import ClusterHome
 
@@ -20,7 +20,7 @@ def notify() -> None:
 @JSON
 def test(name: str, as_json: bool) -> None:
     """Make the cluster send a test message to each receiver. Exits with 1 if one does not accept it."""
-    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
+    with working_on(name, as_json, changes=False) as work:
         errors = run_to_end(_request(work.home))
         receivers = [{"name": receiver, "error": error} for receiver, error in errors.items()]
         work.print_result("\n".join(result_lines(errors)), receivers=receivers)

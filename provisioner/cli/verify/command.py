@@ -11,16 +11,7 @@ from provisioner.actions.cluster.verify import verify_cluster
 from provisioner.actions.describe import ClusterOptions
 from provisioner.cli.cloud_options import cloud_options, read_cloud_options
 from provisioner.cli.cluster import NAME
-from provisioner.cli.frame import (
-    ASK_BECOME_PASS,
-    JSON,
-    PROVIDER,
-    YES,
-    ConnectionOptions,
-    print_json,
-    run_to_end,
-    working_on,
-)
+from provisioner.cli.frame import ASK_BECOME_PASS, JSON, PROVIDER, YES, print_json, run_to_end, working_on
 from provisioner.cli.verify.cis import report_cis
 from provisioner.cli.verify.provider import verify_provider
 
@@ -49,7 +40,7 @@ _MASTERS = 3
 )
 @click.option("--dry-run", is_flag=True, help="Print the temporary cluster's cost without creating it.")
 @YES
-def verify(name: str, cis: bool, as_json: bool, ask_become_pass: bool, provider: str | None, **trial: Any) -> None:
+def verify(name: str, cis: bool, as_json: bool, provider: str | None, **trial: Any) -> None:
     """
     Run a smoke test: deploy a workload on two nodes, check it, and delete it.
 
@@ -61,9 +52,9 @@ def verify(name: str, cis: bool, as_json: bool, ask_become_pass: bool, provider:
     if provider is None:
         if misplaced := [option.opts[0] for option in context.command.params if option.name in typed & trial.keys()]:
             raise click.UsageError(f"--provider is required with {', '.join(misplaced)}.")
-        _verify_existing(name, ConnectionOptions.from_prompt(ask_become_pass), cis=cis, as_json=as_json)
+        _verify_existing(name, cis=cis, as_json=as_json)
         return
-    if cis or ask_become_pass:
+    if cis or "ask_become_pass" in typed:
         raise click.UsageError("--cis and --ask-become-pass cannot be combined with --provider.")
     if trial["spot_workers"] and trial["nodes"] in (1, _MASTERS):
         raise click.UsageError(f"--spot-workers needs a worker, and --nodes {trial['nodes']} creates only masters.")
@@ -79,8 +70,8 @@ def verify(name: str, cis: bool, as_json: bool, ask_become_pass: bool, provider:
     verify_provider(name, options, report, dry_run=trial["dry_run"], sure=trial["sure"], as_json=as_json)
 
 
-def _verify_existing(name: str, connection: ConnectionOptions, *, cis: bool, as_json: bool) -> None:
-    with working_on(name, as_json, connection, changes=False) as work:
+def _verify_existing(name: str, *, cis: bool, as_json: bool) -> None:
+    with working_on(name, as_json, changes=False) as work:
         if cis:
             report_cis(work)
             return
