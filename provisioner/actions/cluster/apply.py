@@ -423,15 +423,23 @@ async def check_hosts(run: Run) -> None:
 
 
 async def _are_started(run: Run, phase: Phase) -> bool:
+    """Raise ProvisionError instead of returning False, to name the services."""
     # The runtime may still be starting when the nodes have joined. Older releases have no log shipper.
     units = (
         RUNTIME_UNITS if phase is Phase.START_RUNTIME else {*SERVICES[phase].units} - {*RUNTIME_UNITS, LOG_SHIPPER_UNIT}
     )
 
-    async def stopped(host: HostSpec) -> list[str]:
-        return await stopped_units(run.transport(host), [unit for unit in units_of(host) if unit in units])
+    async def require_started(host: HostSpec) -> None:
+        if stopped := await stopped_units(run.transport(host), [unit for unit in units_of(host) if unit in units]):
+            raise ProvisionError(
+                "services stopped after their start",
+                why=", ".join(stopped),
+                next_step=f"Read `journalctl -u {stopped[0]}` on the host, correct the cause, then run again.",
+                host=host.name,
+            )
 
-    return not any((await for_each(hosts_of(phase, run.spec), stopped)).values())
+    await for_each(hosts_of(phase, run.spec), require_started)
+    return True
 
 
 async def _join_nodes(run: Run, previous: ClusterSpec | None) -> None:

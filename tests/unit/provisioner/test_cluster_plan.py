@@ -115,4 +115,4 @@ def test_phase_fails_if_its_service_has_stopped_for_good(site, folder, monkeypat
 
     done = provision(site, folder, "")
 
-    assert (done.code == 0, "the postcondition is not met" in done.out) == (is_started, not is_started), done.out
+    assert (done.code == 0, "journalctl -u containerd" in done.out) == (is_started, not is_started), done.out
