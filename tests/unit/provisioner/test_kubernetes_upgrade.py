@@ -234,3 +234,12 @@ def test_an_upgrade_and_its_rollback_converge_after_a_kill_at_each_step(site, re
     print(sum(": killed" in line for line in team.log), "kills")
     assert any("killed" in line and "/raise-" in line for line in team.log)
     assert any("killed" in line and "/lower-" in line for line in team.log)
+
+
+def test_the_upgrade_warns_if_nothing_renews_the_certificates(site):
+    team, dry_run = old_cluster(site, workers=0), ("upgrade", "sim", "--dry-run")
+    assert "has no timer that renews them" not in team.succeed(*dry_run).stdout
+
+    team.succeed("cluster", "sim", team.inventory_option({**team.inventory(), "certificate_renewal": "operator"}))
+
+    assert "has no timer that renews them" in team.succeed(*dry_run).stdout

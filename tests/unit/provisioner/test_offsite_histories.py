@@ -65,6 +65,24 @@ def test_the_recovered_state_of_an_adopted_cluster_needs_no_upload(site):
     assert team.succeed("status", team.cluster).events[-1]["advice"] == []
 
 
+def test_the_files_of_the_lost_machine_are_kept_and_can_be_taken_from_the_state(site):
+    team, addon = run_history(site, 1, [ENABLE], size=(1, 0)), site.folder / "settings.yaml"
+    manifest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: settings, namespace: default}}"
+    addon.write_text(manifest)
+    team.succeed("cluster", team.cluster, team.inventory_option({**team.inventory(), "addons": [str(addon)]}))
+    addon.unlink()
+    [key], team.operator = site.folder.glob("*.key"), next(team.numbers)
+    team.succeed("state", "recover", team.cluster, OFFSITE_URL, f"--recovery-key={key}")
+
+    assert "leaving the operator's files on the hosts unchanged" in team.succeed("cluster", team.cluster).stdout
+
+    stored = site.home(team.operator) / "clusters" / team.cluster / "files" / "addons" / addon.name
+    (copy := site.folder / "recovered" / addon.name).parent.mkdir()
+    copy.write_text(stored.read_text())
+    applied = team.succeed("cluster", team.cluster, team.inventory_option({**team.inventory(), "addons": [str(copy)]}))
+    assert (stored.read_text(), "leaving the operator's files" in applied.stdout) == (manifest, False)
+
+
 def test_overview_reports_every_cluster_and_federation(site):
     team = run_history(site, 1, [ENABLE], size=(1, 0))
     assert team.run(["status", "--all"]).exit_code == 5  # its containerd has reached its end of life
