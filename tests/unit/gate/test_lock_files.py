@@ -37,8 +37,9 @@ def test_development_uses_the_versions_that_hosts_run() -> None:
     assert pins(AUTOSCALER).items() <= development.items()
 
 
-def test_only_aiohttp_is_pinned_for_users() -> None:
-    assert [Requirement(line).name for line in PROJECT["dependencies"] if "==" in line] == ["aiohttp"]
+def test_only_packages_whose_other_versions_break_hanse_are_pinned_for_users() -> None:
+    pinned = [Requirement(line).name for line in PROJECT["dependencies"] if "==" in line]
+    assert pinned == ["aiohttp", "cel-expr-python"]
 
 
 def test_lock_files_name_no_package_index() -> None:
