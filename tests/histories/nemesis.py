@@ -52,7 +52,11 @@ class Nemesis:
 
     async def _kill(self, victim: Server) -> None:
         self._told.append(f"killed {victim.name}")
-        await victim.kill()
+        try:
+            await victim.kill()
+        except asyncio.CancelledError:
+            await victim.kill()  # `heal` restarts only the servers whose end is known
+            raise
         await asyncio.sleep(self._random.uniform(0.1, 1.5))
         await victim.start()
 

@@ -70,7 +70,8 @@ class Servers:
         async with asyncio.timeout(seconds), aiohttp.ClientSession(headers=HEADERS) as session:
             while True:
                 if server.process is not None and server.process.returncode is not None:
-                    raise RuntimeError(f"{server.name} ended: {server.log.read_text()[-1000:]}")
+                    code, log = server.process.returncode, server.log.read_text()[-1000:]
+                    raise RuntimeError(f"{server.name} ended with code {code}: {log}")
                 with contextlib.suppress(aiohttp.ClientError, OSError):
                     url = f"{server.url}/readyz"
                     async with session.get(url, ssl=self.context(server)) as response:
