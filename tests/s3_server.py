@@ -5,7 +5,7 @@ import json
 import os
 import shutil
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 from botocore.exceptions import BotoCoreError, ClientError
@@ -23,6 +23,7 @@ ENVIRONMENT = {
     "AWS_DEFAULT_REGION": ACCESS.region,
     "AWS_EC2_METADATA_DISABLED": "true",
 }
+POLICY = Path(__file__).parents[1] / "docs/examples/backup-policy.json"
 SECOND_KEYS = {"AWS_ACCESS_KEY_ID": "second", "AWS_SECRET_ACCESS_KEY": "second-secret-of-the-test"}
 
 
@@ -61,6 +62,63 @@ def minio(folder: Path) -> Iterator[str]:
     variables |= {"MINIO_BROWSER": "off", "MINIO_UPDATE": "off", "MINIO_CI_CD": "on", "HOME": str(folder)}
     with _serving(argv, folder, f"http://127.0.0.1:{port}", variables) as endpoint:
         yield endpoint
+
+
+def minio_client(folder: Path, endpoint: str) -> Callable[..., str]:
+    """Return a function that runs `mc` as the server's administrator, for whom the server is called `store`."""
+    program, address = _program("mc", "minio-client", folder), endpoint.removeprefix("http://")
+    alias = f"http://{ACCESS.access_key_id}:{ACCESS.secret_access_key}@{address}"
+    variables = {"MC_HOST_store": alias, "MC_CONFIG_DIR": str(folder / "mc"), "MC_UPDATE": "off", "PATH": os.defpath}
+
+    def run(*arguments: str) -> str:
+        done = subprocess.run([program, *arguments], env=variables, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    return run
+
+
+def add_user(mc: Callable[..., str], name: str, policy: Path) -> dict[str, str]:
+    """Return the keys of a new user of MinIO."""
+    mc("admin", "user", "add", "store", name, f"secret-of-{name}")
+    mc("admin", "policy", "create", "store", name, str(policy))
+    mc("admin", "policy", "attach", "store", name, f"--user={name}")
+    return {"AWS_ACCESS_KEY_ID": name, "AWS_SECRET_ACCESS_KEY": f"secret-of-{name}"}
+
+
+def protect_bucket(mc: Callable[..., str], folder: Path, name: str, *, locked: bool = True) -> dict[str, str]:
+    """Create a bucket as the manual describes, and return its keys."""
+    mc("mb", "--with-lock" if locked else "--with-versioning", f"store/{name}")
+    mc("ilm", "rule", "add", "--noncurrent-expire-days=30", "--expire-delete-marker", f"store/{name}")
+    (policy := folder / f"{name}.json").write_text(POLICY.read_text().replace(":::backups", f":::{name}"))
+    return add_user(mc, name, policy)
+
+
+def delete_all(endpoint: str, keys: Mapping[str, str], name: str) -> None:
+    """Delete whatever a test bucket lets these keys delete, in each way that its clients offer."""
+    access = S3Access(region=ACCESS.region, **{key.lower().removeprefix("aws_"): value for key, value in keys.items()})
+    rule = {"Status": "Enabled", "Filter": {"Prefix": ""}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
+
+    def attempt(request: Callable[..., object], **arguments: object) -> None:
+        with contextlib.suppress(ClientError):
+            request(Bucket=name, **arguments)
+
+    def force(request, **_) -> None:
+        request.headers["x-minio-force-delete"] = "true"
+
+    with contextlib.closing(new_client(endpoint, access)) as client:
+        attempt(client.put_bucket_versioning, VersioningConfiguration={"Status": "Suspended"})
+        attempt(client.put_bucket_lifecycle_configuration, LifecycleConfiguration={"Rules": [rule]})
+        pages = client.get_paginator("list_object_versions").paginate(Bucket=name)
+        versions = [(each["Key"], each["VersionId"]) for page in pages for each in page.get("Versions", ())]
+        for key, version in versions:
+            attempt(client.delete_object, Key=key, VersionId=version)
+        for key in dict(versions):
+            attempt(client.delete_object, Key=key)
+        client.meta.events.register("before-sign.s3", force)
+        for key in dict(versions):
+            attempt(client.delete_object, Key=key)
+        attempt(client.delete_bucket)
 
 
 def _program(name: str, package: str, folder: Path) -> str:

@@ -56,7 +56,7 @@ def own_region(request, bucket):
 
 def object_lock(request, _bucket):
     """With a retention period, AWS needs a digest of each upload (the S3 API's description of PutObject)."""
-    has_digest = request.headers.keys() & {"content-md5", "x-amz-sdk-checksum-algorithm"}
+    has_digest = request.headers.keys() & {"content-md5", "x-amz-sdk-checksum-algorithm", "x-amz-copy-source"}
     return Rejection(400, "InvalidRequest") if request.is_upload and not has_digest else None
 
 

@@ -24,8 +24,8 @@ from provisioner.machines.local_network import remove_link
 from provisioner.machines.programs import run_program
 from provisioner.machines.subnets import choose_subnet
 from tests.pebble import Pebble, pebble
-from tests.s3_server import BUCKET, ENVIRONMENT, minio, seaweedfs
-from tests.strict_bucket import strict_bucket
+from tests.s3_server import BUCKET, ENVIRONMENT, minio, minio_client, protect_bucket, seaweedfs
+from tests.strict_bucket import signed_headers, strict_bucket
 
 FILES = ("repository.env", "issuer.yaml", "services.env")
 
@@ -38,23 +38,29 @@ class Services:
 
 @contextlib.contextmanager
 def tutorial_services(
-    folder: Path, dns_server: str, address: str = "", *, is_strict: bool = False
+    folder: Path, dns_server: str, address: str = "", *, is_strict: bool = False, is_protected: bool = False
 ) -> Iterator[Services]:
     """
     Write FILES to the folder. Pebble asks `dns_server`, as ADDRESS:PORT. By default, both get a new address.
 
     With `is_strict`, the bucket is MinIO with the rules of all providers, and the clients must find out its region.
+    With `is_protected`, it is MinIO, and has the versions and the keys that the manual asks for.
     """
     with contextlib.ExitStack() as stack:
         data = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="hanse-tutorial-")))
         address = address or stack.enter_context(new_address())
         credentials = {**ENVIRONMENT, "RESTIC_PASSWORD": secrets.token_hex(16)}
-        if is_strict:
+        name = "protected" if is_protected else BUCKET
+        if is_protected:
+            server = stack.enter_context(minio(data))
+            credentials |= protect_bucket(minio_client(data, server), data, name)
+            endpoint = stack.enter_context(strict_bucket(server, (signed_headers,), address)).url
+        elif is_strict:
             endpoint = stack.enter_context(strict_bucket(stack.enter_context(minio(data)), address=address)).url
             del credentials["AWS_DEFAULT_REGION"]
         else:
             endpoint = stack.enter_context(seaweedfs(data, address))
-        repository = f"s3:{endpoint}/{BUCKET}"
+        repository = f"s3:{endpoint}/{name}"
         authority = stack.enter_context(pebble(data, dns_server=dns_server, address=address))
         variables = {"REPOSITORY": repository, "CURL_CA_BUNDLE": str(authority.root)}
         contents = (

@@ -73,6 +73,8 @@ class BackupRequest:
     """By default the UID of the namespace."""
     generation: int = 0
     retention: Mapping[str, int] = field(default_factory=dict)
+    whole_history: bool = False
+    """Whether retention also deletes the backups of earlier origins."""
     claims: ClaimSet = field(default_factory=ClaimSet)
     secrets: Sequence[str] = ()
     replaces: str = ""
@@ -105,6 +107,12 @@ class Taken:
     """The claims that are lost, or do not continue the backup's parent."""
     current: CurrentLine | None
     why_not_instant: str = ""
+    spared: Sequence[Backup] = ()
+    """The backups of earlier origins that would have expired with `whole_history`."""
+    is_only: bool = False
+    """Whether the repository had no backup before."""
+    backups: Sequence[Backup] = ()
+    """All that the repository has after the retention, in order."""
 
 
 async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> Taken:
@@ -136,16 +144,25 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
         report(f"Copying {pluralize(len(claims), 'claim')} to {repository.location}")
         copy = _Copy(session, replace(request, consistency=backup.consistency), application, pods, claims, report)
         substitutes = await stack.enter_async_context(instant_copies(session, claims, available))
+        if consistency is Consistency.INSTANT:
+            backup = msgspec.structs.replace(backup, until=utc_now())
         await stack.enter_async_context(session.watching_nodes())
         backup, record = await copy.run(backup, substitutes)
         backups = list(copy.catalog.backups)
         backup, unrelated, breaks = await copy.complete(numbered(backup, backups, request.after), record)
+        retention = {} if request.final else request.retention
+        spared = [] if request.whole_history else copy.catalog.expired_earlier(backup, retention)
         try:
-            await forget(copy.volumes.restic, [] if request.final else copy.catalog.expired(backup, request.retention))
+            expired = copy.catalog.expired(backup, retention, whole_history=request.whole_history)
+            await forget(copy.volumes.restic, expired)
+            deleted = {name for snapshot in expired if "record" in snapshot.tags for name in snapshot.values("name")}
         except BackupError as error:
+            deleted = set()
             report(f"{WARNING}expired backups were not deleted: {error}")
         breaks |= {name: why for name, why in lost.items() if copy.needs(name)}
-        return Taken(backup, unrelated, breaks, current_line([*backups, backup], request.schedule), available.problem)
+        line = current_line([*backups, backup], request.schedule)
+        left = [entry for entry in (*backups, backup) if entry.name not in deleted]
+        return Taken(backup, unrelated, breaks, line, available.problem, spared, is_only=not backups, backups=left)
 
 
 async def _consistency(
@@ -212,6 +229,7 @@ class _Copy:
         snapshots = await self.volumes.back_up(
             backup.tags(), live=not (stops or request.consistency is Consistency.INSTANT), exact=bool(hooked)
         )
+        backup = msgspec.structs.replace(backup, until=backup.until or utc_now())
         if stops and await self._stopped_generations(0) != generations:
             raise BackupError("a stopped workload was changed during the copy", reason=Reason.CLAIM_IN_USE)
         require_same_processes(hooked, await self._pods_with_hooks())

@@ -24,8 +24,8 @@ from cluster.backups.copy_pods import SCRATCH
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.expected_pods import MAX_PODS, expected_pods
 from cluster.backups.history.contents import Contents, Files, contents_of
-from cluster.backups.history.lines import Backup as Backup, Consistency as Consistency, in_order
-from cluster.backups.history.retention import kept
+from cluster.backups.history.lines import Backup as Backup, Consistency as Consistency, Time, in_order
+from cluster.backups.history.retention import earlier_origins, expired_earlier, kept
 from cluster.backups.kinds import CLAIMS, kind_of
 from cluster.backups.objects import is_helm_record
 from cluster.backups.repository import Repository
@@ -41,6 +41,7 @@ from cluster.shares.limits import RESTORED_CLAIMS
 _RECORD = "backup.json"
 _MAX_CONTENTS_BYTES = 2**20
 _MAX_FORGOTTEN = 200
+_ABANDONED = dt.timedelta(days=7)
 _CATALOG_MIB, _MAX_TAGS, _MAX_VOLUME_RECORD_MIB = 32, 1_000_000, 8
 
 
@@ -62,6 +63,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
 class Snapshot(msgspec.Struct, frozen=True):
     id: SnapshotId
     tags: list[str] = []
+    time: Time | None = None
 
     def values(self, key: str) -> list[str]:
         return [tag.partition("=")[2] for tag in self.tags if tag.startswith(f"{key}=")]
@@ -90,19 +92,38 @@ class Catalog:
         record = next(snapshot for snapshot in self.snapshots if snapshot.id == self.backups[backup])
         return record.claims[claim]
 
-    def expired(self, current: Backup, retention: Mapping[str, int]) -> list[Snapshot]:
+    def expired(self, current: Backup, retention: Mapping[str, int], *, whole_history: bool = False) -> list[Snapshot]:
         """Return the snapshots to delete after the backup `current`, including those of interrupted backups."""
         if not current.schedule or not any(retention.values()):
             return []
-        names = kept(
-            in_order({current, *(each for each in self.backups if each.name != current.name)}), current, retention
-        )
+        backups = self._with(current)
+        names = kept(backups, current, retention)
+        origins = earlier_origins(backups, current) if whole_history else set()
+        earlier = {entry.name for entry in expired_earlier(backups, current, retention, origins)}
+        complete = {entry.name for entry in backups}
+
+        def is_expired(snapshot: Snapshot) -> bool:
+            name, origin = snapshot.values("name"), snapshot.values("origin")
+            if origin == [current.origin]:
+                return names.isdisjoint(name)
+            # An earlier origin that was only cut off may still be writing a backup.
+            is_old = snapshot.time is not None and current.time - snapshot.time > _ABANDONED
+            is_interrupted = is_old and complete.isdisjoint(name)
+            return not origins.isdisjoint(origin) and (is_interrupted or not earlier.isdisjoint(name))
+
         return self.removable(
-            snapshot
-            for snapshot in self.snapshots
-            if (snapshot.values("schedule"), snapshot.values("origin")) == ([current.schedule], [current.origin])
-            and names.isdisjoint(snapshot.values("name"))
+            each for each in self.snapshots if each.values("schedule") == [current.schedule] and is_expired(each)
         )
+
+    def expired_earlier(self, current: Backup, retention: Mapping[str, int]) -> list[Backup]:
+        """Return the backups that expire only with `whole_history`."""
+        if not current.schedule or not any(retention.values()):
+            return []
+        backups = self._with(current)
+        return expired_earlier(backups, current, retention, earlier_origins(backups, current))
+
+    def _with(self, current: Backup) -> list[Backup]:
+        return in_order({current, *(each for each in self.backups if each.name != current.name)})
 
     def removable(self, unwanted: Iterable[Snapshot]) -> list[Snapshot]:
         """Return these snapshots and those that their records name, except for what another backup needs."""
@@ -113,6 +134,7 @@ class Catalog:
 
 def _backup_of(snapshot: Snapshot, claims: list[str]) -> Backup:
     fields: Object = dict(tag.partition("=")[::2] for tag in snapshot.tags)
+    fields.setdefault("until", snapshot.time)  # the record is written after the files have been read
     parts = ("claim", "backup", "sequence", "time")
     fields["earlier"] = [dict(zip(parts, value.split(":", 3), strict=False)) for value in snapshot.values("earlier")]
     if "unrelated" in fields or fields["earlier"]:
@@ -146,6 +168,8 @@ def _history_tags(backup: Backup) -> list[str]:
         # Older releases restore such a backup only by name, and so never take earlier files for current ones.
         "replaced": (bool(backup.earlier) or not backup.is_good) and "true",
         "unrelated": backup.unrelated and "true",
+        "superseded": backup.superseded and "true",
+        "until": backup.until and backup.until.isoformat(),
         "follows": backup.follows and backup.follows.isoformat(),
         **{field: getattr(backup, field) for field in ("sequence", "generation", "parent", "selection", "request")},
         "contents": contents,

@@ -73,8 +73,8 @@ spec:
               image: {type: string, description: An image with restic and a shell. The default is the release's.}
               origin:
                 type: string
-                description: Distinguishes the writers of one repository. Retention deletes only backups of the same
-                  origin. The default is the UID of the namespace.
+                description: Distinguishes the writers of one repository. Retention counts them apart, unless one
+                  has taken over from the other. The default is the UID of the namespace.
                 pattern: '^[A-Za-z0-9._-]{0,253}$'
               generation:
                 type: integer
@@ -136,7 +136,8 @@ spec:
                 minimum: 1
               retention:
                 type: object
-                description: A backup is deleted when no rule keeps it. Without rules, all backups are kept.
+                description: A backup is deleted when no rule keeps it. Without rules, all backups are kept. With the annotation
+                  backup.hanse.io/retention-scope=history, the rules also apply to the backups of earlier origins.
                 properties:
                   last: {type: integer, minimum: 1, description: Keep this many of the newest backups.}
                   hourly: {type: integer, minimum: 1, description: Keep the newest backup of this many hours.}
@@ -173,6 +174,20 @@ spec:
                       backup has instead.
                     additionalProperties: {type: string, format: date-time}
                   earlierBackup: {type: string, description: The newest backup that those files are from.}
+              backups:
+                type: array
+                description: The good backups of all origins after the last backup, oldest first. Those that an origin
+                  wrote after a higher generation had begun are left out. Of more than 100, it has the newest 50 and
+                  an even selection of the others.
+                items:
+                  type: object
+                  required: [name, time, until]
+                  properties:
+                    name: {type: string, description: The name of the backup.}
+                    time: {type: string, format: date-time, description: The backup has what was written until then.}
+                    until: {type: string, format: date-time, description: The backup has nothing that was written later.}
+                    bytes: {type: integer, description: The size of its files.}
+              backupCount: {type: integer, description: 'How many such backups there are, including the unlisted ones.'}
               unrelatedBackup:
                 type: object
                 description: The newest backup of the files as they are, if a claim does not continue the last good one.
@@ -199,17 +214,23 @@ spec:
                   rivals: {type: array, items: {type: string}, description: Other origins that could be current too.}
               lastCheckTime: {type: string, format: date-time, description: When the repository was last checked.}
               lastPruneTime: {type: string, format: date-time, description: When unused data was last deleted.}
+              wouldExpire:
+                type: array
+                description: The backups of earlier origins that the annotation backup.hanse.io/retention-scope=history
+                  would delete, oldest first. At most 500 are listed.
+                items: {type: string}
               conditions:
                 type: array
                 description: Ready is false if the last attempt failed, Continuous if a claim does not continue the last
-                  good backup, Current if another origin has taken over, RepositoryIntact if a check failed, and Instant if
-                  a schedule without a consistency copies a claim live.
+                  good backup, Current if another origin has taken over, RepositoryIntact if a check failed, Instant if
+                  a schedule without a consistency copies a claim live, VersionsProtected if the repository's keys can
+                  destroy backups, and RetentionComplete while wouldExpire waits for a decision.
                 items:
                   type: object
                   required: [type, status, reason, message]
                   properties:
-                    type: {type: string, description: "Ready, Continuous, Current, RepositoryIntact or Instant."}
-                    status: {type: string, description: True or False.}
+                    type: {type: string, description: What the condition is about.}
+                    status: {type: string, description: "True, False or Unknown."}
                     reason: {type: string, description: The result in one word.}
                     message: {type: string, description: The error or the warnings.}
                     observedGeneration: {type: integer, description: The generation that the attempt used.}

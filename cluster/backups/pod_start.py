@@ -8,6 +8,7 @@ from cluster.api.storage.claims import volume_mode
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.copy_pods import CopyPod, Substitutes, egress_policy
 from cluster.backups.dead_nodes import require_live_nodes
+from cluster.backups.distribution import is_upstream
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import is_lost
 from cluster.backups.kinds import CLAIMS, NETWORK_POLICIES, SCHEDULES, SESSION
@@ -97,7 +98,7 @@ async def _default_image(client: ApiClient) -> str:
         await client.request("GET", SCHEDULES.root)
     except NotFound:
         return UPSTREAM_IMAGE
-    return RESTIC_IMAGE
+    return UPSTREAM_IMAGE if await is_upstream(client) else RESTIC_IMAGE
 
 
 async def _with_proxy(client: ApiClient, bucket: Bucket) -> Bucket:

@@ -45,6 +45,13 @@ class Bucket:
     def port(self) -> int:
         return urlsplit(self.url).port or (443 if self.url.startswith("https") else 80)
 
+    @property
+    def parts(self) -> tuple[str, str, str]:
+        """The endpoint, the name of the bucket, and the prefix, which is empty or ends with a slash."""
+        url = urlsplit(self.url)
+        name, *folders = filter(None, url.path.split("/"))
+        return f"{url.scheme}://{url.netloc}", name, "".join(f"{folder}/" for folder in folders)
+
     def __str__(self) -> str:
         return f"s3:{self.url}"
 

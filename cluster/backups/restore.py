@@ -6,6 +6,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+import msgspec
+
 from cluster.api.resources import NAMESPACES, SECRETS, named
 from cluster.api.storage.claims import class_of_claim, class_of_volume
 from cluster.backups.backup import WARNING, Report
@@ -39,6 +41,7 @@ from cluster.backups.kinds import (
     kind_of,
     title_of,
 )
+from cluster.backups.owners import return_to_owners
 from cluster.backups.placing import placed_groups
 from cluster.backups.privileges import (
     EXCEEDS,
@@ -144,11 +147,17 @@ async def find_backup(client: ApiClient, request: RestoreRequest) -> Found:
 async def restore_application(
     client: ApiClient, request: RestoreRequest, report: Report, *, privileged: bool = False
 ) -> Restored:
-    """Existing objects stay as they are. Workloads that use the claims are stopped until their files are complete."""
+    """
+    Existing objects stay as they are. Workloads that use the claims are stopped until their files are complete.
+
+    If the choice names claims, no other object is restored.
+    """
     namespace, overwrite = request.namespace, request.existing_data is not ExistingData.FAIL
     request = dataclasses.replace(request, may_bind_volumes=privileged)
     await invalidate_marks(client, namespace)
     found = await find_backup(client, request)
+    if request.choice.claims:
+        found = dataclasses.replace(found, record=_only_claims(request, found.record))
     backup, record = found.backup, found.record
     report(f"Restoring backup {backup.name}")
     _warn_of_unrelated(found, report)
@@ -199,6 +208,7 @@ async def restore_volumes(client: ApiClient, request: RestoreRequest, found: Fou
         await _provide_claims(session, request, found, [*claims, *lacking], mark, report)
         previous = await _restore_files(session, request, found, claims, mark, report)
         await _restore_secrets(client, request, found.record, report)
+        await return_to_owners(client, request.namespace, _wanted_claims(request, found.record))
         if request.stop_workloads:
             await resume_workloads(client, await stopped_workloads(client, request.namespace, wanted))
     return previous
@@ -364,6 +374,12 @@ async def _must_set_aside(client: ApiClient, claim: Object, request: RestoreRequ
 def _wanted_claims(request: RestoreRequest, record: Record) -> list[Object]:
     claims = [obj for obj in record.objects if kind_of(obj) == CLAIMS.kind]
     return [claim for claim in claims if request.choice.claims.includes(name_of(claim))]
+
+
+def _only_claims(request: RestoreRequest, record: Record) -> Record:
+    snapshots = {name: each for name, each in record.snapshots.items() if name in request.choice.claims}
+    objects = _wanted_claims(request, record)
+    return msgspec.structs.replace(record, objects=objects, cluster_objects=[], snapshots=snapshots)
 
 
 async def require_classes(

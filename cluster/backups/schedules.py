@@ -17,6 +17,10 @@ from cluster.shares.tables import refusals
 READY, CONTINUOUS, CURRENT, INTACT = "Ready", "Continuous", "Current", "RepositoryIntact"
 INSTANT = "Instant"
 """It is false if a schedule that names no consistency copies a claim live. That needs no attention."""
+VERSIONS_PROTECTED = "VersionsProtected"
+"""It is true if the repository's keys cannot destroy old versions, and unknown if the bucket does not show that."""
+RETENTION_COMPLETE = "RetentionComplete"
+"""It is false while backups of earlier origins are kept only because the schedule does not say what to do with them."""
 GRACE = dt.timedelta(hours=1)
 """How long after its time a backup may complete before it is overdue."""
 
@@ -38,6 +42,17 @@ def failure_of(schedule: Object, condition: str = READY) -> str:
     return next(
         (str(each["message"]) for each in conditions if (each["type"], each["status"]) == (condition, "False")), ""
     )
+
+
+def why_destructible(schedule: Object) -> str:
+    """Return how the repository's keys could destroy the backups, or that this is unknown, or an empty string."""
+    status = {} if schedule["spec"].get("suspend") else schedule.get("status") or {}
+    for entry in status.get("conditions") or ():
+        if entry["type"] == VERSIONS_PROTECTED:
+            return "" if entry["status"] == "True" else str(entry.get("message") or entry.get("reason"))
+    if status.get("lastCheckTime") and schedule["spec"]["repository"]["url"].startswith("s3:"):
+        return "Whether the repository's keys can destroy the backups was not checked, which needs a later release."
+    return ""
 
 
 def last_backup_time(schedule: Object) -> dt.datetime | None:

@@ -80,7 +80,7 @@ def fault_in_backup(backup: Backup) -> str:
             *(entry.claim for entry in backup.contents),
             *(entry.claim for entry in backup.earlier),
         ],
-        times=filter(None, (backup.time, backup.follows, *(entry.time for entry in backup.earlier))),
+        times=filter(None, (backup.time, backup.until, backup.follows, *(entry.time for entry in backup.earlier))),
         numbers=[backup.sequence, backup.generation, *(entry.sequence for entry in backup.earlier)],
     )
 

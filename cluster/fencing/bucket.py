@@ -1,4 +1,4 @@
-"""Reads and writes the lease and the revocation of a term in an S3 bucket, through presigned URLs."""
+"""Sends requests to an S3 bucket through presigned URLs, such as those for the lease and the revocation of a term."""
 
 import asyncio
 import base64
@@ -7,6 +7,8 @@ import ipaddress
 import os
 import re
 import socket
+from collections.abc import Mapping
+from dataclasses import dataclass
 from http import HTTPStatus
 
 import aiohttp
@@ -79,17 +81,52 @@ def _require_permitted(host: str) -> None:
     raise BucketError(f"the address {host} is not permitted for a bucket")
 
 
+@dataclass(frozen=True, slots=True)
+class Response:
+    method: str
+    url: URL
+    status: int
+    headers: Mapping[str, str]
+    content: bytes
+    """Only its start."""
+
+    @property
+    def code(self) -> str:
+        """The code of an error."""
+        return match[1].decode() if (match := re.search(rb"<Code>([A-Za-z]{1,50})</Code>", self.content)) else ""
+
+    def rejection(self) -> BucketError:
+        return _rejection(self)
+
+
 async def request(method: str, url: str, ca: str, body: bytes = b"", *, stamped: bool = False) -> bytes | None:
     """
     Return the start of the object, or None if there is none. A write returns its version, if any. Raises BucketError.
 
     `stamped` appends the server's record of the write, so that a copy of an earlier object differs from that object.
     """
+    response = await send(method, url, ca, body)
+    if response.status == HTTPStatus.NOT_FOUND and method != "PUT" and response.code != "NoSuchBucket":
+        return None
+    if response.status != HTTPStatus.OK and (method, response.status) != ("DELETE", HTTPStatus.NO_CONTENT):
+        raise response.rejection()
+    version = response.headers.get(_VERSION, "")
+    if method != "GET":
+        return b"" if version == "null" else version.encode(errors="replace")
+    stamp = f"{response.headers.get('Last-Modified', '')} {version}"
+    return response.content + stamp.encode(errors="replace") if stamped else response.content
+
+
+async def send(
+    method: str, url: str, ca: str, body: bytes = b"", headers: Mapping[str, str] | None = None, most: int = MAX_BYTES
+) -> Response:
+    """Return the server's response, with at most `most` bytes of its content. Raises BucketError if there is none."""
     try:
-        target = URL(url, encoded=True)
+        target, headers = URL(url, encoded=True), dict(headers or {})
         _require_permitted(target.host or "")
         # Amazon rejects this header unless it is signed.
-        has_digest = "content-md5" in target.query.get("X-Amz-SignedHeaders", "")
+        if "content-md5" in target.query.get("X-Amz-SignedHeaders", ""):
+            headers["content-md5"] = content_md5(body)
         tls = await asyncio.to_thread(verifying_context, cadata=ca) if target.scheme == "https" else True
         proxy = proxy_for(url, os.environ)
         connector = connector_through(proxy, ssl=tls, force_close=True, resolver=None if proxy else _Resolver())
@@ -100,25 +137,16 @@ async def request(method: str, url: str, ca: str, body: bytes = b"", *, stamped:
                 method,
                 target,
                 data=body or None,
-                headers={"Content-MD5": content_md5(body)} if has_digest else None,
+                headers=headers,
                 skip_auto_headers=("Content-Type",),
                 allow_redirects=False,
                 proxy=http_proxy(proxy),
             ) as response,
         ):
             content = b""
-            while len(content) < MAX_BYTES and (more := await response.content.read(MAX_BYTES - len(content))):
+            while len(content) < most and (more := await response.content.read(most - len(content))):
                 content += more
-            if response.status == HTTPStatus.NOT_FOUND and method != "PUT" and b">NoSuchBucket<" not in content:
-                return None
-            if response.status != HTTPStatus.OK and (method, response.status) != ("DELETE", HTTPStatus.NO_CONTENT):
-                region = response.headers.get("X-Amz-Bucket-Region", "")
-                raise _rejection(method, target, response.status, content.decode(errors="replace"), region)
-            version = response.headers.get(_VERSION, "")
-            if method != "GET":
-                return b"" if version == "null" else version.encode(errors="replace")
-            stamp = f"{response.headers.get('Last-Modified', '')} {version}"
-            return content + stamp.encode(errors="replace") if stamped else content
+            return Response(method, target, response.status, response.headers, content)
     except TimeoutError as error:
         raise BucketError(f"the bucket did not answer within {TIMEOUT:g} s") from error
     except OSError as error:
@@ -127,8 +155,9 @@ async def request(method: str, url: str, ca: str, body: bytes = b"", *, stamped:
         raise BucketError("the bucket sent no valid response") from error
 
 
-def _rejection(method: str, url: URL, status: int, text: str, region: str) -> BucketError:
-    code = match[1] if (match := re.search(r"<Code>([A-Za-z]{1,50})</Code>", text)) else ""
+def _rejection(response: Response) -> BucketError:
+    method, url, status, code = response.method, response.url, response.status, response.code
+    text, region = response.content.decode(errors="replace"), response.headers.get("X-Amz-Bucket-Region", "")
     if not re.fullmatch(REGION, region):
         match = re.search(rf"(?:<Region>|expecting (?:'|&#39;|&apos;))({REGION})[<'&]", text)
         region = match[1] if match else ""

@@ -75,7 +75,14 @@ async def signed(client: ApiClient, fence: Fence) -> Fence:
 
 
 def presigned(
-    bucket: Bucket, method: str, name: str, now: dt.datetime, headers: Mapping[str, str], region: str = ""
+    bucket: Bucket,
+    method: str,
+    name: str,
+    now: dt.datetime,
+    headers: Mapping[str, str],
+    region: str = "",
+    *,
+    arguments: Mapping[str, str] | None = None,
 ) -> str:
     """
     Signature Version 4 in the query string. A federation need not have botocore, so a test compares the two.
@@ -95,6 +102,7 @@ def presigned(
         "X-Amz-Expires": str(int(VALIDITY.total_seconds())),
         **({"X-Amz-Security-Token": token} if (token := variables.get("AWS_SESSION_TOKEN")) else {}),
         "X-Amz-SignedHeaders": ";".join(signed_headers),
+        **dict(sorted((arguments or {}).items())),  # their names are in lower case, and so come last
     }
     path, query = quote(re.sub("/+", "/", parts.path)), urlencode(parameters, quote_via=quote)
     lines = "".join(f"{header}:{value}\n" for header, value in signed_headers.items())

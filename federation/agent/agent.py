@@ -18,6 +18,7 @@ from federation.agent.login import USER_AGENT, AgentOptions, Login
 from federation.agent.peer_probes import observe
 from federation.agent.propagation import propagate
 from federation.agent.tunnel_client import serve_tunnels
+from federation.membership.backup_kinds import install_if_missing
 from federation.membership.health import LEAVING
 
 log = logging.getLogger(__name__)
@@ -46,6 +47,10 @@ async def run(invited: AgentOptions, member_config: ClientConfig) -> None:
     ):
         login = Login(invited, member, (federation, heartbeats, reading))
         await login.get(await _identity(member))
+        try:
+            await install_if_missing(member)  # before the first report, by which applications are placed
+        except ApiError as error:
+            log.warning("cannot install the kinds of backups yet: %s", error)
         watchers = (partial(observe, federation, invited.cluster), partial(_until_leaving, name=invited.cluster))
         try:
             async with asyncio.TaskGroup() as tasks:

@@ -14,9 +14,11 @@ from federation.agent.credentials import SECRET
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.agent_manifest import AGENT, BOOTSTRAP
 from federation.membership.agents import lease_name
+from federation.membership.backup_kinds import remove_backup_kinds
 from federation.membership.ownership.claim import give_up
 from federation.membership.ownership.mark import federation_id
 from federation.membership.remove_login import remove_login
+from federation.membership.storage_classes import remove_unused_classes
 
 log = logging.getLogger(__name__)
 
@@ -37,6 +39,8 @@ async def depart(federation: ApiClient, member: ApiClient, cluster: str) -> None
 
 
 async def _clear(member: ApiClient) -> None:
+    for line in await remove_backup_kinds(member) + await remove_unused_classes(member):
+        log.info("%s", line)
     for name in (SECRET, BOOTSTRAP):
         await _delete(member, resources.SECRETS, name)
     for line in await remove_login(member, AGENT):

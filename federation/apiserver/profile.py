@@ -16,6 +16,7 @@ from federation.api.kinds import SYSTEM_NAMESPACE, definitions
 from federation.apiserver.admission.annotations import FederationAnnotations
 from federation.apiserver.admission.data_operations import DataOperations
 from federation.apiserver.admission.host_claims import claim_times_plugin
+from federation.apiserver.admission.kept_deletions import KeptDeletions
 from federation.apiserver.admission.node_ports import SharedNodePorts
 from federation.apiserver.admission.policy_authors import PolicyAuthors
 from federation.apiserver.admission.propagation_warnings import PropagationWarnings
@@ -123,6 +124,7 @@ def profile(
             SharedNodePorts,
             PropagationWarnings,
             TemplateQuota,
+            KeptDeletions,
         ),
         extensions=FederationExtensions,
         authorizer=MemberAuthorizer,

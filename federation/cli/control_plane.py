@@ -361,6 +361,9 @@ def format_status(report: dict[str, Any], now: dt.datetime, *, details: bool = F
     for hold in report.get("rollouts") or ():
         name = f"{hold['namespace']}/{hold['name']}".lstrip("/")
         yield f"  {hold['kind']} {name}: {hold['phase']}: {hold['message']}"
+    for kept in report.get("deletions") or ():
+        yield f"Deleted: {kept['what']}; to undo that before {kept['expires']}:"
+        yield f"  federate retained restore {kept['name']}"
     for data in report.get("data") or ():
         seconds = data["backupAgeSeconds"]
         backup = "no backup" if seconds is None else f"the last backup is {human_duration(seconds)} old"

@@ -1,21 +1,71 @@
-"""`federate data`: restore an application that fails over with its data, or choose the claims that it runs on."""
+"""`federate data`: list an application's recovery points, restore one, or choose the claims that it runs on."""
 
 import asyncio
+import datetime as dt
+from typing import Any
 
 import click
+from rich.filesize import decimal
 
+from cluster.backups.times import parse_age, parse_time
+from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object
-from federation.cli.frame import FEDERATION, JSON, YES, confirm, print_json, progress_printer, report_errors
+from cluster.machinery.timestamps import format_time
+from federation.cli.frame import (
+    FEDERATION,
+    JSON,
+    YES,
+    age,
+    confirm,
+    format_columns,
+    print_json,
+    progress_printer,
+    report_errors,
+)
+from federation.errors import WrongInputError
+from federation.failover.choice.points import all_points
+from federation.failover.records.state import DataState, Point
+from federation.failover.status.points import list_notes, point_fields, restore_plan
 from federation.host import home as homes
 from federation.host.control_plane import client
-from federation.host.data import operate
+from federation.host.data import chosen_point, operate, read_state
 
 NAMESPACE = click.option("-n", "--namespace", default="default", help="Namespace of the BackupSchedule.")
+_PREVIEW = dt.timedelta(minutes=1), dt.timedelta(days=7)
 
 
 @click.group()
 def data() -> None:
     """Restore an application's data, or choose the copy that is current."""
+
+
+@data.command("list")
+@click.argument("schedule")
+@NAMESPACE
+@FEDERATION
+@JSON
+def list_points(schedule: str, namespace: str, federation: str | None, as_json: bool) -> None:
+    """List the times that an application can go back to."""
+
+    async def read() -> DataState:
+        home = homes.select_home(federation)
+        home.require()
+        async with client(home) as api:
+            return await read_state(api, Key(namespace, schedule))
+
+    with report_errors(as_json):
+        points = all_points(state := asyncio.run(read()))
+        if as_json:
+            print_json({"points": list(map(point_fields, points)), "unlistedBackups": state.unlisted_backups})
+            return
+        rows = [("AT", "AGE", "SOURCE", "TRANSFER", "RESTORE TIME"), *map(_row, points)]
+        click.echo("\n".join([*(format_columns(rows) if points else ["No recovery points."]), *list_notes(state)]))
+
+
+def _row(point: Point) -> tuple[str, ...]:
+    """The first column, given to --at, selects the point."""
+    source = f"copy in {point.cluster}" if point.cluster else f"backup {point.name}"
+    return point.until, age(point.time, utc_now()), source, decimal(point.bytes), f"about {point.seconds} s"
 
 
 @data.command()
@@ -25,30 +75,53 @@ def data() -> None:
     "--cluster", default="", help="Cluster to restore in (default: the current one if healthy, or a standby)."
 )
 @click.option("--backup", default="", help="Backup to restore (default: the newest of the current data).")
+@click.option("--at", metavar="TIME", help="Go back to a time such as 14:05, or by an age such as 10m.")
+@click.option(
+    "--claim", "claims", multiple=True, help="With --at or --backup: restore only this claim; may be repeated."
+)
+@click.option(
+    "--preview", metavar="DURATION", help="Instead, start that data in an isolated namespace and keep it for this long."
+)
+@click.option("--dry-run", is_flag=True, help="With --at or --backup: only show what would be restored and set aside.")
 @click.option(
     "--force", is_flag=True, help="Continue without a last backup or fencing, and with an old or partial backup."
 )
 @YES
 @FEDERATION
 @JSON
-def restore(
-    schedule: str,
-    namespace: str,
-    cluster: str,
-    backup: str,
-    force: bool,
-    sure: bool,
-    federation: str | None,
-    as_json: bool,
-) -> None:
+def restore(schedule: str, namespace: str, sure: bool, federation: str | None, as_json: bool, **given: Any) -> None:
     """
     Restore the application of a BackupSchedule. A reachable cluster stops it and takes a last backup first.
 
-    Otherwise, and with --backup, the writes after the backup stay behind in the old claims.
+    Otherwise, and with --at or --backup, the later writes stay behind in the old claims.
     """
-    spec = {"type": "Restore", "to": cluster, "backup": backup, "force": force}
-    question = "" if sure else f"Stop the application of {schedule} and restore {backup or 'its newest backup'}?"
-    _run(Key(namespace, schedule), spec, question, federation, as_json)
+    with report_errors(as_json):
+        spec = _restore_spec(**given)
+    what = "it" if spec["at"] else spec["backup"] or "its newest backup"
+    question = "" if sure or "keepSeconds" in spec else f"Stop the application of {schedule} and restore {what}?"
+    _run(Key(namespace, schedule), spec, question, federation, as_json, dry_run=given["dry_run"])
+
+
+def _restore_spec(
+    *, cluster: str, backup: str, at: str | None, claims: tuple[str, ...], preview: str | None, **flags: bool
+) -> Object:
+    """Raises WrongInputError."""
+    spec: Object = {"type": "Restore", "to": cluster, "backup": backup, "force": flags["force"]}
+    try:
+        spec |= {"at": "" if at is None else format_time(parse_time(at, utc_now())), "claims": sorted(set(claims))}
+        if spec["at"] and backup:
+            raise ValueError("--at and --backup exclude each other")
+        if (claims or preview is not None or flags["dry_run"]) and not (spec["at"] or backup):
+            raise ValueError("--claim, --preview and --dry-run need --at or --backup")
+        if preview is not None:
+            if claims or any(flags.values()):
+                raise ValueError("--preview cannot be combined with --claim, --dry-run or --force")
+            if not _PREVIEW[0] <= (keep := parse_age(preview)) <= _PREVIEW[1]:
+                raise ValueError("a preview lasts from one minute to seven days")
+            spec |= {"type": "Preview", "keepSeconds": int(keep.total_seconds())}
+    except ValueError as error:
+        raise WrongInputError("nothing was changed", why=str(error), next_step="Correct the options.") from error
+    return spec
 
 
 @data.command()
@@ -71,25 +144,45 @@ def use(
     _run(Key(namespace, schedule), {"type": "Declare", "to": cluster, "force": force}, question, federation, as_json)
 
 
-def _run(schedule: Key, spec: Object, question: str, federation: str | None, as_json: bool) -> None:
+def _run(
+    schedule: Key, spec: Object, question: str, federation: str | None, as_json: bool, *, dry_run: bool = False
+) -> None:
+    report = click.echo if dry_run and not as_json else progress_printer(as_json)
+
     async def run() -> Object:
         home = homes.select_home(federation)
         home.require()
+        async with client(home) as api:
+            if spec["type"] == "Restore" and (spec["at"] or spec["backup"]):
+                state = await read_state(api, schedule)
+                point = chosen_point(state, spec["at"], spec["backup"])
+                report("\n".join(plan := list(restore_plan(state, point, spec["backup"], spec["claims"]))))
+                if dry_run:
+                    return {"point": point and point_fields(point), "plan": plan, "dryRun": True}
         if question and not as_json:
             confirm(question)
         async with client(home) as api:
-            return await operate(api, schedule, spec, progress_printer(as_json))
+            return await operate(api, schedule, spec, report)
 
     with report_errors(as_json):
-        operation = asyncio.run(run())
-        status = operation["status"]
-        if as_json:
-            print_json(
-                {
-                    "operation": operation["metadata"]["name"],
-                    "cluster": status["to"],
-                    "restored": status.get("restored"),
-                }
-            )
-        else:
-            click.echo(f"The application runs in {status['to']}: {status['message']}.")
+        result = asyncio.run(run())
+        if not dry_run:
+            _print_result(result, as_json)
+        elif as_json:
+            print_json(result)
+
+
+def _print_result(operation: Object, as_json: bool) -> None:
+    status = operation["status"]
+    if as_json:
+        fields = {
+            "operation": operation["metadata"]["name"],
+            "cluster": status["to"],
+            "restored": status.get("restored"),
+        }
+        print_json(fields | {name: status[name] for name in ("point", "preview") if name in status})
+    elif "preview" in status:
+        click.echo(f"The preview has started: {status['message']}.")
+        click.echo(f"With the kubeconfig of {status['to']}, run: kubectl -n {status['preview']['namespace']} get pods")
+    else:
+        click.echo(f"The application runs in {status['to']}: {status['message']}.")

@@ -42,6 +42,14 @@ from federation.migration.exposure import Exposed
     help="With --pull: agent image (default: the one preloaded on Hanse clusters); "
     "--image= omits the Deployment so that you can run the agent elsewhere.",
 )
+@click.option(
+    "--storage-class",
+    "storage_classes",
+    multiple=True,
+    metavar="NAME[=OWN]",
+    help="Create the StorageClass NAME, which applications use elsewhere, as a copy of the cluster's class OWN "
+    "(default: its default class); may be repeated.",
+)
 @click.option("--take-over", is_flag=True, help="Register a member of another federation, and lock that one out.")
 @FEDERATION
 @JSON
@@ -53,6 +61,7 @@ def join(
     configure_dns: bool,
     dns_servers: tuple[str, ...],
     image: str | None,
+    storage_classes: tuple[str, ...],
     take_over: bool,
     federation: str | None,
     as_json: bool,
@@ -60,12 +69,21 @@ def join(
     """Register a member cluster. Running it again renews the credentials or the agent's bootstrap token."""
 
     claim = Claim(take_over=take_over, warn=lambda line: click.echo(f"Warning: {line}", err=True))
+
+    def provide_classes(*, dry_run: bool) -> None:
+        if storage_classes:
+            lines = asyncio.run(members.provide_classes(cluster, config, context, storage_classes, dry_run=dry_run))
+            for line in () if dry_run else lines:
+                click.echo(line, err=as_json)
+
     with report_errors(as_json):
+        provide_classes(dry_run=True)
         if pull:
             chosen = FEDERATION_AGENT_IMAGE if image is None else image
             home = homes.select_home(federation)
             names = members.member_dns_settings(home, dns_servers) if configure_dns else None
             invited = asyncio.run(members.invite(home, cluster, config, context, chosen, claim=claim))
+            provide_classes(dry_run=False)
             _print_invitation(invited, chosen, as_json)
             if configure_dns:
                 click.echo("--configure-dns has no effect with --pull. Configure cluster DNS manually:", err=True)
@@ -87,6 +105,7 @@ def join(
                 next_step="Specify --dns-server=ADDRESS[:PORT] for each name server.",
             )
         joined = asyncio.run(members.join(home, cluster, config, context, claim))
+        provide_classes(dry_run=False)
         server = joined["spec"]["serverAddressByClientCIDRs"][0]["serverAddress"]
         phase = (joined.get("status") or {}).get("phase") or "unknown"
         configured_in = (

@@ -1,4 +1,4 @@
-"""Commands for the gateways that carry exported Services between members."""
+"""The command for the gateways that carry exported Services between members."""
 
 import asyncio
 import dataclasses
@@ -9,16 +9,13 @@ from federation.cli.frame import FEDERATION, JSON, format_columns, print_json, r
 from federation.errors import WrongInputError
 from federation.host import home as homes, service_gateways
 
-_CLUSTERS = click.argument("clusters", nargs=-1, required=True, metavar="CLUSTER...")
+_ACTIONS = ("enable", "disable", "status")
+"""The hidden aliases, which come before the members."""
 
 
-@click.group("service-gateway")
-def service_gateway() -> None:
-    """Carry exported Services between members over mutual TLS."""
-
-
-@service_gateway.command()
-@_CLUSTERS
+@click.command("service-gateway")
+@click.argument("clusters", nargs=-1, metavar="[CLUSTER...]")
+@click.option("--disable", is_flag=True, help="Remove the gateway from these members, and close its connections.")
 @click.option("--replicas", type=int, help="Number of gateway Pods (default: 2).")
 @click.option(
     "--service-type",
@@ -36,8 +33,9 @@ def service_gateway() -> None:
 @click.option("--image", help="Agent image (default: the one preloaded on Hanse clusters). --image= restores it.")
 @FEDERATION
 @JSON
-def enable(
+def service_gateway(
     clusters: tuple[str, ...],
+    disable: bool,
     replicas: int | None,
     service_type: str | None,
     port: int | None,
@@ -46,31 +44,47 @@ def enable(
     federation: str | None,
     as_json: bool,
 ) -> None:
-    """Run a gateway in these members, or change its settings. Options that are not given keep their values."""
+    """
+    Carry exported Services between members over mutual TLS.
+
+    Runs a gateway in these members, or changes its settings. Options that are not given keep their values. Without a
+    CLUSTER, shows the state and the addresses of each member's gateway.
+    """
     given = {"replicas": replicas, "serviceType": service_type, "port": port}
     settings: dict[str, object] = {name: value for name, value in given.items() if value is not None}
     if addresses:
         settings["addresses"] = [address.lower() for address in addresses if address] or None
     if image is not None:
         settings["image"] = image or None
+    action, clusters = _action(clusters, disable=disable, has_settings=bool(settings))
     with report_errors(as_json):
+        if action == "status":
+            _print_states(homes.select_home(federation), as_json)
+            return
         if settings.get("addresses") and len(clusters) > 1:
             raise WrongInputError(
                 "nothing was changed", why="members cannot share an --address", next_step="Name one member at a time."
             )
-        asyncio.run(service_gateways.configure(homes.select_home(federation), clusters, settings))
-        _print_change(clusters, as_json, enabled=True)
+        enabled = action == "enable"
+        asyncio.run(service_gateways.configure(homes.select_home(federation), clusters, settings if enabled else None))
+        _print_change(clusters, as_json, enabled=enabled)
 
 
-@service_gateway.command()
-@_CLUSTERS
-@FEDERATION
-@JSON
-def disable(clusters: tuple[str, ...], federation: str | None, as_json: bool) -> None:
-    """Remove the gateway from these members, and close its connections."""
-    with report_errors(as_json):
-        asyncio.run(service_gateways.configure(homes.select_home(federation), clusters, None))
-        _print_change(clusters, as_json, enabled=False)
+def _action(words: tuple[str, ...], *, disable: bool, has_settings: bool) -> tuple[str, tuple[str, ...]]:
+    """Return one of `_ACTIONS` and the members."""
+    if disable:
+        action, clusters = "disable", words
+    elif words and words[0] in _ACTIONS:
+        action, clusters = words[0], words[1:]
+    else:
+        action, clusters = "enable" if words or has_settings else "status", words
+    if action == "status" and clusters:
+        raise click.UsageError(f"Got unexpected extra argument ({clusters[0]})")
+    if action != "status" and not clusters:
+        raise click.UsageError("Missing argument 'CLUSTER...'.")
+    if action != "enable" and has_settings:
+        raise click.UsageError("The gateway's settings apply only when you enable it.")
+    return action, clusters
 
 
 def _print_change(clusters: tuple[str, ...], as_json: bool, *, enabled: bool) -> None:
@@ -78,19 +92,14 @@ def _print_change(clusters: tuple[str, ...], as_json: bool, *, enabled: bool) ->
         print_json({"clusters": clusters, "enabled": enabled})
         return
     click.echo(f"The Service gateway is {'enabled' if enabled else 'disabled'} in {', '.join(clusters)}.")
-    click.echo("Check the progress with `federate service-gateway status`.")
+    click.echo("Check the progress with `federate service-gateway`.")
 
 
-@service_gateway.command()
-@FEDERATION
-@JSON
-def status(federation: str | None, as_json: bool) -> None:
-    """Show the state and the addresses of each member's gateway."""
-    with report_errors(as_json):
-        states = asyncio.run(service_gateways.states(homes.select_home(federation)))
-        if as_json:
-            print_json({"gateways": [dataclasses.asdict(state) for state in states]})
-            return
-        rows = [(state.cluster, state.reason, state.message) for state in states]
-        for line in format_columns([("CLUSTER", "STATE", "MESSAGE"), *rows]):
-            click.echo(line)
+def _print_states(home: homes.Home, as_json: bool) -> None:
+    states = asyncio.run(service_gateways.states(home))
+    if as_json:
+        print_json({"gateways": [dataclasses.asdict(state) for state in states]})
+        return
+    rows = [(state.cluster, state.reason, state.message) for state in states]
+    for line in format_columns([("CLUSTER", "STATE", "MESSAGE"), *rows]):
+        click.echo(line)

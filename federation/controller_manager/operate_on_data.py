@@ -8,8 +8,10 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from federation.controllers.placement.application_data import ApplicationData
 from federation.controllers.watch_members import ClusterStatusController
+from federation.failover.deletions.controller import DeletionController
 from federation.failover.members.access import Members
 from federation.failover.moves import steps as moves
+from federation.failover.operations import previews
 from federation.failover.operations.context import Environment, OpenSteps
 from federation.failover.operations.controller import OperationController
 from federation.failover.operations.requests import RequestController
@@ -40,6 +42,9 @@ async def run_operations(
     recover = partial(open_steps, data, access, standbys)
     steps: dict[Type, OpenSteps] = dict.fromkeys((Type.FAILOVER, Type.RESTORE, Type.DECLARE), recover)
     steps[Type.MOVE] = moves.open_steps
+    steps[Type.PREVIEW] = partial(previews.open_steps, data, access, standbys)
+    deletions = DeletionController(client, members.secrets, data, access, standbys)
+    data.deleted_claims = deletions.deleted_claims
     await members.secrets.wait_synced()
     await data.started.wait()
     try:
@@ -48,6 +53,7 @@ async def run_operations(
             tasks.create_task(RequestController(client, data, operations).run(), name="data requests")
             tasks.create_task(Upkeep(Tools(data, access, standbys)).run(), name="data checks")
             tasks.create_task(standbys.run(), name="former warm standbys")
+            tasks.create_task(deletions.run(), name="deletions")
             while True:
                 await asyncio.sleep(CLOSE_SECONDS)
                 await clients.close_unused([cluster["metadata"]["name"] for cluster in members.clusters.list()])

@@ -28,6 +28,8 @@ class PendingDeletion:
     """UID of the resource template."""
     propagation: str = "Background"
     why: str = DELETED
+    is_kept: bool = False
+    """The deletion can be undone, so the volumes must outlast their claims."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +110,10 @@ def _history_fields(data: Object) -> Object:
 def tombstones_of(placement: Object, cluster: str) -> tuple[PendingDeletion, ...]:
     return tuple(
         PendingDeletion(
-            tombstone.get("uid") or "", tombstone.get("propagation") or "Background", tombstone.get("why") or "Missing"
+            tombstone.get("uid") or "",
+            tombstone.get("propagation") or "Background",
+            tombstone.get("why") or "Missing",
+            bool(tombstone.get("isKept")),
         )
         for tombstone in placement["spec"].get("tombstones") or ()
         if tombstone["cluster"] == cluster

@@ -17,7 +17,7 @@ class KindRuleIndex:
         self._informer = informer
         self._listeners: list[Callable[[GroupKind], None]] = []
         self._parsed: dict[str, KindRule] = {}
-        self._in_force: Mapping[GroupKind, KindRule] = {}
+        self._in_force: Mapping[GroupKind, KindRule] = effective_rules(())
         self._errors: dict[str, str] = {}
         informer.add_handler(self._put, self._replace, self._remove)
 

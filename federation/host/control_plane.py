@@ -26,6 +26,7 @@ from federation.dns.public_addresses import warnings_in
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
 from federation.failover.status.summary import data_summary
 from federation.host.admin_kubeconfig import renewed_kubeconfig
+from federation.host.deletions import read_deletions, summary_of
 from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider
 from federation.host.home import FederationConfig, Home
 from federation.host.host_problems import ControlPlaneState, HostProblem, HostProblemKind
@@ -231,6 +232,7 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
                 *(_list(api, kind) for kind in ("Cluster", "Placement", "ClusterPlacement", "DNSRecordSet")),
                 _certificates(api),
             )
+            deletions = await read_deletions(api)
     except (ApiError, TimeoutError) as error:
         raise unreachable_error(home, description, error, state.problems) from error
     report["clusters"] = [_cluster(cluster) for cluster in clusters]
@@ -242,9 +244,10 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
     }
     report["rollouts"] = [hold for placement in (*placements, *wide) for hold in holds_of(placement)]
     report["data"] = [data_summary(placement, utc_now()) for placement in placements if "data" in placement["spec"]]
+    report["deletions"] = [summary_of(deletion) for deletion in deletions if deletion.is_kept]
     report["dns"] = _dns(records)
     report["dnsWarnings"] = warnings_in(records)
-    observed = Observed(clusters, [*placements, *wide], records, certificates)
+    observed = Observed(clusters, [*placements, *wide], records, certificates, deletions)
     of_hosts = list(map(_as_problem, state.problems))
     report["problems"] = [
         {field: getattr(problem, field) for field in _PROBLEM_FIELDS} | {"ofControlPlane": problem in of_hosts}

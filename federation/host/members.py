@@ -32,6 +32,7 @@ from federation.membership.health import READY
 from federation.membership.member_dns import configure
 from federation.membership.ownership.claim import NO_CLAIM, Claim, release
 from federation.membership.ownership.mark import is_behind, read_mark
+from federation.membership.storage_classes import StorageClassError, provide_class
 from federation.membership.tokens import wait_for_namespace_deletion
 from federation.migration.exposure import Exposed, list_exposed, renew_certificates
 
@@ -79,6 +80,26 @@ async def _is_held(federation: ApiClient, name: str, config: ClientConfig) -> bo
                     return is_behind(cluster, mark)
                 await asyncio.sleep(joining.POLL_SECONDS)
     return False
+
+
+async def provide_classes(
+    name: str, kubeconfig: Path | None, context: str | None, classes: Sequence[str], *, dry_run: bool
+) -> list[str]:
+    """Create each NAME[=OWN] in the member, and return a line for each new one. Raises FederateError."""
+    what = f"cannot create the StorageClasses in cluster {name}"
+    if kubeconfig is None and context is None:
+        raise WrongInputError(what, why="--storage-class needs --kubeconfig or --context", next_step="Specify one.")
+    lines = []
+    async with ApiClient(await load_member_config(name, kubeconfig, context), user_agent=joining.USER_AGENT) as member:
+        try:
+            for wanted, _, like in (text.partition("=") for text in classes):
+                if original := await provide_class(member, wanted, like, dry_run=dry_run):
+                    lines.append(f"Created the StorageClass {wanted} as a copy of {original}.")
+        except StorageClassError as error:
+            raise WrongInputError(what, why=str(error), next_step="Specify --storage-class NAME=OWN.") from error
+        except ApiError as error:
+            raise UnreachableError(what, why=str(error), next_step="Fix the error and join again.") from error
+    return lines
 
 
 def member_dns_settings(home: Home, servers: Sequence[str]) -> MemberDnsSettings | None:

@@ -15,6 +15,8 @@ from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.failover.inventory.patterns import matches
 from federation.host.fleet import Fleet
 from federation.host.kinds import find_kind, served
+from federation.membership.retention.kept_objects import KEPT_FOR
+from federation.membership.retention.kept_volumes import RECLAIM_POLICY, STAYS, release_patch
 from federation.membership.retention.marks import CLAIM, MANAGED, REASON, RETAINABLE_KINDS, RETAINED, SINCE
 from federation.membership.retention.unmerged import UNMERGED
 
@@ -110,6 +112,10 @@ def _with_unmerged(objects: Sequence[Retained], placements: Iterable[Object]) ->
         return ""
 
     def marked(obj: Retained) -> Retained:
+        if KEPT_FOR in (obj.metadata.get("labels") or {}) and STAYS not in obj.metadata["annotations"]:
+            return replace(obj, unmerged="it was kept to undo a deletion")
+        if RECLAIM_POLICY in (obj.metadata.get("annotations") or {}):
+            return replace(obj, unmerged="it may be the only copy of its last writes")
         is_claim = (obj.resource.group, obj.resource.kind) == CLAIM
         return (
             replace(obj, unmerged=(obj.metadata.get("annotations") or {}).get(UNMERGED) or why(obj))
@@ -187,6 +193,13 @@ async def delete_retained(member: ApiClient, chosen: Sequence[Retained], *, dry_
         options = {"preconditions": {name: retained.metadata[name] for name in ("uid", "resourceVersion")}}
         try:
             with contextlib.suppress(NotFound):
+                if RECLAIM_POLICY in (retained.metadata.get("annotations") or {}):
+                    # With the policy Retain, the files would outlast the volume.
+                    patch = release_patch({"metadata": retained.metadata})
+                    patch["metadata"]["resourceVersion"] = options["preconditions"].pop("resourceVersion")
+                    await member.patch(retained.resource, retained.metadata["name"], patch)
+                    if patch["spec"]["persistentVolumeReclaimPolicy"] != "Retain":
+                        continue
                 await member.delete(
                     retained.resource, retained.metadata["name"], namespace=retained.namespace, options=options
                 )

@@ -18,6 +18,7 @@ from cluster.api import resources
 from cluster.api.node_pools import autoscaler_status
 from cluster.api.node_pools.autoscaler_status import ScalablePool
 from cluster.api.resources import Resource
+from cluster.backups.distribution import is_upstream_version
 from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
@@ -103,7 +104,7 @@ async def collect(client: ApiClient, cluster: Object) -> Object:
     )
     version: Object = orjson.loads(answered)
     collected = facts_of(str(version.get("gitVersion") or ""), served, nodes, pods)
-    return collected | counted
+    return collected | counted | ({"upstream": True} if is_upstream_version(version) else {})
 
 
 async def _autoscaled_pools(client: ApiClient) -> list[ScalablePool]:

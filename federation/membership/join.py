@@ -19,6 +19,7 @@ from cluster.waiting import Wait
 from federation.api.kinds import CLUSTER_VERSION, SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.membership.api_endpoints import MAX_SERVERS, all_servers
+from federation.membership.backup_kinds import install_if_missing, remove_backup_kinds
 from federation.membership.ownership.claim import NO_CLAIM, Claim, ClaimError, check_claim, give_up, revoke_tokens
 from federation.membership.ownership.mark import Mark, write_mark
 from federation.membership.tokens import (
@@ -72,20 +73,33 @@ async def join(
             created = await create_credentials(user)
         except ApiError as error:
             raise JoinError(f"cannot create the federation's ServiceAccount in cluster {name}: {error}") from error
+        has_new_kinds = False
         try:
             config = dataclasses.replace(config, servers=await all_servers(user))
             token = await request_token(user)
             kubeconfig = kubeconfig_with(config, token.text)
             await _check_token(config, token)
             await write_mark(user, wanted)
+            has_new_kinds = await _install_kinds(user, name, claim)
             return await _register(federation, name, identity, config, kubeconfig, token, labels or {})
         except (ApiError, OSError, JoinError) as error:
             try:
                 await give_up(user, wanted.federation, previous=present)
                 await remove(user, created)
+                if has_new_kinds:
+                    await remove_backup_kinds(user)
             except ApiError as left:
                 raise JoinError(f"cluster {name} did not join: {error}; the rollback also failed: {left}") from error
             raise JoinError(f"cluster {name} did not join: {error}") from error
+
+
+async def _install_kinds(member: ApiClient, name: str, claim: Claim) -> bool:
+    """An application that is created right after the join would otherwise begin in another cluster."""
+    try:
+        return await install_if_missing(member)
+    except ApiError as error:
+        claim.warn(f"Cluster {name} cannot take backups yet, and the federation keeps trying: {error}")
+        return False
 
 
 async def claimed_marks(

@@ -16,7 +16,9 @@ from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.membership import bootstrap_tokens
+from federation.membership.abilities import is_upstream_member
 from federation.membership.agents import is_pull, lease_name
+from federation.membership.backup_kinds import remove_backup_kinds
 from federation.membership.health import LEAVING, READY, SUSPECT
 from federation.membership.left_behind import left_behind
 from federation.membership.member_clients import MemberClients, MemberError, secret_name
@@ -24,6 +26,7 @@ from federation.membership.member_dns import unconfigure
 from federation.membership.ownership.claim import give_up
 from federation.membership.ownership.mark import federation_id
 from federation.membership.remove_login import remove_login
+from federation.membership.storage_classes import remove_unused_classes
 from federation.membership.tokens import ACCOUNT
 
 log = logging.getLogger(__name__)
@@ -31,6 +34,8 @@ log = logging.getLogger(__name__)
 FORCED_SECONDS = 5.0
 AGENT_SECONDS = 10.0
 """Timeouts for a forced leave, and for an agent, which first has to notice the Leaving phase."""
+UPSTREAM_SECONDS = 60.0
+"""The timeout for a reachable member of another distribution, whose backups have to end first."""
 POLL_SECONDS = 0.2  # seconds between checks of the agent's heartbeat
 
 
@@ -80,19 +85,22 @@ async def leave(
         raise HasDataError(why)
     secret = await _secret(federation, cluster)
     left: list[str] = []
+    is_reachable = (cluster.get("status") or {}).get("phase") == READY
+    seconds = FORCED_SECONDS if force else AGENT_SECONDS
+    seconds = UPSTREAM_SECONDS if is_reachable and is_upstream_member(cluster) else seconds
     clients = MemberClients(user_agent="hanse-federation-leave")
     try:
         if is_pull(cluster):
-            async with asyncio.timeout(FORCED_SECONDS if force else AGENT_SECONDS):
+            async with asyncio.timeout(seconds):
                 await _wait_for_agent(federation, name)
         else:
-            async with asyncio.timeout(FORCED_SECONDS if force else None):
+            async with asyncio.timeout(seconds if force else None):
                 member = clients.member(cluster, secret).client
                 # Stop propagation before cleaning up, or the federation would recreate the deleted objects.
                 await _set_phase(federation, name, LEAVING)
                 left += await _clean_up(federation, member, name, called, keeps)
     except (ApiError, MemberError, TimeoutError) as error:
-        why = str(error).rstrip(".") or f"no response within {FORCED_SECONDS if force else AGENT_SECONDS:g} s"
+        why = str(error).rstrip(".") or f"no response within {seconds:g} s"
         if not force:
             await _set_phase(federation, name, (cluster.get("status") or {}).get("phase"))
             raise LeaveError(
@@ -120,7 +128,8 @@ async def _clean_up(
         return [f"nothing was changed in cluster {name}, because another federation has taken it over"]
     if called:
         await unconfigure(member, called)
-    kept = await left_behind(member)
+    kept = await remove_backup_kinds(member) + await remove_unused_classes(member)
+    kept = await left_behind(member) + kept
     left = await remove_login(member, ACCOUNT)
     for message in kept:
         keeps(message)

@@ -116,7 +116,7 @@ def overlap_conditions(export: Export, importers: Mapping[str, str], pods: PodNe
     message = (
         f"Pod addresses are not imported into {cluster_list(names)}, because another cluster uses the same Pod "
         "network; use distinct Pod networks, a Service of type LoadBalancer or NodePort, or, for the TCP ports of a "
-        "cluster IP, `federate service-gateway enable`"
+        "cluster IP, `federate service-gateway CLUSTER...`"
     )
     return [Condition("EndpointsReachable", "False", "OverlappingPodNetworks", message)]
 

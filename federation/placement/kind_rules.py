@@ -13,16 +13,20 @@ from typing import Any, NamedTuple
 
 import orjson
 
+from cluster.backups.kinds import WORKLOADS
 from cluster.machinery.objects import Object
 from federation.placement.dependencies import Reference
-from federation.placement.workloads import DIVIDED_KINDS, ReadByRule
+from federation.placement.workloads import DIVIDED_KINDS, ReadByRule, StoppedByRule
 
 Path = tuple[str, ...]
 """Field names from the root. `*` matches every item of a list."""
+Switch = tuple[Path, str | bool | int]
+"""A field, and the value with which an operator runs no Pods."""
 EVALUATION_TIMEOUT = 0.1
 """Time limit for one evaluation."""
 MAX_STATUS_BYTES = 256 * 1024  # bytes
 _KEPT = ("apiVersion", "kind", "metadata")
+_STOPPABLE = {(resource.group, resource.kind) for resource in WORKLOADS}
 
 
 class RuleError(ValueError):
@@ -34,6 +38,7 @@ class KindPaths(NamedTuple):
 
     replicas: Path = ()
     member_owned: tuple[Path, ...] = ()
+    stop: Switch | None = None
 
 
 NO_PATHS = KindPaths()
@@ -56,6 +61,17 @@ class KindRule:
 
 
 NO_RULE = KindRule()
+BUILT_IN_RULES = (
+    # spec.instances cannot be 0. Hibernation shuts the primary down first, and keeps the claims.
+    KindRule(
+        name="clusters.postgresql.cnpg.io",
+        group="postgresql.cnpg.io",
+        kind="Cluster",
+        paths=KindPaths(stop=(("metadata", "annotations", "cnpg.io/hibernation"), "on")),
+        health="status.?readyInstances.orValue(0) > 0",
+    ),
+)
+"""Each applies while its kind has no KindRule."""
 
 
 def kind_rule_of(obj: Object) -> KindRule:
@@ -67,7 +83,7 @@ def kind_rule_of(obj: Object) -> KindRule:
         group=target.get("group") or "",
         kind=target["kind"],
         created=metadata.get("creationTimestamp") or "",
-        paths=KindPaths(_path(spec, "replicas"), tuple(path_of(text) for text in spec.get("memberOwned") or ())),
+        paths=KindPaths(_path(spec, "replicas"), tuple(map(path_of, spec.get("memberOwned") or ())), _switch(spec)),
         pod_template=_path(spec, "podTemplate"),
         dependencies=spec.get("dependencies") or "",
         health=spec.get("health") or "",
@@ -76,7 +92,14 @@ def kind_rule_of(obj: Object) -> KindRule:
     )
     if (rule.group, rule.kind) in DIVIDED_KINDS and (rule.paths.replicas or rule.pod_template):
         raise RuleError(f"the replicas and Pods of a {rule.kind} are built in; omit replicas and podTemplate")
-    for path in (rule.paths.replicas, rule.pod_template, *rule.paths.member_owned):
+    if rule.paths.stop and (rule.group, rule.kind) in _STOPPABLE:
+        raise RuleError(f"the way to stop a {rule.kind} is built in; omit stop")
+    for path in (
+        rule.paths.replicas,
+        rule.pod_template,
+        _path(spec.get("stop") or {}, "path"),
+        *rule.paths.member_owned,
+    ):
         if path and path[0] in (*_KEPT, "status"):
             raise RuleError(f"{text_of(path)} cannot be used in a rule: it is reserved for identity and status")
     for field, expression in (("dependencies", rule.dependencies), ("health", rule.health), ("status", rule.status)):
@@ -89,6 +112,15 @@ def _path(spec: Object, field: str) -> Path:
     return path_of(spec[field]) if spec.get(field) else ()
 
 
+def _switch(spec: Object) -> Switch | None:
+    if not (stop := spec.get("stop")):
+        return None
+    value, annotation = stop["value"], stop.get("annotation")
+    if not isinstance(value, str if annotation else str | bool | int):
+        raise RuleError(f"stop.value must be a string{'' if annotation else ', a boolean or an integer'}")
+    return ("metadata", "annotations", annotation) if annotation else path_of(stop["path"]), value
+
+
 def path_of(text: str) -> Path:
     """Split `.spec.ports[*].nodePort` into spec, ports, *, nodePort. The KindRule schema allows only this syntax."""
     return tuple(re.sub(r"\[\*\]", ".*", text).strip(".").split("."))
@@ -99,11 +131,11 @@ def text_of(path: Path) -> str:
 
 
 def effective_rules(rules: Iterable[KindRule]) -> dict[tuple[str, str], KindRule]:
-    """Return the oldest rule for each group and kind."""
+    """Return the oldest rule for each group and kind, or else the built-in one."""
     by_kind: dict[tuple[str, str], KindRule] = {}
     for rule in sorted(rules, key=lambda candidate: (candidate.created, candidate.name)):
         by_kind.setdefault((rule.group, rule.kind), rule)
-    return by_kind
+    return {(rule.group, rule.kind): rule for rule in BUILT_IN_RULES} | by_kind
 
 
 # Replicas and Pods.
@@ -116,12 +148,12 @@ def read_as(template: Object, rule: KindRule) -> Object:
     An object without replicas at the rule's path is duplicated. Without a rule, the template is returned unchanged.
     """
     if not rule.paths.replicas and not rule.pod_template:
-        return template
+        return StoppedByRule(template) if rule.paths.stop else template
     pod, replicas = value_at(template, rule.pod_template), value_at(template, rule.paths.replicas)
     spec: Object = {"template": pod} if isinstance(pod, dict) else {}
     seen = {name: template[name] for name in _KEPT if name in template}
     if not _is_count(replicas):
-        return {**seen, "spec": spec}
+        return (StoppedByRule if rule.paths.stop else dict)({**seen, "spec": spec})
     return ReadByRule({**seen, "spec": {**spec, "replicas": replicas}})
 
 

@@ -82,6 +82,10 @@ class Division:
 class WarmStandby:
     interval_seconds: int
     bytes_per_second: int | None
+    recovery_hours: int = 24
+    """How far back the recovery points reach."""
+    recovery_percent: int = 150
+    """What all copies of a claim may hold together, as a share of its size."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +127,8 @@ class Failover:
     warm_standby: WarmStandby | None = None
     replication: Replication | None = None
     objectives: Objectives | None = None
+    keep_deleted_seconds: int | None = None
+    """How long a deletion can be undone. None for a policy that was stored before the field existed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,6 +265,7 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
             _warm_standby((failover.get("data") or {}).get("warmStandby")),
             replication,
             _objectives(failover),
+            (failover.get("data") or {}).get("keepDeletedSeconds"),
         ),
         rights=rights_of(policy),
         fault=fault,
@@ -276,7 +283,11 @@ def _objectives(failover: Object) -> Objectives | None:
 
 
 def _warm_standby(spec: Object | None) -> WarmStandby | None:
-    return None if spec is None else WarmStandby(spec.get("intervalSeconds", 5), spec.get("bytesPerSecond"))
+    if spec is None:
+        return None
+    points = spec.get("recoveryPoints") or {}
+    limits = points.get("hours", 24), points.get("spacePercent", 150)
+    return WarmStandby(spec.get("intervalSeconds", 5), spec.get("bytesPerSecond"), *limits)
 
 
 def override_policy_of(policy: Object) -> OverridePolicy:

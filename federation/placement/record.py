@@ -9,7 +9,7 @@ import orjson
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
 from federation.failover.records.state import DataState, Following
-from federation.placement.kind_rules import NO_PATHS, KindPaths, path_of, text_of
+from federation.placement.kind_rules import NO_PATHS, KindPaths, Switch, path_of, text_of
 from federation.placement.plans import Assignment, Displaced
 from federation.placement.rollout.state import Rollout
 from federation.placement.stored import Stored
@@ -40,6 +40,8 @@ class Tombstone(Stored, frozen=True):
     since: str = ""
     """RFC 3339."""
     propagation: str = msgspec.field(default_factory=lambda: BACKGROUND)
+    is_kept: bool = False
+    """The deletion can be undone, so the volumes must outlast their claims."""
 
 
 class Evicting(Stored, frozen=True):
@@ -123,17 +125,20 @@ class PassedOver(Stored, frozen=True):
 
 
 class RulePaths(Stored, frozen=True):
-    """A KindRule's paths for replicas and member-owned fields, as text."""
+    """A KindRule's paths for replicas and member-owned fields, as text, and its way to stop the Pods."""
 
     replicas: str = ""
     member_owned: tuple[str, ...] = ()
+    stop: Switch | None = None
 
     @classmethod
     def of(cls, paths: KindPaths) -> "RulePaths | None":
-        return None if paths == NO_PATHS else cls(text_of(paths.replicas), tuple(map(text_of, paths.member_owned)))
+        member_owned = tuple(map(text_of, paths.member_owned))
+        return None if paths == NO_PATHS else cls(text_of(paths.replicas), member_owned, paths.stop)
 
     def parsed(self) -> KindPaths:
-        return KindPaths(path_of(self.replicas) if self.replicas else (), tuple(map(path_of, self.member_owned)))
+        replicas = path_of(self.replicas) if self.replicas else ()
+        return KindPaths(replicas, tuple(map(path_of, self.member_owned)), self.stop)
 
 
 class Record(Stored, frozen=True):

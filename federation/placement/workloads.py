@@ -23,6 +23,10 @@ class ReadByRule(dict[str, Any]):
     """A template of a custom kind whose `spec` has been normalized by a KindRule to a Deployment's layout."""
 
 
+class StoppedByRule(dict[str, Any]):
+    """A template of a custom kind without replicas, whose KindRule says how to stop its Pods."""
+
+
 def group_kind(template: Object) -> tuple[str, str]:
     return (template.get("apiVersion") or "").rpartition("/")[0], template.get("kind") or ""
 

@@ -7,11 +7,12 @@ from typing import NamedTuple
 from cluster.acme.conditions import condition_in
 from cluster.api.acme.kinds import ISSUING, READY as CERTIFICATE_READY, UP_TO_DATE, certificates_in
 from cluster.machinery.objects import Object, name_of
-from cluster.machinery.timestamps import parse_time
+from cluster.machinery.timestamps import format_time, parse_time
 from cluster.notifications.problems import Problem, Severity, most_urgent_first
 from federation.api.kinds import GROUP
 from federation.dns.public_addresses import PUBLIC
 from federation.dns.routes import display_name
+from federation.failover.deletions.record import Deletion
 from federation.failover.records.reasons import Reason
 from federation.failover.status.lines import hold_line
 from federation.failover.status.preparedness import describe_drill, describe_objective
@@ -26,6 +27,8 @@ CRITICAL, WARNING, INFO = Severity.CRITICAL, Severity.WARNING, Severity.INFO
 MINUTE = 60.0
 FAILOVER_SECONDS = 5 * MINUTE
 """A failover is reported for at least this long, so that a new leader still sees it, and until the next backup."""
+EXPIRY_NOTICE = dt.timedelta(days=1)
+"""A deletion that is kept for less than two days is reported when half of its time is left."""
 _BACKUP_REASONS = (Reason.BACKUP_FAILED, Reason.REPOSITORY_DAMAGED)
 _REPORTED_APART = (*_BACKUP_REASONS, Reason.DRILL_FAILED, Reason.APPLICATION_DOWN, Reason.NODE_LOST)
 
@@ -36,6 +39,7 @@ class Observed(NamedTuple):
     """With the ClusterPlacements."""
     record_sets: Sequence[Object]
     certificates: Sequence[Object]
+    deletions: Sequence[Deletion] = ()
 
 
 def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
@@ -46,6 +50,8 @@ def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
         if "data" in placement["spec"]:
             summary = data_summary(placement, now)
             problems += (*_of_data(summary, lost, now), *_of_preparedness(summary))
+    for deletion in observed.deletions:
+        problems += _of_deletion(deletion, now)
     problems += _of_placements(observed.placements, lost)
     for record_set in observed.record_sets:
         problems += _of_record_set(record_set)
@@ -148,6 +154,19 @@ def _of_preparedness(summary: Object) -> Iterator[Problem]:
         if objective["met"] is False:
             message = f"For {name}, {describe_objective(key, objective)}."
             yield Problem("ObjectiveMissed", name, WARNING, message, "", MINUTE, key)
+
+
+def _of_deletion(deletion: Deletion, now: dt.datetime) -> Iterator[Problem]:
+    """The delay lets all objects of the deletion arrive, so that the message counts them."""
+    if not deletion.is_kept:
+        return
+    main, subject = deletion.main, f"{deletion.namespace}/{deletion.name}"
+    until, command = format_time(deletion.expires), f"federate retained restore deletion/{deletion.name}"
+    message = f"User {main.user} has deleted {deletion.what}. That can be undone until {until}."
+    yield Problem("DeletionKept", subject, INFO, message, command, MINUTE / 2)
+    if deletion.expires - now < min(EXPIRY_NOTICE, (deletion.expires - parse_time(main.time)) / 2):
+        message = f"The deletion of {deletion.what} becomes final at {until}."
+        yield Problem("DeletionExpires", subject, WARNING, message, command)
 
 
 def _is_recent(restore: Object, backup_time: str | None, now: dt.datetime) -> bool:

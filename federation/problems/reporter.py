@@ -18,6 +18,7 @@ from cluster.process.supervision import restart_on_error
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import DNS_RECORD_SETS
 from federation.controllers.member_sync.sources import Sources
+from federation.failover.deletions.record import deletions_in
 from federation.failover.status.summary import PROTECTED, data_summary
 from federation.problems.find import CERTIFICATES, Observed, find_problems, lost_host
 
@@ -90,7 +91,7 @@ class ProblemReporter:
         async with self._reading, asyncio.TaskGroup() as tasks:
             for informer in own:
                 tasks.create_task(informer.run(), name=f"problems of {informer.resource.plural}")
-            for informer in (*own, sources.clusters, sources.placements, sources.cluster_placements):
+            for informer in (*own, self._secrets, sources.clusters, sources.placements, sources.cluster_placements):
                 await informer.wait_synced()
             tasks.create_task(restart_on_error("metrics of problems", self._export, METRICS_SECONDS))
             await Notifier(self._client, self._secrets, SYSTEM_NAMESPACE, f"federation/{self._name}", self._find).run()
@@ -98,7 +99,8 @@ class ProblemReporter:
     def _observed(self) -> Observed:
         sources = self._sources
         placements = [*sources.placements.list(), *sources.cluster_placements.list()]
-        return Observed(sources.clusters.list(), placements, self._record_sets.list(), self._certificates.list())
+        own = self._record_sets.list(), self._certificates.list()
+        return Observed(sources.clusters.list(), placements, *own, deletions_in(self._secrets.list()))
 
     async def _find(self) -> Findings:
         responses = await asyncio.gather(*map(_accepts_connections, self._hosts.values()))

@@ -14,13 +14,15 @@ from provisioner.bundle.images import Image, ImageFile
 
 MODULES = (
     "_cffi_backend*.so", "_yaml", "aiohappyeyeballs", "aiohttp", "aiosignal", "attr", "attrs", "cryptography",
-    "frozenlist", "idna", "jwt", "msgspec", "multidict", "orjson", "propcache", "python_socks", "yaml",
+    "frozenlist", "idna", "jwt", "msgspec", "multidict", "orjson", "propcache", "python_socks", "tzdata", "yaml",
     "yarl",
 )  # fmt: skip
 """Patterns for the packages in site-packages that the agent imports. uvloop would be a sixth of the image."""
 OWN_PACKAGES = ("cluster", "federation")
 USER = 65532
 _CODE = frozenset({".py", ".pyc", ".so"})
+_TMPDIR = "TMPDIR=/dev/shm"
+"""For the lists of backups that it reads. The root is read-only, and `kubectl drain` refuses a Pod with an emptyDir."""
 _WHEEL_LIBRARIES = [name for name in LOADED_LIBRARIES if not name.startswith(("libnftables", "libnss"))]
 
 
@@ -45,7 +47,7 @@ def agent_image(root: DebianRoot, site_packages: Sequence[Path]) -> Image:
         ),
         directories=(("tmp", 0o1777),),
         entrypoint=("/usr/bin/python3", "-m", "federation.agent"),
-        environment=("PATH=/usr/bin", "PYTHONPATH=/opt/agent", "PYTHONDONTWRITEBYTECODE=1"),
+        environment=("PATH=/usr/bin", "PYTHONPATH=/opt/agent", "PYTHONDONTWRITEBYTECODE=1", _TMPDIR),
         architecture=root.architecture,
     )
 
@@ -57,5 +59,5 @@ def package_files(directories: Sequence[Path]) -> Iterator[ImageFile]:
             raise FileNotFoundError(f"the release has no {pattern}, which the agent's image needs")
         for top in matches:
             for path in sorted(top.rglob("*")) if top.is_dir() else (top,):
-                if path.is_file() and (path.suffix in _CODE or pattern in OWN_PACKAGES):
+                if path.is_file() and (path.suffix in _CODE or pattern in (*OWN_PACKAGES, "tzdata")):
                     yield ImageFile(f"opt/agent/{path.relative_to(top.parent)}", path.read_bytes())

@@ -71,7 +71,7 @@ COMMANDS = {
     ),
     "certs": LazyCommand("provisioner.cli.certs:certs", "Show certificate expiry and rotate certificates.", _MAINTAIN),
     "secrets": LazyCommand(
-        "provisioner.cli.secrets:secrets", "Show and rotate the keys that encrypt Secrets at rest.", _MAINTAIN
+        "provisioner.cli.secrets:secrets", "Rotate the keys that encrypt Secrets at rest.", _MAINTAIN
     ),
     "etcd": LazyCommand("provisioner.cli.etcd:etcd", "Manage etcd: health, backup (snapshots) and restore.", _RESTORE),
     "backup": LazyCommand(

@@ -27,6 +27,7 @@ from provisioner.actions.nodes.publish_servers import publish_servers
 from provisioner.cli.cloud_options import machine_options
 from provisioner.cli.frame import ASK_BECOME_PASS, JSON, NEW_HOSTS, YES, print_json, without_options, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, approval, confirmed, should_execute_plan
+from provisioner.cli.secrets import show_key_usage
 from provisioner.cli.snapshots import (
     NAME,
     S3,
@@ -56,10 +57,18 @@ for command in (snapshot, snapshots, collect, upload, recovery_key):
 
 @etcd.command()
 @NAME
+@click.option(
+    "--encryption",
+    is_flag=True,
+    help="Instead, show how many Secrets each key encrypts. Exits with 1 unless the first key encrypts all.",
+)
 @ASK_BECOME_PASS
 @JSON
-def status(name: str, as_json: bool) -> None:
+def status(name: str, encryption: bool, as_json: bool) -> None:
     """Show each member's health, size, lag and alarms. Read-only."""
+    if encryption:
+        show_key_usage(name, as_json)
+        return
     with working_on(name, as_json, changes=False) as work:
         run = with_etcd(work.run())
         members = work.finish(run, read_members(run))

@@ -16,19 +16,19 @@ NAME = click.argument("name", default="dev")
 
 @click.group()
 def secrets() -> None:
-    """Show and rotate the keys that encrypt Secrets at rest."""
+    """Rotate the keys that encrypt Secrets at rest."""
 
 
-@secrets.command()
+@secrets.command(hidden=True)
 @NAME
 @JSON
 @ASK_BECOME_PASS
 def status(name: str, as_json: bool) -> None:
-    """
-    Show how many Secrets in etcd are encrypted with each key. Read-only.
+    """The same as `provision etcd status --encryption`."""
+    show_key_usage(name, as_json)
 
-    Exits with 1 if any Secret is encrypted with a key other than the first.
-    """
+
+def show_key_usage(name: str, as_json: bool) -> None:
     with working_on(name, as_json, changes=False) as work:
         run = work.run()
         keys = [key.name for key in read_keys(work.home.pki)]

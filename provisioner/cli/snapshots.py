@@ -48,6 +48,11 @@ S3_ENDPOINT = click.option(
     envvar="HANSE_SNAPSHOTS_S3_ENDPOINT",
     help="Endpoint of an S3-compatible server other than Amazon S3.",
 )
+VERIFY = click.option(
+    "--verify",
+    is_flag=True,
+    help="Test-restore each local or S3 snapshot in a scratch etcd on a member's host instead.",
+)
 KEEP = click.option(
     "--keep",
     type=click.IntRange(1),
@@ -69,11 +74,21 @@ KEEP = click.option(
     is_flag=True,
     help="Download and verify the hosts' automatic snapshots instead, which are otherwise lost with the hosts.",
 )
+@click.option(
+    "--list",
+    "is_listing",
+    is_flag=True,
+    help="List the snapshots on this machine, on the hosts and in S3 instead, oldest first.",
+)
+@VERIFY
 @JSON
 @ASK_BECOME_PASS
-def snapshot(offsite: bool, is_collecting: bool, **options: Any) -> None:
+def snapshot(offsite: bool, is_collecting: bool, is_listing: bool, verify: bool, **options: Any) -> None:
     """Back up etcd to a verified, encrypted snapshot. It is stored on this machine, and in S3 if a bucket is given."""
-    if offsite:
+    if is_listing or verify:
+        because = "--verify" if verify else "--list"
+        _list(verify=verify, **without_options(options, "keep", "offsite", "is_collecting", because=because))
+    elif offsite:
         without_options({}, "is_collecting", because="--offsite")
         _upload(**without_options(options, "keep", "s3_url", "s3_endpoint", because="--offsite"))
     elif is_collecting:
@@ -95,17 +110,19 @@ def _snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool
         work.print_result(message, snapshot=str(taken.path), revision=taken.revision)
 
 
-@click.command()
+@click.command(hidden=True)
 @NAME
-@click.option(
-    "--verify", is_flag=True, help="Test-restore each local or S3 snapshot in a scratch etcd on a member's host."
-)
+@VERIFY
 @S3
 @S3_ENDPOINT
 @JSON
 @ASK_BECOME_PASS
-def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: bool) -> None:
-    """List snapshots, oldest first. Includes those on this machine, on the hosts and in S3."""
+def snapshots(**options: Any) -> None:
+    """The same as `snapshot --list`."""
+    _list(**options)
+
+
+def _list(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: bool) -> None:
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
     with working_on(name, as_json, changes=verify) as work:
         run = with_etcd(work.run())
@@ -247,5 +264,5 @@ def chosen_snapshot(work: CommandContext, wanted: str, s3_url: str, s3_endpoint:
     raise InventoryError(
         f"there is no snapshot {wanted}" if wanted else f"{work.home.kind} {cluster} has no snapshot",
         why="it was not found on this machine, on a reachable host, or in the given S3 bucket, if any",
-        next_step=f"`{work.home.command('etcd snapshots')}` lists the available snapshots.",
+        next_step=f"`{work.home.command('etcd snapshot --list')}` lists the available snapshots.",
     )

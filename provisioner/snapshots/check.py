@@ -41,7 +41,7 @@ def check_snapshot(home: ClusterHome, snapshot: Path) -> None:
         raise InventoryError(
             f"{snapshot.name} belongs to another cluster",
             why=f"it was taken from {label.cluster}, not {home.name}",
-            next_step=f"`{home.command('etcd snapshots')}` lists this {home.kind}'s snapshots; nothing was changed.",
+            next_step=f"`{home.command('etcd snapshot --list')}` lists the snapshots; nothing was changed.",
         )
 
 

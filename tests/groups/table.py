@@ -25,6 +25,7 @@ _ETCD = ("provisioner/actions/etcd/", "provisioner/snapshots/", "cluster/snapsho
 _UPGRADES = (*_RELEASE, "provisioner/actions/upgrade/", "playbooks/roles/", "cluster/stored_formats.py")
 _PLACEMENT = ("federation/placement/", "federation/controllers/")
 _DNS = ("federation/dns/", "federation/dns_server/", "federation/controllers/dns/")
+_VERSIONS = ("cluster/bucket_versions/", "provisioner/actions/rewind.py", "provisioner/snapshots/versions.py")
 _BACKUPS = ("cluster/backups/", "cluster/controller_manager/backups/", "provisioner/cli/backup/")
 _INSTANT = ("cluster/kubelet/volumes/", "cluster/kubelet/server/instant_copies.py", "cluster/backups/instant/")
 _FENCING = ("cluster/fencing/", "cluster/kubelet/node/fencing.py")
@@ -106,6 +107,8 @@ _SIMULATED_DATA = {
     "simulated-moves": _named("unit/federation/simulated/", "moves_with_data migration"),
     "simulated-volume-moves": _named("unit/federation/simulated/", "volume_moves moves_of_several_workloads"),
     "simulated-data": _named("unit/federation/simulated/", "released_moves fencing warm_standby standby_claims"),
+    "simulated-points": _named("unit/federation/simulated/", "recovery_points"),
+    "simulated-deletions": _named("unit/federation/simulated/", "undone_deletions"),
     "simulated-upgrades": _named("unit/federation/simulated/", "released_operations"),
     "simulated-applications": _named("unit/federation/simulated/", "real_applications"),
     "simulated-outages": ("unit/fencing/test_outages.py",),
@@ -113,7 +116,8 @@ _SIMULATED_DATA = {
 """Unit tests with many long variants."""
 _ONLY_IN_POOL = _named(
     "unit/federation/simulated/",
-    "released_operations moves_of_several_workloads volume_moves standby_claims real_applications",
+    "released_operations moves_of_several_workloads volume_moves standby_claims real_applications recovery_points "
+    "undone_deletions",
 )
 """Simulations whose quick tests, if they have any, do not fit into the budget of `make test`."""
 _LONG_INTEGRATION = ("integration/test_strict_buckets.py", "integration/federation/test_stolen_host.py")
@@ -209,14 +213,18 @@ POOL = {
     "federation-histories": replace(_soak("platform_histories", covers=("federation/",)), options=("-n2",)),
     "data-histories": replace(_soak("data_histories", covers=_DATA), options=("-n2",)),
     "data-disasters": replace(_soak("data_disasters", covers=_DATA), options=("-n2",)),
-    "data-operations": _soak("data_operations", "replicas_and_objectives", covers=_DATA),
+    "data-operations": _soak("data_operations", "replicas_and_objectives", "gitops_and_operators", covers=_DATA),
     "data-mishaps": _soak("data_mishaps", covers=_DATA, on_hosts=True),
+    "versioned-buckets": _soak("versioned_buckets", covers=(*_VERSIONS, *_FENCING, "provisioner/cli/backup/")),
+    "emptied-bucket": _soak("emptied_bucket", covers=(*_DATA, *_VERSIONS), on_hosts=True),
     "fencing": _soak("fencing", covers=_DATA, on_hosts=True),
+    "deletions": _soak("deletions", covers=(*_DATA, "federation/membership/retention/"), on_hosts=True),
     "several-workers": _soak("several_workers", covers=_DATA, on_hosts=True),
     "operator-fencing": _soak("operator_fencing", covers=_DATA, on_hosts=True),
     "upgrade-with-data": _soak("upgrade_with_data", covers=(*_DATA, *_UPGRADES), on_hosts=True),
     "moving-volumes": _soak("moving_volumes", covers=(*_MOVING, *_INSTANT), on_hosts=True),
     "volume-space": _soak("btrfs_space", "copy_streams", covers=_INSTANT),
+    "going-back": _soak("going_back", covers=(*_DATA, *_INSTANT), on_hosts=True),
     "full-claims": _soak("full_claims", covers=_INSTANT, on_hosts=True),
     "drills-and-replicas": _soak("drills_and_replicas", covers=_DATA, on_hosts=True),
     "sites-lose-link": _soak("sites_lose_link", covers=("federation/",), on_hosts=True),
@@ -231,6 +239,7 @@ POOL = {
     "federation-chaos": _soak("federation_chaos", covers=_PLACEMENT),
     "federation-dns": _soak("federation_dns", "federation_dns_attacks", covers=_DNS),
     "upstream-member": _soak("upstream_member", covers=("federation/",)),
+    "upstream-data": _soak("upstream_data", covers=("federation/membership/", *_DATA), on_hosts=True),
     "load": _soak("ingress_under_load", "log_shipper", covers=("cluster/ingress/", "cluster/log_shipper/")),
     "scale": _soak("scale", covers=(*_API, *_CONTROLLERS)),
     "memory": _soak("memory_under_churn", covers=(*_API, *_CONTROLLERS)),

@@ -65,6 +65,6 @@ def test_ca_rotation_plan_and_secret_key_status(cluster: Operator) -> None:
     planned = cluster.provision("certs", "rotate-ca", NAME, "--dry-run")
     assert planned.code == 0, planned.err
     assert planned.out.count("restart the etcd member") == 6
-    sealed = cluster.provision("secrets", "status", NAME, "--json")
+    sealed = cluster.provision("etcd", "status", NAME, "--encryption", "--json")
     assert sealed.code == 0, sealed.err
     assert json.loads(sealed.out.splitlines()[-1])["keys"] == ["key1"]

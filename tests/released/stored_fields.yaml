@@ -771,8 +771,9 @@ SNAPSHOT_LABEL:
   - .revision int
   - .taken str
 STANDBY_COPY:
-  format: 2
+  format: 3
   fields:
+  - .backup str
   - .backup_time str
   - .claims.*.* str
   - .contents.*.ancestors[][0] str
@@ -796,9 +797,11 @@ STANDBY_COPY:
   - .pods[].* str
   - .renamed[] str
   - .secrets[].* str
+  - .sent_bytes int
   - .sequence int
   - .source_time str
   - .time str
+  - .until str
   - .volumes.* str
 STATE_ARCHIVE:
   format: 2

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from cluster.process.environment import collect_garbage_rarely
 from federation.failover.choice.gate import Replacement
+from federation.failover.deletions.volumes import Rebound
 from federation.failover.fencing.application import fence_for
 from federation.failover.operations.decider import Decider
 from federation.failover.records.state import DataState
@@ -76,6 +77,12 @@ SAFEGUARDS = {
         Shape(fencing=True, has_probes=True, schedule=DAILY, max_age=60),
         ["wait 70", "isolate_site no"],
     ),
+    "federation.failover.deletions.restoring.rebind": (
+        mock.AsyncMock(return_value=Rebound(is_bound=True)),
+        "lacks",
+        Shape(schedule=DAILY),
+        ["undo_deletion namespace 20", "lose_site"],
+    ),
 }
 """For each safeguard: what replaces it, the violation that follows, the application, and the events."""
 
@@ -84,6 +91,20 @@ SAFEGUARDS = {
 def test_a_history_holds_all_properties(number):
     collect_garbage_rarely()
     run_disaster(number)
+
+
+@pytest.mark.parametrize(
+    ("shape", "script"),
+    [
+        (Shape(schedule=DAILY, fencing=True), ["limit_history", "lose_bucket_and_site 0"]),
+        (Shape(fencing=True), ["lose_bucket_and_site 70"]),
+        (Shape(copy_seconds=10), ["wait 30", "limit_history", "lose_bucket_and_site 0"]),
+    ],
+    ids=["waits for the rewind", "uses the new repository", "uses the copy"],
+)
+def test_an_application_survives_an_emptied_bucket(shape, script):
+    collect_garbage_rarely()
+    run_disaster(0, script, shape)
 
 
 @pytest.mark.parametrize("safeguard", SAFEGUARDS)

@@ -16,7 +16,7 @@ import pytest
 from cluster.api.storage.local_volumes import Backing
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.instant.copies import common_base
-from cluster.kubelet.volumes.btrfs import frames, subvolumes, transfers
+from cluster.kubelet.volumes.btrfs import frames, subvolumes, transfers, trees
 from cluster.kubelet.volumes.btrfs.store import MAX_COPIES
 from cluster.kubelet.volumes.local_directories import LocalDirectories
 from cluster.kubelet.volumes.volume import VolumeError
@@ -25,7 +25,7 @@ from provisioner.operations import clean_host
 from tests.copies.kills import KEY, update_until_killed
 from tests.copies.sites import MIB, cgroup_versions, own_cgroup, running_site, sh, transfer
 from tests.copies.streams import command, framed, stream_of
-from tests.waiting import eventually
+from tests.waiting import eventually, until
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -286,6 +286,48 @@ async def test_streams_are_limited_by_the_size_of_the_claim(east, west):
     await west.take(["data"], "f")
     with pytest.raises(VolumeError, match="expand the claim"):
         await receive("f", base)
+
+
+async def test_recovery_points_stay_within_their_bound_and_never_fail_an_update(east, west):
+    """Each update rewrites a fifth of the volume."""
+    size, names = 200 * MIB, [f"n{number}" for number in range(12)]
+    path = await east.make("data", size)
+    await west.make("data", size)
+    for base, name in zip(["", *names], names, strict=False):
+        sh("head -c 40M /dev/urandom > file", path)
+        await east.take(["data"], name)
+        await transfer(east, west, "data", name, base)
+        if base:
+            await west.make_expendable("data", base, 100)
+            await east.drop("data", base)
+        kept = await west.names("data")
+        assert trees.held_bytes(west.store.copy_files("pvc-data", each) for each in kept) <= size
+    assert kept == names[-len(kept) :]
+    assert len(kept) >= 3
+
+    # The way back begins with the newest copy, and so is a difference from a later one.
+    await transfer(west, east, "data", kept[0], kept[-1])
+    assert described(east, kept[0]) == described(west, kept[0])
+    await west.activate("data", kept[1], replace=True)
+    assert await west.names("data") == [kept[1], kept[-1]]
+
+
+async def test_recovery_points_give_way_when_the_disk_is_short(east, west):
+    path = await east.make("data", 150 * MIB)
+    await west.make("data", 150 * MIB)
+    for base, name in (("", "a"), ("a", "b"), ("b", "c")):
+        sh("head -c 60M /dev/urandom > file", path)
+        await east.take(["data"], name)
+        await transfer(east, west, "data", name, base)
+        if base:
+            await west.make_expendable("data", base, 250)
+
+    sh("cat /dev/zero > filler || sync -f .", west.root)
+
+    async def has_only_the_newest():
+        return await west.names("data") == ["c"]
+
+    await until(has_only_the_newest, "the recovery points are deleted", 100)
 
 
 async def test_kill_at_each_step_leaves_a_complete_copy(east, west, tmp_path, request):

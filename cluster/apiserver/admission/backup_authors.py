@@ -2,27 +2,25 @@
 
 from collections.abc import Iterable
 
-from cluster.api.resources import LEASES, PODS, SECRETS, Resource, by_kind, named
+from cluster.api.resources import LEASES, PODS, Resource, by_kind
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, Attributes, Authorizer, UserInfo, refuse
 from cluster.backups import kinds
 from cluster.backups.errors import BackupError
+from cluster.backups.permissions import (
+    EXEC,
+    TO_BACK_UP,
+    TO_BIND,
+    TO_DRILL,
+    TO_REPLACE_SECRETS,
+    TO_RESTORE,
+    TO_SET_ASIDE,
+    TO_STOP,
+    TO_STOP_AND_BACK_UP,
+    Permission,
+    describe,
+)
 from cluster.machinery.objects import Object, annotations_of, labels_of
-
-Permission = tuple[str, Resource, str]
-"""A verb, a resource and a subresource."""
-
-_EXEC = ("create", PODS, "exec")
-_TO_COPY = (("get", SECRETS, ""), ("create", PODS, ""), _EXEC, ("create", kinds.NETWORK_POLICIES, ""))
-_TO_RESTORE = (*_TO_COPY, ("create", kinds.CLAIMS, ""), ("patch", kinds.CLAIMS, ""))
-_TO_BACK_UP = (*_TO_COPY, ("list", SECRETS, ""))
-_TO_STOP = tuple(("patch", resource, "") for resource in kinds.WORKLOADS)
-_TO_SET_ASIDE = (("delete", kinds.CLAIMS, ""),)
-_TO_REPLACE_SECRETS = (("create", SECRETS, ""), ("delete", SECRETS, ""))
-_TO_DRILL = (*_TO_RESTORE, ("list", SECRETS, ""))
-_TO_BIND = tuple(("create", named(f"{plural}.rbac.authorization.k8s.io"), "") for plural in ("roles", "rolebindings"))
-TO_STOP_AND_BACK_UP = (*_TO_BACK_UP, *_TO_STOP)
-TO_REPLACE_DATA = (*_TO_RESTORE, *_TO_STOP, *_TO_SET_ASIDE, *_TO_REPLACE_SECRETS)
 
 
 class BackupAuthors(Plugin):
@@ -62,7 +60,7 @@ async def missing_permission(
     for verb, resource, subresource in needed:
         attributes = Attributes(user, verb, resource.group, resource.version, resource.plural, subresource, namespace)
         if authorizer is not None and not (await authorizer.authorize(attributes)).allowed:
-            return f"{verb} {resource.qualified}/{subresource}".rstrip("/")
+            return describe((verb, resource, subresource))
     return ""
 
 
@@ -74,19 +72,19 @@ def _needed(resource: Resource, new: Object, old: Object) -> Iterable[Permission
     if resource.qualified == kinds.RESTORES.qualified:
         spec = spec_of(new)
         return (
-            *_TO_RESTORE,
-            *(_TO_SET_ASIDE if spec.get("existingData") == "SetAside" else ()),
-            *(_TO_REPLACE_SECRETS if spec.get("secrets") else ()),
-            *(_TO_STOP if spec.get("stopWorkloads") else ()),
+            *TO_RESTORE,
+            *(TO_SET_ASIDE if spec.get("existingData") == "SetAside" else ()),
+            *(TO_REPLACE_SECRETS if spec.get("secrets") else ()),
+            *(TO_STOP if spec.get("stopWorkloads") else ()),
         )
     if resource.qualified == kinds.DRILLS.qualified:
         return _to_drill(spec_of(new))
-    needed = TO_STOP_AND_BACK_UP if spec_of(new).get("consistency") == "Stopped" else _TO_BACK_UP
+    needed = TO_STOP_AND_BACK_UP if spec_of(new).get("consistency") == "Stopped" else TO_BACK_UP
     return (*needed, *(_to_drill(spec_of(new)["drill"] or {}) if "drill" in spec_of(new) else ()))
 
 
 def _to_drill(spec: Object) -> Iterable[Permission]:
-    return (*_TO_DRILL, *(_TO_BIND if spec.get("apiServer") else ()))
+    return (*TO_DRILL, *(TO_BIND if spec.get("apiServer") else ()))
 
 
 def _recorded_undo(lease: Object) -> str | None:
@@ -96,4 +94,4 @@ def _recorded_undo(lease: Object) -> str | None:
 
 def _to_end_session(lease: Object) -> list[Permission]:
     workloads = {workload[:2]: by_kind(*workload[:2]) for workload in kinds.undo_of(lease).workloads}
-    return [_EXEC, ("deletecollection", PODS, ""), *(("patch", kind, "") for kind in workloads.values() if kind)]
+    return [EXEC, ("deletecollection", PODS, ""), *(("patch", kind, "") for kind in workloads.values() if kind)]

@@ -1,5 +1,6 @@
 """Which of an application's objects a drill creates, and in which form, so that production is not touched. Pure."""
 
+import datetime as dt
 import hashlib
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
@@ -7,13 +8,17 @@ from cluster.api.pod_references import containers_of
 from cluster.api.resources import by_kind
 from cluster.backups.errors import BackupError
 from cluster.backups.finished_jobs import is_finished_job
-from cluster.backups.kinds import CLAIMS, GROUP, NETWORK_POLICIES, SESSION, kind_of, title_of
+from cluster.backups.kinds import CLAIMS, FEDERATION, GROUP, NETWORK_POLICIES, SESSION, kind_of, title_of
 from cluster.backups.objects import RBAC, cleaned, is_helm_record, runs_pods
-from cluster.backups.workloads import pod_of
-from cluster.machinery.objects import Object, labels_of, name_of
+from cluster.backups.workloads import pod_of, replica_claims, wanted_replicas
+from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
+from cluster.machinery.timestamps import format_time, parse_time
 
 DRILL = f"{GROUP}/drill"
 """Label of a drill's namespace. Its value is the namespace's own name, so a copy under another name is not deleted."""
+KEPT_UNTIL = f"{GROUP}/kept-until"
+"""Annotation of a preview's namespace: when the cluster deletes it."""
+LONGEST_PREVIEW = dt.timedelta(days=7)
 CHECK = "drill-check"
 CONFIGURATION = ("Secret", "ConfigMap", "ServiceAccount", "Service")
 PERMISSIONS = (f"Role.{RBAC}", f"RoleBinding.{RBAC}")
@@ -34,19 +39,37 @@ _REFERENCES = {
 _DOMAINS = ("", ".svc", ".svc.cluster.local")
 
 
-def namespace_name(source: str) -> str:
-    return f"drill-{source[:48].rstrip('-')}-{hashlib.sha256(source.encode()).hexdigest()[:8]}"
+def namespace_name(source: str, prefix: str = "drill") -> str:
+    return f"{prefix}-{source}"[:54].rstrip("-") + f"-{hashlib.sha256(source.encode()).hexdigest()[:8]}"
+
+
+def preview_name(source: str) -> str:
+    return namespace_name(source, "preview")
 
 
 def is_drill_namespace(namespace: Object) -> bool:
     return labels_of(namespace).get(DRILL) == name_of(namespace)
 
 
-def namespace_for(source: Object) -> Object:
+def kept_until(namespace: Object) -> dt.datetime | None:
+    """Return when a preview ends, or None for a drill. A mistyped time does not end it early."""
+    if (text := annotations_of(namespace).get(KEPT_UNTIL)) is None:
+        return None
+    latest = parse_time(namespace["metadata"]["creationTimestamp"]) + LONGEST_PREVIEW
+    try:
+        return min(parse_time(text), latest)
+    except ValueError:
+        return latest
+
+
+def namespace_for(source: Object, preview_until: dt.datetime | None = None) -> Object:
     """The labels and annotations have the Pod Security level, and select what else limits the namespace."""
-    name = namespace_name(name_of(source))
+    name = (preview_name if preview_until else namespace_name)(name_of(source))
     copy = cleaned({**source, "apiVersion": "v1", "kind": "Namespace"}, name)
     copy["metadata"].setdefault("labels", {})[DRILL] = name
+    annotations_of(copy).pop(KEPT_UNTIL, None)
+    if preview_until:
+        copy["metadata"].setdefault("annotations", {})[KEPT_UNTIL] = format_time(preview_until)
     return copy
 
 
@@ -98,7 +121,26 @@ def isolated(obj: Object, namespace: str, aliases: Sequence[Object] = ()) -> Obj
         _make_internal(copy)
     if runs_pods(obj) and (pod := pod_of(copy)) is not None:
         _confine(pod, title_of(copy), aliases)
+        # A federation may have stopped it for the backup.
+        (pod["spec"].get("nodeSelector") or {}).pop(f"{FEDERATION}stopped", None)
+        if copy["spec"].get("replicas") == 0:
+            copy["spec"]["replicas"] = wanted_replicas(obj)
     return copy
+
+
+def scaled_down(objects: Iterable[Object], claims: Collection[str]) -> list[tuple[Object, int]]:
+    """Return the workloads without replicas that have to start for all claims to be in use, with their replicas."""
+    workloads, found = list(filter(runs_pods, objects)), []
+    used = {claim for obj in workloads if wanted_replicas(obj) for claim in _claims_of(obj, claims)}
+    for obj in workloads:
+        if (own := _claims_of(obj, claims)) and not wanted_replicas(obj) and not own <= used:
+            found.append((obj, len(replica_claims(obj, claims))))
+            used |= own
+    return found
+
+
+def _claims_of(workload: Object, claims: Collection[str]) -> set[str]:
+    return {claim for replica in replica_claims(workload, claims) for claim in replica.values()}
 
 
 def owned(obj: Object, namespace: Object) -> Object:

@@ -1,16 +1,17 @@
 """Creates and deletes the temporary namespace of a drill. Every function raises ApiError or BackupError."""
 
 import contextlib
+import datetime as dt
 
 from cluster.api.resources import NAMESPACES, named
 from cluster.backups.claims import VOLUMES, volume_of
-from cluster.backups.drills.isolation import is_drill_namespace, isolating_policy, namespace_for, namespace_name
+from cluster.backups.drills.isolation import is_drill_namespace, isolating_policy, namespace_for
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import CLAIMS, NETWORK_POLICIES
 from cluster.backups.objects import cleaned
 from cluster.backups.selection import list_all
 from cluster.backups.waiting import wait_until
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import Conflict, NotFound
 
@@ -19,9 +20,12 @@ _QUOTAS, _LIMIT_RANGES, _SLICES = map(named, ("resourcequotas", "limitranges", "
 _DELETION_SECONDS, _QUOTA_SECONDS = 300, 60
 
 
-async def create_namespace(client: ApiClient, source: str, *, reaches_api: bool) -> str:
-    """Return the name of an empty, isolated namespace with the limits of `source`."""
-    name = namespace_name(source)
+async def create_namespace(client: ApiClient, source: str, preview_until: dt.datetime | None = None) -> Object:
+    """Replace the namespace of the previous drill or preview with an empty one. `source` may have been deleted."""
+    wanted = namespace_for(
+        await get_or_none(client, NAMESPACES, source) or {"metadata": {"name": source}}, preview_until
+    )
+    name = name_of(wanted)
 
     async def remains() -> str:
         try:
@@ -31,7 +35,14 @@ async def create_namespace(client: ApiClient, source: str, *, reaches_api: bool)
         if not is_drill_namespace(earlier):
             raise BackupError(f"namespace {name} exists, and no drill has created it")
         await delete_namespace(client, earlier)
-        return f"namespace {name} of the previous drill is still being deleted"
+        return f"namespace {name} of the previous {'preview' if preview_until else 'drill'} is still being deleted"
+
+    await wait_until(remains, _DELETION_SECONDS)
+    return await client.create(NAMESPACES, wanted)
+
+
+async def confine_namespace(client: ApiClient, name: str, source: str, *, reaches_api: bool) -> None:
+    """Isolate a new namespace, and give it the limits of `source`."""
 
     async def uncounted() -> str:
         quotas = await list_all(client, _QUOTAS, name)
@@ -40,15 +51,12 @@ async def create_namespace(client: ApiClient, source: str, *, reaches_api: bool)
         ]
         return f"ResourceQuota {name_of(waiting[0])} has no status" if waiting else ""
 
-    await wait_until(remains, _DELETION_SECONDS)
-    await client.create(NAMESPACES, namespace_for(await client.get(NAMESPACES, source)))
     api_servers = await _api_servers(client) if reaches_api else []
     await client.create(NETWORK_POLICIES, isolating_policy(name, await _dns_addresses(client), api_servers))
     for kind in (_LIMIT_RANGES, _QUOTAS):
         for limit in await list_all(client, kind, source):
             await client.create(kind, cleaned(limit, name))
     await wait_until(uncounted, _QUOTA_SECONDS)
-    return name
 
 
 async def delete_namespace(client: ApiClient, namespace: Object) -> None:

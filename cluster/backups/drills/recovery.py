@@ -1,17 +1,18 @@
-"""One drill: recovers an application in a temporary namespace, and runs its check. The caller deletes the namespace."""
+"""One drill or preview: recovers an application in the caller's temporary namespace, and runs its check."""
 
 import asyncio
 import base64
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 
 from cluster.api.gateway_api.kinds import GRPC_ROUTES, HTTP_ROUTES, TLS_ROUTES
 from cluster.api.resources import NAMESPACES, SECRETS, Resource, by_kind, named
-from cluster.backups.backup import Report
+from cluster.backups.backup import WARNING, Report
 from cluster.backups.creation import Author, copy_result
 from cluster.backups.drills import isolation
-from cluster.backups.drills.namespace import SERVICES, create_namespace
+from cluster.backups.drills.namespace import SERVICES, confine_namespace
 from cluster.backups.drills.readiness import CheckFailed, Readiness
 from cluster.backups.drills.schedule import FROM_BACKUP, FROM_COPY, OBJECTS_KEY, timeout_of, unpack_objects
 from cluster.backups.errors import BackupError, Reason
@@ -24,11 +25,12 @@ from cluster.backups.provided_volumes import provided_claim, read_storage
 from cluster.backups.repository import Repository
 from cluster.backups.restore import Found, RestoreRequest, find_backup, restore_volumes
 from cluster.backups.selection import list_all
+from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.standby.storage import clone_copy, read_copy
 from cluster.backups.waiting import wait_until
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
-from cluster.machinery.objects import Object, key_of, name_of
+from cluster.machinery.objects import Object, copy_object, name_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from cluster.machinery.timestamps import format_time
 
@@ -40,25 +42,47 @@ _LOCAL_KINDS = tuple(
 )
 
 
+@dataclass(frozen=True, slots=True)
+class Point:
+    """What a preview starts from. Without a backup or a copy, it is what a drill would use."""
+
+    backup: str = ""
+    copy: str = ""
+    objects: Sequence[Object] | None = None
+    """In place of those in the Secret `objectsFrom`."""
+
+
+class NotReady(BackupError):
+    """The data and all objects are there, but a workload has not become ready."""
+
+
 class Recovery:
     def __init__(
         self,
         client: ApiClient,
-        drill: Object,
+        source: str,
+        spec: Object,
         repository: Repository,
         report: Report,
         show: Callable[[str], Awaitable[None]],
+        preview: Point | None = None,
     ) -> None:
-        """`show` is called with what the drill waits for."""
-        self._show = show
-        self._client, self._spec, self._source = client, drill["spec"], key_of(drill).namespace
+        """`spec` is that of a Drill in the namespace `source`. `show` is called with what the drill waits for."""
+        self._show, self._is_preview, self._point = show, preview is not None, preview or Point()
+        self._client, self._spec, self._source = client, spec, source
         self._repository, self._report = repository, report
         self._namespace, self._began, self._deadline = "", 0.0, 0.0
 
-    async def run(self) -> Object:
-        """Return `status.lastRecovery`. Raises BackupError or ApiError."""
-        spec = self._spec
-        self._namespace = await create_namespace(self._client, self._source, reaches_api=bool(spec.get("apiServer")))
+    async def run(self, namespace: str) -> Object:
+        """Recover into a new namespace, and return `status.lastRecovery`. Raises BackupError or ApiError."""
+        try:
+            return await self._run(namespace)
+        except (KeyError, TypeError, AttributeError, ValueError) as error:  # another cluster writes the backup
+            raise BackupError(f"an object of the application is malformed: {error!r}") from error
+
+    async def _run(self, namespace: str) -> Object:
+        spec, self._namespace = self._spec, namespace
+        await confine_namespace(self._client, namespace, self._source, reaches_api=bool(spec.get("apiServer")))
         self._began = monotonic()
         self._deadline = self._began + timeout_of(spec)
         await self._show("the claims are being restored")
@@ -86,27 +110,60 @@ class Recovery:
             kinds=isolation.drilled_kinds(spec),
             image=spec.get("image", ""),
         )
-        found = await find_backup(self._client, request)
-        copy = None if spec.get("source") else await read_copy(self._client, self._source, spec["backupSchedule"])
-        copy = copy if copy is not None and copy.origin == spec.get("origin") else None
-        objects = await self._objects(found, copy.secrets if copy else ())
+        found = await self._find(request)
+        saved, copy = found.record.objects if found else [], await self._copy()
         claims = [
             obj
-            for obj in (copy.claims.values() if copy else found.record.objects)
+            for obj in (copy.claims.values() if copy else saved)
             if kind_of(obj) == CLAIMS.kind and (copy or request.choice.claims.includes(name_of(obj)))
         ]
+        objects = await self._objects(saved, copy.secrets if copy else (), list(map(name_of, claims)))
         storage = await read_storage(self._client)
         for obj in (*claims, *objects):
             if claim := provided_claim(obj, self._namespace, storage):
                 raise BackupError(f"claim {claim} needs an existing volume, and a drill uses only new ones")
-        await self._require_unprivileged(objects, [*found.record.objects, *(copy.secrets if copy else ())])
-        if copy is not None:
+        await self._require_unprivileged(objects, [*saved, *(copy.secrets if copy else ())])
+        if copy is not None or found is None:
             self._began = monotonic()  # a failover from the copy does not open the repository
-            if (copy := await clone_copy(self._client, self._source, spec["backupSchedule"], self._namespace)) is None:
-                raise BackupError("the standby's copy was removed during the drill")
+            schedule = spec["backupSchedule"]
+            copy = await clone_copy(self._client, self._source, schedule, self._namespace, self._point.copy)
+            if copy is None:
+                raise BackupError("the standby's copy was removed during the recovery")
             return objects, {"source": FROM_COPY, "dataTime": format_time(copy.time)}
         await restore_volumes(self._client, request, found, f"drill/{found.backup.name}", self._report)
         return objects, {"source": FROM_BACKUP, "backup": found.backup.name, "dataTime": format_time(found.backup.time)}
+
+    async def _find(self, request: RestoreRequest) -> Found | None:
+        """Return None if a named copy has to do without the repository."""
+        point = self._point
+        if point.backup:
+            return await find_backup(self._client, replace(request, choice=Choice(backup=point.backup)))
+        if not point.copy:
+            return await find_backup(self._client, request)
+        try:
+            return await find_backup(self._client, replace(request, choice=Choice(schedule=request.choice.schedule)))
+        except BackupError as error:
+            if point.objects is None:
+                raise
+            self._report(f"{WARNING}what an operator has created is left out, because no backup was read: {error}")
+            return None
+
+    async def _copy(self) -> StandbyCopy | None:
+        spec, point = self._spec, self._point
+        if point.backup or (spec.get("source") and not point.copy):
+            return None
+        copy = await read_copy(self._client, self._source, spec["backupSchedule"], point.copy)
+        if point.copy and copy is None:
+            raise BackupError(f"the standby no longer has the copy {point.copy}", "Choose another recovery point.")
+        return copy if point.copy or (copy is not None and copy.origin == spec.get("origin")) else None
+
+    async def _given_objects(self) -> list[Object] | None:
+        if self._point.objects is not None:
+            return list(map(copy_object, self._point.objects))
+        if not (name := self._spec.get("objectsFrom")):
+            return None
+        secret = await self._client.get(SECRETS, name, namespace=self._source)
+        return unpack_objects(base64.b64decode((secret.get("data") or {}).get(OBJECTS_KEY, "")))
 
     async def _require_unprivileged(self, objects: Sequence[Object], foreign: Sequence[Object]) -> None:
         """Apply a restore's rules to the objects that another cluster may have written."""
@@ -122,23 +179,26 @@ class Recovery:
             why = f"the backup {EXCEEDS}: {titles}"
             raise BackupError(why, "A drill starts only what a restore without --privileged would.")
 
-    async def _objects(self, found: Found, copied_secrets: Sequence[Object]) -> list[Object]:
+    async def _objects(
+        self, saved: Sequence[Object], copied_secrets: Sequence[Object], claims: Sequence[str]
+    ) -> list[Object]:
         """Return what the application would have after a real recovery. Fail early if that is too little."""
-        spec, saved = self._spec, [obj for obj in found.record.objects if kind_of(obj) != CLAIMS.kind]
-        if name := spec.get("objectsFrom"):
-            secret = await self._client.get(SECRETS, name, namespace=self._source)
-            given = unpack_objects(base64.b64decode((secret.get("data") or {}).get(OBJECTS_KEY, "")))
+        spec, saved = self._spec, [obj for obj in saved if kind_of(obj) != CLAIMS.kind]
+        if (given := await self._given_objects()) is not None:
             local = [obj for kind in _LOCAL_KINDS for obj in await list_all(self._client, kind, self._source)]
-            local = [obj for obj in local if not is_generated(obj) and name_of(obj) != name]
+            local = [obj for obj in local if not is_generated(obj) and name_of(obj) != spec.get("objectsFrom")]
             secrets = [obj for obj in saved if kind_of(obj) == SECRETS.kind and name_of(obj) in spec.get("secrets", ())]
             secrets += [obj for obj in copied_secrets if kind_of(obj) == SECRETS.kind]
             saved = [*filter(isolation.is_from_operator, saved), *local, *secrets, *given]
         objects = isolation.chosen(saved, spec)
+        for workload, replicas in isolation.scaled_down(objects, claims) if self._is_preview else ():
+            workload["spec"]["replicas"] = replicas
         workloads = [isolation.isolated(obj, self._namespace) for obj in objects if runs_pods(obj)]
         if "check" in spec:
             workloads.append(isolation.check_pod(spec["check"], self._namespace, ()))
         if not any(workload["spec"].get("replicas") != 0 for workload in workloads):
-            raise BackupError("the application has no workload that a drill starts, and the drill has no check")
+            what = "a preview starts" if self._is_preview else "a drill starts, and the drill has no check"
+            raise BackupError(f"the application has no workload that {what}")
         if missing := isolation.missing_reference(workloads, {(kind_of(obj), name_of(obj)) for obj in objects}):
             raise BackupError(missing)
         return objects
@@ -164,7 +224,10 @@ class Recovery:
             (await _create(author, isolation.owned(isolation.isolated(obj, namespace, aliases), owner)), name_of(obj))
             for obj in filter(runs_pods, ordered)
         ]
-        await self._wait(partial(readiness.of_workloads, workloads))
+        try:
+            await self._wait(partial(readiness.of_workloads, workloads))
+        except BackupError as error:
+            raise NotReady(error.why, error.next_step, error.reason) from error
         for attempt in range(1, CHECK_ATTEMPTS + 1) if "check" in self._spec else ():
             pod = isolation.check_pod(self._spec["check"], namespace, aliases)
             pod["metadata"]["name"] += f"-{attempt}"

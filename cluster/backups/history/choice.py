@@ -2,13 +2,14 @@
 
 import datetime as dt
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import msgspec
 
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import ClaimSet
-from cluster.backups.history.lines import Backup, heads
+from cluster.backups.history.lines import Backup, heads, restorable
+from cluster.machinery.timestamps import format_time
 
 _SHOWN = 10
 
@@ -20,6 +21,9 @@ class Choice:
     schedule: str = ""
     origin: str = ""
     before: dt.datetime | None = None
+    """The latest time at which the backup may have begun."""
+    at: dt.datetime | None = None
+    """The backup has no data that was written after this time."""
     claims: ClaimSet = field(default_factory=ClaimSet)
     only_files: bool = False
     min_sequence: int = 0
@@ -32,6 +36,7 @@ class Choice:
             and self.schedule in ("", backup.schedule)
             and self.origin in ("", backup.origin)
             and (self.before is None or backup.time <= self.before)
+            and (self.at is None or max(backup.time, backup.until or backup.time) <= self.at)
             and bool(backup.claims or not self.only_files)
             and self.claims.is_covered_by(backup.claims)
         )
@@ -44,13 +49,14 @@ def choose(backups: Sequence[Backup], choice: Choice, own_origin: str = "") -> B
     If the schedule of the namespace with the UID `own_origin` has a good backup, other clusters' copies do not count.
     """
     matching = [entry for entry in backups if choice.matches(entry)]
-    if not (choice.backup or choice.origin or choice.before):
+    if choice.at and not choice.backup:
+        matching = _latest_at(backups, choice, own_origin)
+    elif not (choice.backup or choice.origin or choice.before):
         generations = {entry.schedule: entry.generation for entry in sorted(backups, key=_generation) if entry.is_good}
         matching = [
             entry for entry in matching if entry.generation == generations[entry.schedule] or not entry.sequence
         ]
-        if any(entry.schedule and entry.origin == own_origin for entry in matching):
-            matching = [entry for entry in matching if entry.origin == own_origin or entry.generation]
+        matching = _without_copies(matching, own_origin)
     if not matching:
         raise BackupError(f"there is no matching backup {choice.backup}".strip(), reason=Reason.NO_BACKUP)
     views = [_files_of(entry, choice.claims) if choice.only_files else entry for entry in matching]
@@ -69,6 +75,29 @@ def choose(backups: Sequence[Backup], choice: Choice, own_origin: str = "") -> B
         )
         raise BackupError(why, reason=Reason.OUTDATED)
     return chosen
+
+
+def _without_copies(backups: list[Backup], own_origin: str) -> list[Backup]:
+    if any(entry.schedule and entry.origin == own_origin for entry in backups):
+        return [entry for entry in backups if entry.origin == own_origin or entry.generation]
+    return backups
+
+
+def _latest_at(backups: Sequence[Backup], choice: Choice, own_origin: str) -> list[Backup]:
+    """Return the matching backups, of each schedule only the one that ends last. Raises BackupError."""
+    usable = backups if choice.origin else restorable(backups)
+    if not (matching := _without_copies(list(filter(choice.matches, usable)), own_origin)):
+        later = filter(replace(choice, at=None).matches, usable)
+        if choice.at and (first := min(later, key=_end, default=None)):
+            why = f"no backup is as old as {format_time(choice.at)}"
+            advice = f"The oldest one is {first.name}, which has the data of {format_time(first.end)}."
+            raise BackupError(why, advice, Reason.NO_BACKUP)
+    last = {entry.schedule: entry for entry in sorted(matching, key=_end)}
+    return [entry for entry in matching if not entry.schedule or entry is last[entry.schedule]]
+
+
+def _end(backup: Backup) -> dt.datetime:
+    return backup.end
 
 
 def _began_with(copy: Backup, original: Backup) -> bool:

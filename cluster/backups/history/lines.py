@@ -40,6 +40,8 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     time: Time
     """When the copy began. The backup has all data that was written before."""
+    until: Time | None = None
+    """The backup has no data that was written later. None only until its files have been read."""
     consistency: Consistency
     origin: str
     schedule: str = ""
@@ -53,6 +55,8 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
     follows: Time | None = None
     """The time of the latest backup without a sequence number that the repository had."""
     generation: int = 0
+    superseded: bool = False
+    """Whether the repository had a good backup of a higher generation. Hanse 0.3.0 does not record it."""
     parent: str = ""
     """The last good backup when this one was taken. It is in another line if this one begins a line."""
     unrelated: bool = False
@@ -68,6 +72,12 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_good(self) -> bool:
         return not (self.replaced or self.unrelated)
+
+    @property
+    def end(self) -> dt.datetime:
+        """`until` in whole seconds, rounded up. It is not before `time`, even if another clock has measured it."""
+        end = max(self.time, self.until or self.time)
+        return end + dt.timedelta(microseconds=-end.microsecond % 1_000_000)
 
     def contents_of(self, claim: str) -> Contents:
         return next((entry for entry in self.contents if entry.claim == claim), Contents(claim, UNKNOWN))
@@ -103,7 +113,24 @@ def numbered(backup: Backup, backups: Sequence[Backup], after: int = 0) -> Backu
     """Number a new backup. `after` is a number that was used, and whose backup may have been deleted."""
     sequence = 1 + max((after, *(entry.sequence for entry in backups)))
     follows = max((entry.time for entry in backups if not entry.sequence), default=None)
-    return msgspec.structs.replace(backup, sequence=sequence, follows=follows)
+    superseded = any(
+        entry.is_good and entry.schedule == backup.schedule and entry.generation > backup.generation
+        for entry in backups
+    )
+    return msgspec.structs.replace(backup, sequence=sequence, follows=follows, superseded=superseded)
+
+
+def restorable(backups: Sequence[Backup]) -> list[Backup]:
+    """Return the good backups, except those that a cut-off origin wrote after a higher generation had begun."""
+    found: list[Backup] = []
+    highest: dict[str, int] = {}
+    for entry in backups:
+        # An older release records no generation, so its later backups may belong to a later period.
+        is_behind = bool(entry.sequence) and entry.generation < highest.get(entry.schedule, 0)
+        if entry.is_good and not (entry.superseded or is_behind):
+            found.append(entry)
+            highest[entry.schedule] = max(entry.generation, highest.get(entry.schedule, 0))
+    return found
 
 
 def last_of_lines(backups: Sequence[Backup], schedule: str) -> dict[str, Backup]:

@@ -42,6 +42,8 @@ class Copy(msgspec.Struct, frozen=True):
     """The same wherever the copy has been sent or shared."""
     time: Time
     """When it was taken, on the clock of that node. It has all that was written before."""
+    space_percent: int = 0
+    """Set if it is expendable."""
 
 
 class Taken(msgspec.Struct, frozen=True):
@@ -176,16 +178,28 @@ class InstantCopies:
             raise BackupError(f"claim {claim} is on node {source.node}, and claim {to_claim} on node {target.node}")
         await self._request("PUT", target.path(name), dict, source=source.name)
 
+    async def make_expendable(self, claim: str, name: str, space_percent: int) -> None:
+        """Let the kubelet delete the copy when space is short, or all copies exceed this share of the claim's size."""
+        await self._request(
+            "PUT", (await self._volume(claim)).path(name, "expendable"), dict, percent=str(space_percent)
+        )
+
     async def drop(self, claim: str, name: str) -> None:
         await self._request("DELETE", (await self._volume(claim)).path(name), dict)
 
-    async def prune(self, claims: Iterable[str], prefix: str, keep: Collection[str] = ()) -> None:
-        """Delete the copies whose names begin with `prefix`, except for those in `keep`."""
+    async def prune(
+        self, claims: Iterable[str], prefix: str, keep: Collection[str] = (), points: Collection[str] = ()
+    ) -> None:
+        """Delete the copies whose names begin with `prefix`, except for those in `keep` and the expendable `points`."""
 
         async def prune_claim(claim: str) -> None:
             volume = await self._volume(claim)
             for copy in (await self._request("GET", volume.path(), _Copies)).copies:
-                if copy.name.startswith(prefix) and copy.name not in keep:
+                if (
+                    copy.name.startswith(prefix)
+                    and copy.name not in keep
+                    and not (copy.space_percent and copy.name in points)
+                ):
                     await self._request("DELETE", volume.path(copy.name), dict)
 
         await for_each(claims, prune_claim)

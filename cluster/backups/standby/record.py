@@ -2,8 +2,9 @@
 
 import datetime as dt
 import hashlib
+import lzma
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Literal
 
 import msgspec
@@ -14,6 +15,7 @@ from cluster.backups.expected_pods import MAX_PODS
 from cluster.backups.history.contents import Contents, contents_of
 from cluster.backups.history.lines import Time
 from cluster.backups.kinds import CLAIMS, EXCLUDE, GROUP
+from cluster.backups.validation import fault_in_summary
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_micro_time
@@ -24,6 +26,7 @@ FORMER_COPY = f"{GROUP}/former-copy"
 """Annotation of a standby's claim that the record is about to leave out: the record of its copy."""
 _NAME_LENGTH = 220
 _COPY_NAME = re.compile(r"[a-z0-9][a-z0-9-]{0,99}")
+_MAX_SERIES, _MAX_SERIES_BYTES = 64, 32 * 2**20
 _RUNNING_BACKUPS = 2
 """So many backups can have begun before a copy without being known to its writer."""
 
@@ -88,6 +91,12 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
     earlier_copies: dict[str, EarlierCopy] = {}
     renamed: tuple[str, ...] = ()
     """The claims whose copy is in the claim with the second name."""
+    until: Time | None = None
+    """On the federation's clock. The copy has nothing that was written later. Hanse 0.3.0 does not record it."""
+    backup: str = ""
+    """The name of the backup `sequence`."""
+    sent_bytes: int = 0
+    """What this update and all earlier ones have sent."""
 
     def encode(self) -> bytes:
         content = msgspec.to_builtins(self, enc_hook=format_micro_time)  # for the datetime class of virtual time
@@ -107,10 +116,14 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
 
     def part(self, claim: str) -> "StandbyCopy":
         """Return the copy of one claim."""
+        return msgspec.structs.replace(self.only([claim]), pods=())
+
+    def only(self, claims: Collection[str]) -> "StandbyCopy":
+        """Return the copy of some claims, without the Secrets."""
         fields = ("claims", "contents", "volumes", "earlier", "earlier_copies")
-        own = {field: {claim: getattr(self, field)[claim]} if claim in getattr(self, field) else {} for field in fields}
-        renamed = (claim,) if claim in self.renamed else ()
-        return msgspec.structs.replace(self, **own, renamed=renamed, secrets=(), pods=())
+        own = {field: {key: value for key, value in getattr(self, field).items() if key in claims} for field in fields}
+        renamed = tuple(claim for claim in self.renamed if claim in claims)
+        return msgspec.structs.replace(self, **own, renamed=renamed, secrets=())
 
     def with_earlier(self, part: "StandbyCopy") -> "StandbyCopy":
         """Return the copy with a claim of an earlier one."""
@@ -152,12 +165,33 @@ def decode_copy(content: bytes, location: str) -> StandbyCopy:
     return copy
 
 
+def encode_series(points: Sequence[StandbyCopy]) -> bytes:
+    """The records differ little, so they compress well."""
+    return lzma.compress(b"\n".join(point.encode() for point in points), preset=1)
+
+
+def decode_series(content: bytes, location: str) -> list[StandbyCopy]:
+    """Raises BackupError."""
+    try:
+        text = lzma.LZMADecompressor(memlimit=_MAX_SERIES_BYTES).decompress(content, _MAX_SERIES_BYTES)
+    except lzma.LZMAError as error:
+        raise BackupError(f"cannot read the recovery points in {location}: {error}") from error
+    return [decode_copy(line, f"a recovery point in {location}") for line in text.splitlines()[-_MAX_SERIES:]]
+
+
 def _problems(copy: StandbyCopy) -> Iterator[str]:
     names = copy.claims.keys()
     if not names == copy.contents.keys() == copy.volumes.keys() or len(set(copy.volumes.values())) < len(names):
         yield "each claim needs its contents and a volume of its own"
     if copy.earlier.keys() != copy.earlier_copies.keys() or not names >= {*copy.earlier, *copy.renamed}:
         yield "it has details of an unknown claim"
+    if fault := fault_in_summary(
+        names=filter(None, [copy.backup]),
+        origins=[copy.origin],
+        times=filter(None, (copy.time, copy.until, copy.backup_time)),
+        numbers=[copy.sent_bytes],
+    ):
+        yield fault
     if len(copy.pods) > MAX_PODS:
         yield f"it has more than {MAX_PODS} Pods"
     for entry in (EarlierCopy(copy.name, copy.sequence), *copy.earlier_copies.values()):

@@ -8,8 +8,10 @@ have, so writing it completes an update. Every method can be repeated, and raise
 import asyncio
 import base64
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
+from typing import TypeVar
 
 from cluster.api.resources import SECRETS
 from cluster.api.storage.claims import is_bound_to
@@ -21,6 +23,7 @@ from cluster.backups.instant.copies import InstantCopies
 from cluster.backups.kinds import CLAIMS, RETAINED, RETAINED_REASON, RETAINED_SINCE
 from cluster.backups.layout import Site, Storage, possible_nodes
 from cluster.backups.objects import cleaned
+from cluster.backups.owners import return_to_owners
 from cluster.backups.saved_secrets import restore_secret
 from cluster.backups.selection import list_all
 from cluster.backups.standby.arrangement import arrange, at_its_best
@@ -29,6 +32,8 @@ from cluster.backups.standby.record import (
     STANDBY,
     StandbyCopy,
     decode_copy,
+    decode_series,
+    encode_series,
     standby_metadata,
     standby_name,
 )
@@ -43,6 +48,9 @@ from cluster.machinery.timestamps import format_time
 
 _WAIT_SECONDS, _KUBELET_SECONDS = 60, 10
 _CLONE_ATTEMPTS = 3
+_RECORD, _SERIES, _STAGED = "record", "points", "staged-"
+"""The keys of the Secret."""
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,23 +88,56 @@ class StandbyStorage:
             return secret
         return None
 
-    async def read(self) -> StandbyCopy | None:
-        """Return the record, without checking that the copy still exists."""
-        if (secret := await self._record()) is None:
+    async def exists(self) -> bool:
+        return await self._record() is not None or bool(await self.claims())
+
+    async def _read(self, key: str, decode: Callable[[bytes, str], T]) -> T | None:
+        if (secret := await self._record()) is None or key not in (secret.get("data") or {}):
             return None
         try:
-            return decode_copy(
-                base64.b64decode((secret.get("data") or {}).get("record", "")), f"Secret {name_of(secret)}"
-            )
+            return decode(base64.b64decode(secret["data"][key]), f"Secret {name_of(secret)}")
         except BackupError as error:
             raise BackupError(
                 error.why.rstrip("."), "If you delete the Secret, the standby gets a new copy."
             ) from error
 
-    async def write(self, copy: StandbyCopy) -> None:
-        data = {"record": base64.b64encode(copy.encode()).decode()}
+    async def read(self) -> StandbyCopy | None:
+        """Return the record, without checking that the copy still exists."""
+        return await self._read(_RECORD, decode_copy)
+
+    async def series(self) -> list[StandbyCopy]:
+        """Return the recovery points before that copy, oldest first. A kubelet may have deleted some."""
+        return await self._read(_SERIES, decode_series) or []
+
+    async def existing(self, points: Sequence[StandbyCopy]) -> list[StandbyCopy]:
+        """Return those of these recovery points that the standby's claims still have."""
+        holders = {claim["spec"].get("volumeName"): name for name, claim in (await self.claims()).items()}
+        volumes = sorted({volume for point in points for volume in point.volumes.values()} & holders.keys())
+        names = dict(zip(volumes, await for_each(map(holders.__getitem__, volumes), self.copies.names), strict=True))
+        return [
+            point
+            for point in points
+            if all(point.copy_of(claim) in names.get(volume, ()) for claim, volume in point.volumes.items())
+        ]
+
+    async def staged(self, restore: str) -> StandbyCopy | None:
+        """Return the record of the claims that `write_staged` has named for this restore."""
+        return await self._read(_STAGED + restore, decode_copy)
+
+    async def write(self, copy: StandbyCopy, series: Sequence[StandbyCopy] | None = None) -> None:
+        """Without `series`, the recovery points stay as they are."""
+        points = {} if series is None else {_SERIES: encode_series(series)}
+        await self._write({_RECORD: copy.encode(), **points}, [_SERIES])
+
+    async def write_staged(self, restore: str, copy: StandbyCopy) -> None:
+        """Record claims that have a recovery point's files, and are about to become the application's."""
+        await self._write({_STAGED + restore: copy.encode()}, [_RECORD, _SERIES])
+
+    async def _write(self, values: Mapping[str, bytes], kept: Sequence[str]) -> None:
+        data = {key: base64.b64encode(value).decode() for key, value in values.items()}
         if secret := await self._record():
-            await self.client.update(SECRETS, {**secret, "data": data})
+            earlier = {key: value for key, value in (secret.get("data") or {}).items() if key in kept}
+            await self.client.update(SECRETS, {**secret, "data": earlier | data})
         else:
             metadata = standby_metadata(standby_name(self.schedule), self.namespace, self.schedule)
             await self.client.create(SECRETS, {"metadata": metadata, "data": data})
@@ -199,6 +240,7 @@ class StandbyStorage:
 
         await for_each(old, make_room)
         await for_each(copy.claims, promote_claim)
+        await return_to_owners(client, namespace, (claim for claim in old if name_of(claim) in copy.claims))
         for secret in copy.secrets:
             await restore_secret(client, namespace, secret, report, replace=True)
 
@@ -217,22 +259,26 @@ class StandbyStorage:
         await set_aside(self.client, claim, why, _WAIT_SECONDS, to)
 
 
-async def read_copy(client: ApiClient, namespace: str, schedule: str) -> StandbyCopy | None:
-    """Return the record of the warm standby's last complete copy, if this cluster has one."""
-    return await StandbyStorage(client, namespace, schedule).read()
+async def read_copy(client: ApiClient, namespace: str, schedule: str, name: str = "") -> StandbyCopy | None:
+    """Return the record of the warm standby's last complete copy or of a recovery point, if this cluster has it."""
+    storage = StandbyStorage(client, namespace, schedule)
+    if (copy := await storage.read()) is None or name in ("", copy.name):
+        return copy
+    return next((point for point in await storage.series() if point.name == name), None)
 
 
-async def clone_copy(client: ApiClient, namespace: str, schedule: str, into: str) -> StandbyCopy | None:
-    """Create the application's claims in the namespace `into`, with the files of the last complete copy, if any."""
+async def clone_copy(client: ApiClient, namespace: str, schedule: str, into: str, name: str = "") -> StandbyCopy | None:
+    """Create the application's claims in the namespace `into`, with the files of the copy that `read_copy` finds."""
     storage = StandbyStorage(client, namespace, schedule)
     for _ in range(_CLONE_ATTEMPTS - 1):
         with contextlib.suppress(BackupError, NotFound):  # an update may have replaced the copy meanwhile
-            return await _clone(storage, into)
-    return await _clone(storage, into)
+            return await _clone(storage, into, name)
+    return await _clone(storage, into, name)
 
 
-async def _clone(storage: StandbyStorage, into: str) -> StandbyCopy | None:
-    if (copy := await storage.read()) is None:
+async def _clone(storage: StandbyStorage, into: str, point: str) -> StandbyCopy | None:
+    read = partial(read_copy, storage.client, storage.namespace, storage.schedule, point)
+    if (copy := await read()) is None:
         return None
     if why := await storage.why_unusable(copy):
         raise BackupError(f"the application cannot start from the standby's copy: {why}")
@@ -241,7 +287,7 @@ async def _clone(storage: StandbyStorage, into: str) -> StandbyCopy | None:
         raise BackupError("the record of the standby's copy names a volume that is not the standby's")
     manifests = copy.claims
     await for_each(holders, lambda name: _create_beside(storage, holders[name], cleaned(manifests[name], into)))
-    if (copy := await storage.read()) is None:
+    if (copy := await read()) is None:
         return None
     if copy.volumes != volumes:
         raise BackupError("the standby's claims have changed during the drill")

@@ -16,7 +16,9 @@ from cluster.backups.errors import BackupError, Reason
 from cluster.backups.kinds import DRILLS, RESTORES, SCHEDULES, SESSION
 from cluster.backups.schedules import is_active, refused_objects
 from cluster.backups.session import EXCLUSIVE, LEASE_SECONDS, end_abandoned
+from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
+from cluster.client.rest import ApiClient
 from cluster.client.served_kinds import ServedKinds
 from cluster.clock import monotonic
 from cluster.controller_manager.backups.drill_run import DrillRun, clean_up, keep_drill
@@ -45,8 +47,22 @@ Work = Callable[[], Coroutine[None, None, None]]
 
 
 class BackupController:
+    """In Hanse's controller manager, it also stands in for a federation that no longer confirms the fences."""
+
     def __init__(self, context: Context) -> None:
-        self._client, self._events = context.client, context.events("backup-controller")
+        self._client, self._runs = context.client, BackupRuns(context.client, context.events("backup-controller"))
+
+    async def run(self) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._runs.run())
+            tasks.create_task(restart_on_error("fencing", lambda: StandIn(self._client).run()))
+
+
+class BackupRuns:
+    """It uses only the API, so a federation also runs it for the members that Hanse did not create."""
+
+    def __init__(self, client: ApiClient, events: EventRecorder) -> None:
+        self._client, self._events = client, events
         self._changed = asyncio.Event()
         self._shares, self._cleanups = Shares(), Slots(limits.BACKUP_CLEANUPS, 32)
         self._kinds = ServedKinds(self._client, tuple(_RUNS), self._notify, statuses=True)
@@ -68,7 +84,6 @@ class BackupController:
             tasks.create_task(self._kinds.run())
             tasks.create_task(self._leases.run())
             tasks.create_task(self._namespaces.run())
-            tasks.create_task(restart_on_error("fencing", lambda: StandIn(self._client).run()))
             while True:
                 await self._changed.wait()
                 self._changed.clear()

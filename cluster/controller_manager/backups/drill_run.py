@@ -4,9 +4,9 @@ import asyncio
 import contextlib
 from collections.abc import Collection
 
-from cluster.api.resources import Resource
-from cluster.backups.drills.isolation import namespace_name
-from cluster.backups.drills.namespace import delete_namespace
+from cluster.api.resources import NAMESPACES, Resource
+from cluster.backups.drills.isolation import kept_until, namespace_name
+from cluster.backups.drills.namespace import create_namespace, delete_namespace
 from cluster.backups.drills.recovery import Recovery
 from cluster.backups.drills.schedule import FAILED, PASSED, drill_for, due_time, failure_of, is_overdue
 from cluster.backups.errors import BackupError
@@ -14,7 +14,7 @@ from cluster.backups.history.contents import ClaimSet
 from cluster.backups.kinds import DRILLS, SCHEDULES
 from cluster.client.events import EventRecorder
 from cluster.client.metrics import Gauge
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.controller_manager.backups.runs import MESSAGE_LENGTH, Run, Shares
 from cluster.machinery.objects import Object, key_of, name_of
@@ -23,6 +23,8 @@ from cluster.machinery.timestamps import format_time, parse_time
 from cluster.wording import printable
 
 _CLOCK_SECONDS, _BACKUP_SECONDS, _CLEANUP_SECONDS = 60, 5, 1
+_PREVIEW_SECONDS = 10
+"""How soon a change of a preview's end is noticed."""
 _LABELS = ("namespace", "drill")
 
 DRILL_FAILED = Gauge("hanse_drill_failed", "1 if the last run of a Drill failed.", _LABELS)
@@ -84,11 +86,13 @@ class DrillRun(Run):
             await self._set_status(phase="Running", message=None, startTime=format_time(utc_now()))
             try:
                 repository = await self._repository()
-                recovery = await Recovery(self._client, self._object, repository, self._report, self._show).run()
+                temporary = name_of(await create_namespace(self._client, self._namespace))
+                drill = Recovery(
+                    self._client, self._namespace, self._object["spec"], repository, self._report, self._show
+                )
+                recovery = await drill.run(temporary)
             except (BackupError, ApiError) as error:
                 await self._finish(error)
-            except (KeyError, TypeError, AttributeError, ValueError) as error:  # another cluster writes the backup
-                await self._finish(BackupError(f"an object of the application is malformed: {error!r}"))
             else:
                 await self._finish(None, lastRecovery=recovery)
 
@@ -131,7 +135,18 @@ async def keep_drill(client: ApiClient, schedule: Object) -> None:
 
 
 async def clean_up(client: ApiClient, namespace: Object, in_use: Collection[str]) -> None:
-    """Delete a drill's namespace once no run of this process uses it. That also covers the runs of a killed one."""
+    """
+    Delete a drill's namespace once no run of this process uses it, and a preview's when its time has come.
+
+    That also covers the runs of a killed process.
+    """
+    while (until := kept_until(namespace)) is not None:
+        await asyncio.sleep(min(max(0, (until - utc_now()).total_seconds()), _PREVIEW_SECONDS))
+        live = await get_or_none(client, NAMESPACES, name_of(namespace))
+        if live is None or live["metadata"]["uid"] != namespace["metadata"]["uid"]:
+            return
+        if (kept_until(namespace := live) or until) <= utc_now():
+            break
     while name_of(namespace) in in_use:  # noqa: ASYNC110 - it ends with the run, however that ends
         await asyncio.sleep(_CLEANUP_SECONDS)
     await delete_namespace(client, namespace)

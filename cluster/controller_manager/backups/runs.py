@@ -8,7 +8,7 @@ from cluster.backups.backup import WARNING
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.choice import Choice
 from cluster.backups.history.contents import ClaimSet, contents_of, is_lost
-from cluster.backups.history.lines import Backup, CurrentLine, current_line
+from cluster.backups.history.lines import Backup, CurrentLine, current_line, restorable
 from cluster.backups.kinds import CLAIMS, RESTORING, RETAINED
 from cluster.backups.repository import Repository, declared_repository
 from cluster.backups.restore import (
@@ -40,6 +40,7 @@ _RUNNING = 32
 """The most backups, and the most restores, of all namespaces together."""
 _RUNNING_DRILLS = 4
 """Each runs a second copy of an application."""
+_NEWEST_LISTED, _OLDER_LISTED = 50, 50
 
 
 class Shares:
@@ -223,6 +224,19 @@ def summary(backup: Backup, claims: Iterable[str]) -> Object:
         "earlier": {entry.claim: format_time(entry.time) for entry in earlier} or None,
         "earlierBackup": earlier[-1].backup if earlier else None,
     }
+
+
+def history_summary(backups: Sequence[Backup], schedule: str) -> Object:
+    """Return the fields of a BackupSchedule's status that list its restorable backups. `backups` are in order."""
+    found = [entry for entry in restorable(backups) if entry.schedule == schedule]
+    older, newest = found[:-_NEWEST_LISTED], found[-_NEWEST_LISTED:]
+    if len(older) > _OLDER_LISTED:
+        older = [older[number * len(older) // _OLDER_LISTED] for number in range(_OLDER_LISTED)]
+    listed = [
+        {"name": entry.name, "time": format_time(entry.time), "until": format_time(entry.end), "bytes": entry.bytes}
+        for entry in (*older, *newest)
+    ]
+    return {"backups": listed, "backupCount": len(found)}
 
 
 def line_summary(line: CurrentLine | None) -> Object | None:

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import datetime as dt
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from cluster.api.resources import NAMESPACES, PODS
@@ -12,16 +12,29 @@ from cluster.backups.catalog import check, prune
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import ClaimSet, is_retained
 from cluster.backups.history.continuity import Break, describe_breaks, visible_breaks, without_backup
-from cluster.backups.history.lines import Consistency
-from cluster.backups.kinds import CLAIMS, EXCLUDE, RESTORES, SESSION, WORKLOADS, kind_of
+from cluster.backups.history.lines import Backup, Consistency
+from cluster.backups.kinds import (
+    CLAIMS,
+    EXCLUDE,
+    OWN_ORIGIN,
+    RESTORES,
+    RETENTION_SCOPE,
+    SESSION,
+    WHOLE_HISTORY,
+    WORKLOADS,
+    kind_of,
+)
 from cluster.backups.moving import as_moved
 from cluster.backups.objects import is_generated
+from cluster.backups.repository import Bucket
 from cluster.backups.schedules import (
     CONTINUOUS,
     CURRENT,
     INSTANT,
     INTACT,
     READY,
+    RETENTION_COMPLETE,
+    VERSIONS_PROTECTED,
     failure_of,
     is_overdue,
     last_backup_time,
@@ -32,15 +45,25 @@ from cluster.backups.selection import list_all, selected
 from cluster.backups.session import open_session
 from cluster.backups.volumes import Volumes
 from cluster.backups.workloads import is_scaled_away, replica_claims
+from cluster.bucket_versions.protection import Protection, Verdict, check_protection
 from cluster.client.metrics import Gauge
 from cluster.clock import utc_now
-from cluster.controller_manager.backups.runs import FIRST_RETRY, LAST_RETRY, MESSAGE_LENGTH, Run, line_summary, summary
+from cluster.controller_manager.backups.runs import (
+    FIRST_RETRY,
+    LAST_RETRY,
+    MESSAGE_LENGTH,
+    Run,
+    history_summary,
+    line_summary,
+    summary,
+)
 from cluster.controller_manager.conditions import with_condition
 from cluster.controller_manager.pods import condition
 from cluster.machinery.labels import selector_of
-from cluster.machinery.objects import Object, labels_of, name_of
+from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
+from cluster.wording import pluralize
 
 _HOUR, _DAY = 3600.0, 86400.0
 _WATCH_SECONDS = 20
@@ -48,6 +71,7 @@ _QUIET_SECONDS, _QUIET_CHECKS = 5, 12
 """A StatefulSet creates its claims one after another, and one backup is to have them all."""
 _ARRIVAL_SECONDS, _ARRIVAL_CHECKS = 2, 10
 _LABELS = ("namespace", "schedule")
+_MAX_LISTED = 500
 _RESULTS = ("lastBackup", "unrelatedBackup")
 
 FAILED = Gauge("hanse_backup_failed", "1 if the last attempt of a BackupSchedule failed.", _LABELS)
@@ -61,6 +85,7 @@ class ScheduleRun(Run):
     _retry = FIRST_RETRY
     _checked: str | None = None
     """Like status.lastCheckTime, which is dropped until an upgrade has updated the CRD."""
+    _protection_checked: str | None = None
     _examined: set[str] | None = None
     """The differences between the claims and the last backup that have been acted on."""
 
@@ -116,6 +141,8 @@ class ScheduleRun(Run):
                 continue
             if self._is_check_due():
                 await self._check_repository()
+            elif self._is_protection_due():
+                await self._set_conditions(*await self._check_protection())
             elif seconds > 0:
                 await asyncio.sleep(min(seconds, _WATCH_SECONDS))  # the clock can be set meanwhile
                 if seconds > _WATCH_SECONDS and await self._have_claims_changed(await self._watch_claims()):
@@ -130,7 +157,8 @@ class ScheduleRun(Run):
         try:
             await self._wait_for_restores()
             async with self._shares.backup(self._namespace):
-                request = await self._request()
+                request, scope = await self._request(), await self._retention_scope()
+                request = replace(request, whole_history=scope == WHOLE_HISTORY)
                 taken = await back_up(
                     self._client, replace(request, retention={}) if is_extra else request, self._report
                 )
@@ -142,7 +170,12 @@ class ScheduleRun(Run):
                 await self._fail(error)
         else:
             self._retry = FIRST_RETRY
-            await self._succeed(taken)
+            await self._succeed(taken, None if is_extra or request.final else scope)
+
+    async def _retention_scope(self) -> str:
+        """A change of the annotation does not begin a new run."""
+        schedule = await self._client.get(self._kind, self._name, namespace=self._namespace)
+        return annotations_of(schedule).get(RETENTION_SCOPE, "")
 
     async def _fail(self, error: Exception) -> None:
         await self._set_conditions(self._ready(error), lastScheduleTime=format_time(utc_now()))
@@ -150,18 +183,28 @@ class ScheduleRun(Run):
         await asyncio.sleep(min(self._retry, LAST_RETRY))
         self._retry = min(2 * self._retry, _HOUR)
 
-    async def _succeed(self, taken: Taken) -> None:
+    async def _succeed(self, taken: Taken, scope: str | None) -> None:
+        """`scope` is None if retention was not applied."""
         backup, unrelated = taken.backup, taken.unrelated
-        fields = {"unrelatedBackup": unrelated and summary(unrelated, unrelated.claims)}
+        fields: Object = {"unrelatedBackup": unrelated and summary(unrelated, unrelated.claims)}
         fields |= {"lastBackup": summary(backup, backup.claims)} if backup.is_good else {}
+        entries = []
+        if scope is not None and (taken.spared or scope or condition(self._object, RETENTION_COMPLETE)):
+            fields["wouldExpire"] = [entry.name for entry in taken.spared[:_MAX_LISTED]] or None
+            entries.append(_retention(taken.spared, scope))
+        if taken.is_only and (last := self._status.get("lastBackup")):
+            fields["lastCheckTime"] = self._checked = format_time(utc_now())  # a check would find nothing wrong
+            entries.append(_emptied(last, self._spec["repository"]["url"]))
         await self._set_conditions(
             self._ready(None),
+            *entries,
             _continuous(taken.breaks, fields.get("lastBackup") or {"name": backup.parent}),
             _current(taken),
             *([] if self._spec.get("consistency") else [_instant(taken)]),
             consistency=backup.consistency,
             lastScheduleTime=format_time(utc_now()),
             currentLine=line_summary(taken.current),
+            **history_summary(taken.backups, self._name),
             **fields,
         )
 
@@ -267,7 +310,28 @@ class ScheduleRun(Run):
             else:
                 entry = _condition(INTACT, reason, f"The repository could not be checked or pruned: {error}")
         self._checked = format_time(utc_now())
-        await self._set_conditions(entry, lastCheckTime=self._checked, lastPruneTime=pruned)
+        protection = await self._check_protection()
+        await self._set_conditions(entry, *protection, lastCheckTime=self._checked, lastPruneTime=pruned)
+
+    def _is_protection_due(self) -> bool:
+        """It is checked with the repository, and more often until the bucket's owner has protected the versions."""
+        is_protected = (condition(self._object, VERSIONS_PROTECTED) or {}).get("status") == "True"
+        is_checked = "lastCheckTime" in self._status and self._spec["repository"]["url"].startswith("s3:")
+        return is_checked and not is_protected and _has_passed(_HOUR, self._protection_checked)
+
+    async def _check_protection(self) -> list[Object]:
+        """Return the condition VersionsProtected, if the repository is in a bucket."""
+        self._protection_checked = format_time(utc_now())
+        try:
+            location = (await self._repository()).of(self._namespace).location
+            if not isinstance(location, Bucket):
+                return []
+            await self._shares.polls.wait(self._namespace)
+            found = await check_protection(location)
+        except (BackupError, ApiError) as error:
+            found = Protection.not_checked(str(error))
+        status = {Verdict.PROTECTED: "True", Verdict.NOT_CHECKED: "Unknown"}.get(found.verdict, "False")
+        return [_condition(VERSIONS_PROTECTED, found.verdict, found.message) | {"status": status}]
 
     async def _wait_for_restores(self) -> None:
         while True:
@@ -356,6 +420,24 @@ def _continuous(breaks: Mapping[str, Break], last_good: Object) -> Object:
         return _condition(CONTINUOUS, reason, f"{problem} Restore only those files, or {accept}.")
     problem = f"The last good backup is {last_good['name']}, and {describe_breaks(breaks)}."
     return _condition(CONTINUOUS, reason, f"{problem} Restore that backup, or {accept}.")
+
+
+def _retention(spared: Sequence[Backup], scope: str) -> Object:
+    choice = f"Set the annotation {RETENTION_SCOPE} to {WHOLE_HISTORY} to delete them, or to {OWN_ORIGIN} to keep them."
+    if scope not in ("", WHOLE_HISTORY, OWN_ORIGIN):
+        problem = f"The annotation {RETENTION_SCOPE} must be {WHOLE_HISTORY} or {OWN_ORIGIN}."
+        return _condition(RETENTION_COMPLETE, "InvalidScope", f"{problem} Backups of earlier origins are kept.")
+    if scope or not spared:
+        return _condition(RETENTION_COMPLETE, "OwnOrigin" if scope == OWN_ORIGIN else "Complete")
+    times = [entry.time for entry in spared]
+    which = f"{pluralize(len(spared), 'backup')} of earlier origins, from {min(times):%F} to {max(times):%F}"
+    return _condition(RETENTION_COMPLETE, "NeedsConsent", f"No rule keeps {which}; see status.wouldExpire. {choice}")
+
+
+def _emptied(last: Object, url: str) -> Object:
+    problem = f"All earlier backups have disappeared from the repository. The last one was from {last['time']}."
+    advice = " If the bucket keeps versions, `provision backup rewind` restores them." * url.startswith("s3:")
+    return _condition(INTACT, "Emptied", problem + advice)
 
 
 def _instant(taken: Taken) -> Object:

@@ -5,6 +5,7 @@ The API of the instant copies of Btrfs volumes, below /hanse. Its client is clus
     GET    volumes/NAME/copies                            {"copies": [{"name": …, "id": …, "time": …}]}
     PUT    volumes/NAME/copies/COPY?source=NAME           share another volume's copy
     PUT    volumes/NAME/copies/COPY/activate?replace=yes  423 if a pod uses the volume, 412 if it has files
+    PUT    volumes/NAME/copies/COPY/expendable?percent=N  keep it while all copies hold N % of the volume's size
     DELETE volumes/NAME/copies/COPY
     GET    volumes/NAME/copies/COPY/send?base=COPY        a WebSocket, see cluster/backups/instant/streams.py
     GET    volumes/NAME/copies/COPY/receive?base=COPY     the same
@@ -55,6 +56,8 @@ async def answer(volumes: BtrfsVolumes, request: web.BaseRequest, parts: list[st
             work = partial(store.share, _volume(query.get("source", "")), _copy(name), _volume(volume))
         case "PUT", ["volumes", volume, "copies", name, "activate"]:
             work = partial(volumes.activate, _volume(volume), _copy(name), replace=query.get("replace") == "yes")
+        case "PUT", ["volumes", volume, "copies", name, "expendable"]:
+            work = partial(store.make_expendable, _volume(volume), _copy(name), _percent(query.get("percent", "")))
         case "DELETE", ["volumes", volume, "copies", name]:
             work = partial(store.drop, _volume(volume), _copy(name))
         case "GET", ["volumes", volume, "copies", name, "send" | "receive" as direction]:
@@ -147,6 +150,12 @@ def _copy(name: str) -> str:
     if not COPY_NAME.fullmatch(name):
         raise web.HTTPBadRequest(text="the name of a copy must be at most 100 lowercase letters, digits and hyphens\n")
     return name
+
+
+def _percent(text: str) -> int:
+    if not re.fullmatch(r"[1-9][0-9]{0,2}", text):
+        raise web.HTTPBadRequest(text="percent must be a number from 1 to 999\n")
+    return int(text)
 
 
 def _json(document: object, status: int = HTTPStatus.OK) -> web.Response:

@@ -151,6 +151,9 @@ spec:
             properties:
               phase: {type: string, enum: [Pending, Ready, Suspect, Unreachable, Leaving]}
               kubernetesVersion: {type: string}
+              upstream:
+                type: boolean
+                description: The member is another distribution than Hanse, so the federation or its agent takes its backups.
               region: {type: string}
               zones: {type: array, items: {type: string}}
               lastProbeTime: {type: string, format: date-time}

@@ -1,4 +1,4 @@
-# One move, failover, restore or declaration of an application's data.
+# One move, failover, restore, preview or declaration of an application's data.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: dataoperations.federation.hanse.io}
@@ -40,17 +40,24 @@ spec:
               message: schedule is required
             - rule: (self.type == 'Move') == has(self.move)
               message: move is required for a Move, and not allowed otherwise
-            - rule: has(self.to) || self.type in ['Failover', 'Restore']
+            - rule: has(self.to) || self.type in ['Failover', 'Restore', 'Preview']
               message: to is required
-            - rule: self.type == 'Restore' || !has(self.backup)
-              message: only a Restore can name a backup
+            - rule: self.type in ['Restore', 'Preview'] || !(has(self.backup) || has(self.at))
+              message: only a Restore or a Preview can name a backup or a time
+            - rule: "!(has(self.backup) && has(self.at))"
+              message: backup and at exclude each other
+            - rule: "!has(self.claims) || (self.type == 'Restore' && (has(self.backup) || has(self.at)))"
+              message: claims need a Restore with backup or at
+            - rule: (self.type == 'Preview') == has(self.keepSeconds)
+              message: keepSeconds is required for a Preview, and not allowed otherwise
             properties:
               type:
                 type: string
-                enum: [Move, Failover, Restore, Declare]
+                enum: [Move, Failover, Restore, Declare, Preview]
                 description: >-
                   A Move copies the files to another cluster. A Failover restores the newest backup after a loss, and a
-                  Restore does so on request. Declare starts the application on the claims that a cluster has.
+                  Restore does so on request. Declare starts the application on the claims that a cluster has. A Preview
+                  starts it a second time, from an earlier point and in an isolated namespace.
               schedule: {type: string, minLength: 1, maxLength: 253, description: The BackupSchedule that the application's policy names.}
               replaces:
                 type: array
@@ -62,6 +69,14 @@ spec:
               from: {type: string, maxLength: 253, description: The cluster that a Move leaves.}
               to: {type: string, minLength: 1, maxLength: 253, description: 'The cluster that gets the application. For a restore, the default is the best one.'}
               backup: {type: string, maxLength: 512, description: The backup to restore. The default is the newest of the current data.}
+              at: {type: string, format: date-time, description: Use the last copy or backup that has no write from after this time.}
+              claims:
+                type: array
+                minItems: 1
+                maxItems: 100
+                items: {type: string, maxLength: 253, pattern: '^[a-z0-9][a-z0-9.-]*$'}
+                description: Restore only these claims. The others keep their files.
+              keepSeconds: {type: integer, minimum: 60, maximum: 604800, description: How long the namespace of a Preview stays.}
               force:
                 type: boolean
                 description: Continue although writes will be lost, and although the application may still run in its cluster.
@@ -146,6 +161,15 @@ spec:
               lastContact: {type: string, format: date-time, description: When the application was last known to run in the source.}
               isSourceStopped: {type: boolean, description: Whether the application was seen to stop in the source.}
               finalBackup: {type: string, description: The backup that was taken after it stopped.}
+              finalCopy: {type: string, description: The standby's copy that was taken after it stopped.}
+              point: {type: object, x-kubernetes-preserve-unknown-fields: true, description: The copy or backup that `spec.at` has selected.}
+              preview:
+                type: object
+                description: Where a Preview runs in the cluster `to`.
+                required: [namespace, until]
+                properties:
+                  namespace: {type: string}
+                  until: {type: string, format: date-time, description: When the namespace is deleted.}
               backup: {type: object, x-kubernetes-preserve-unknown-fields: true, description: The backup that is restored.}
               generation: {type: integer, description: The highest generation of an origin in the repository.}
               restored:

@@ -50,6 +50,19 @@ spec:
                 maxLength: 512
                 pattern: '^(\.[A-Za-z_][A-Za-z0-9_-]*)+$'
                 description: Path of a PodTemplateSpec. It determines each replica's resource requests and dependencies.
+              stop:
+                type: object
+                description: >-
+                  The change that makes the operator stop the object's Pods and keep its claims, during a restore or a
+                  requested failover. The default sets the replicas to 0. Only the member's copy is changed.
+                required: [value]
+                properties:
+                  path: {type: string, maxLength: 512, pattern: '^(\.[A-Za-z_][A-Za-z0-9_-]*)+$', description: 'A field, such as .spec.pause.'}
+                  annotation: {type: string, minLength: 1, maxLength: 317, description: The key of an annotation.}
+                  value: {x-kubernetes-preserve-unknown-fields: true, description: 'A string, a boolean or an integer.'}
+                x-kubernetes-validations:
+                - rule: "has(self.path) != has(self.annotation)"
+                  message: stop must set either path or annotation
               memberOwned:
                 type: array
                 maxItems: 64

@@ -71,6 +71,11 @@ spec:
                 description: Field paths from the KindRule for the template's kind.
                 properties:
                   replicas: {type: string, maxLength: 512}
+                  stop:
+                    type: array
+                    description: The names in a field's path, and the value that stops the Pods.
+                    maxItems: 2
+                    items: {x-kubernetes-preserve-unknown-fields: true}
                   memberOwned:
                     type: array
                     maxItems: 64
@@ -307,6 +312,18 @@ spec:
                       contents: {type: object, additionalProperties: {type: string}, description: The identity of each claim in the copy.}
                       earlier: {type: object, additionalProperties: {type: string}, description: The time of each claim whose files are older.}
                       obstacle: {type: string, description: Why the application could not start from the copy now.}
+                      until: {type: string, format: date-time, description: The copy has no later write.}
+                  points:
+                    type: array
+                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
+                    description: The earlier copies and the backups that the application can go back to, oldest first.
+                  unlistedBackups: {type: integer, description: How many more backups the repository has.}
+                  images: {type: object, additionalProperties: {type: string}, description: The images of each workload.}
+                  imageChanges:
+                    type: array
+                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
+                    description: When a workload's images changed, and what they were before.
+                  imagesSince: {type: string, format: date-time, description: All later changes are listed.}
                   replicated: {type: array, items: {type: string}, description: The claims that the application replicates itself.}
                   replicas:
                     type: array
@@ -401,6 +418,9 @@ spec:
                       copyTime: {type: string, format: date-time, description: Set if the data began with the warm standby's copy.}
                       lostClaims: {type: array, items: {type: string}, description: Set if only these claims lack writes.}
                       isInPlace: {type: boolean, description: Whether the application stayed in its cluster.}
+                      replacedCopy: {type: string, description: "The standby's last copy of the earlier data, if updates may replace it."}
+                      requestedTime: {type: string, format: date-time, description: The time that a restore was asked to go back to.}
+                      undo: {type: string, description: The command that brings back the replaced data.}
                   dataIn: {type: string, maxLength: 1024, description: The last handled value of the annotation data-in.}
                   restoreIn: {type: string, maxLength: 1024, description: The last handled value of the annotation restore-in.}
                   rejected: {type: string, description: Why the last DataOperation had no effect.}
@@ -432,6 +452,7 @@ spec:
                       enum: [Background, Foreground, Orphan]
                       description: With Orphan, the copy stays in the cluster as an unmanaged object.
                     why: {type: string, maxLength: 253, enum: [Deleted, Missing, NotSelected, Evicted, Left]}
+                    isKept: {type: boolean, description: 'The deletion can be undone, so the cluster keeps the volumes.'}
                     since: {type: string, maxLength: 253, format: date-time}
                 description: Copies whose deletion has not been confirmed yet.
               overridesHash: {type: string, maxLength: 253}

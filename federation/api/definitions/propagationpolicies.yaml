@@ -505,6 +505,8 @@ spec:
                       maxAgeSeconds: {type: integer, minimum: 1, description: The objects do not start with an older backup.}
                       fencing: {type: boolean, description: The nodes of a cluster that is cut off stop the Pods before they start in
                         another. It needs a repository in S3.}
+                      keepDeletedSeconds: {type: integer, minimum: 0, maximum: 31536000, description: 'How long a deletion of the
+                        application can be undone. A new policy gets 604800, which is seven days. 0 keeps nothing.'}
                       objectives:
                         type: object
                         description: What a failover may cost. The status has the measured values, and a miss is notified.
@@ -533,6 +535,14 @@ spec:
                           intervalSeconds: {type: integer, minimum: 1, maximum: 86400, description: The time between two copies. The
                             default is 5.}
                           bytesPerSecond: {type: integer, minimum: 1024, description: Limits the bandwidth of the updates.}
+                          recoveryPoints:
+                            type: object
+                            description: The earlier copies that the standby keeps, so that the application can go back in time.
+                            properties:
+                              hours: {type: integer, minimum: 0, maximum: 168, description: 'How far back they reach. The default is
+                                24, and 0 keeps none.'}
+                              spacePercent: {type: integer, minimum: 1, maximum: 250, description: The oldest ones are deleted before
+                                all copies of a claim together hold more than this share of its size. The default is 150.}
                 x-kubernetes-validations:
                 - rule: "!has(self.data) || !(has(self.unreadySeconds) || has(self.gracePeriodSeconds) || self.purge == 'Never')"
                   message: 'data cannot be combined with unreadySeconds, gracePeriodSeconds or purge: Never, because only the loss of a

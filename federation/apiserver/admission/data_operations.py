@@ -6,10 +6,11 @@ The controller of DataOperations acts with the federation's credentials, so thei
 
 from collections.abc import Iterable
 
-from cluster.apiserver.admission.backup_authors import TO_REPLACE_DATA, Permission, missing_permission
+from cluster.apiserver.admission.backup_authors import missing_permission
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, refuse
 from cluster.backups.kinds import SCHEDULES
+from cluster.backups.permissions import TO_REPLACE_DATA, Permission
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PLACEMENTS, PROPAGATION_POLICIES

@@ -10,10 +10,11 @@ from dataclasses import dataclass, replace
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.apiserver.admission.backup_authors import TO_STOP_AND_BACK_UP, missing_permission
+from cluster.apiserver.admission.backup_authors import missing_permission
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, Attributes, refuse
 from cluster.backups.kinds import SCHEDULES
+from cluster.backups.permissions import TO_STOP_AND_BACK_UP
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.api import resources as own
@@ -21,7 +22,15 @@ from federation.api.refs import group_of
 from federation.apiserver.admission.annotations import annotation_of, set_annotation
 from federation.membership import agents
 from federation.placement.not_propagated import is_propagated_kind
-from federation.placement.tenancy.author_rights import AUTHORIZED, EVERY_KIND, FOR_TENANT, RBAC, AuthorRights, kind_name
+from federation.placement.tenancy.author_rights import (
+    AUTHORIZED,
+    EVERY_KIND,
+    FOR_TENANT,
+    RBAC,
+    UNDOING_DELETION,
+    AuthorRights,
+    kind_name,
+)
 
 _DEFINITIONS = resources.named("customresourcedefinitions.apiextensions.k8s.io")
 _OVERRIDES = frozenset({own.OVERRIDE_POLICIES.qualified, own.CLUSTER_OVERRIDE_POLICIES.qualified})
@@ -54,6 +63,8 @@ class PolicyAuthors(Plugin):
 
     async def mutate(self, request: AdmissionRequest) -> None:
         if request.resource.qualified in _SELECTING and request.obj is not None and _changes_effect(request):
+            if request.options.get("fieldManager") == UNDOING_DELETION and await self._may(request, "*", "*", "*", ""):
+                return
             set_annotation(request.obj, AUTHORIZED, (await self._rights(request, request.obj)).text())
 
     async def validate(self, request: AdmissionRequest) -> None:

@@ -20,6 +20,7 @@ from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref
 from federation.controllers.assignments import DELETING, FAILED, ClusterAssignment, cluster_assignment, tombstones_of
 from federation.controllers.member_sync.apply import Applier
+from federation.controllers.member_sync.backups import MemberBackups
 from federation.controllers.member_sync.context import SyncContext
 from federation.controllers.member_sync.copies import Copy
 from federation.controllers.member_sync.deletion_brake import (
@@ -81,6 +82,7 @@ class MemberSync:
         self._applier = Applier(self._context, FieldSupport(self._api), self._guard)
         self._pruner = Pruner(self._context, self._brake, self._guard.blocks_deletions)
         self._link = MemberLink(name, client, reporter.client, sources, self._guard.blocks_writes)
+        self._backups = MemberBackups(name, client)
         self._dirty: set[Ref] = set()
         """Objects that changed in the federation and need a full sync."""
         self._echoed: set[Ref] = set()
@@ -106,6 +108,7 @@ class MemberSync:
                 tasks.create_task(self._reachability.run(), name=f"{self.name}: reach")
                 tasks.create_task(self._guard.run(), name=f"{self.name}: guard")
                 tasks.create_task(self._link.run(), name=f"{self.name}: fences and maintenance")
+                tasks.create_task(self._backups.run(), name=f"{self.name}: backups")
                 tasks.create_task(self._resync(), name=f"{self.name}: resync")
                 for number in range(WORKERS):
                     tasks.create_task(self._work(), name=f"{self.name}: worker {number}")
@@ -161,6 +164,7 @@ class MemberSync:
         if cluster is not None:
             self._guard.cluster_changed(cluster)
             self._link.cluster_changed(cluster)
+            self._backups.cluster_changed(cluster)
 
     def store_listed(self) -> None:
         self._guard.request_check()

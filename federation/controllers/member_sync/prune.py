@@ -109,7 +109,8 @@ class Pruner:
                 template = context.sources.template(ref)
                 if template is not None and template["metadata"]["uid"] != tombstone.uid:
                     template = None
-                if await context.writer.protect(resource, ref, uid, CAUSES.get(tombstone.why, MOVED), template):
+                cause, kept_for = CAUSES.get(tombstone.why, MOVED), tombstone.uid * tombstone.is_kept
+                if await context.writer.protect(resource, ref, uid, cause, template, kept_for):
                     return ""
                 gone = await context.writer.delete(resource, ref, uid, propagation)
                 self._settle(ref, sent=True)

@@ -137,10 +137,14 @@ class Writer:
         if live is not None:
             await self._api.patch(resource, live["metadata"], release_patch(live), "merge")
 
-    async def protect(self, resource: Resource, ref: Ref, uid: str, cause: str, template: Object | None) -> bool:
+    async def protect(
+        self, resource: Resource, ref: Ref, uid: str, cause: str, template: Object | None, kept_for: str
+    ) -> bool:
         """Keep the data that deleting the object would destroy. Return whether the object itself was retained."""
         member = self._api.client
-        return await protect_data(member, resource, ref.namespace, ref.name, uid=uid, cause=cause, template=template)
+        return await protect_data(
+            member, resource, ref.namespace, ref.name, uid=uid, cause=cause, template=template, kept_for=kept_for
+        )
 
     async def delete(self, resource: Resource, ref: Ref, uid: str, propagation: str) -> bool:
         """Delete the object and return False if finalizers keep it. Raises Conflict if it was replaced."""

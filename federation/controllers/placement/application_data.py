@@ -28,6 +28,7 @@ from federation.controllers.placement.reports import NO_REPORT, Report
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.templates import Change, Templates
+from federation.failover.choice.deletions import keep_deleted_command
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.planning import (
     candidates_for,
@@ -40,6 +41,7 @@ from federation.failover.choice.risks import with_risks
 from federation.failover.choice.situation import Checks, Situation
 from federation.failover.choice.transitions import next_state
 from federation.failover.inventory.expected import essential_objects, essential_pods, uses_application
+from federation.failover.inventory.images import images_of
 from federation.failover.inventory.patterns import (
     application_claims,
     declared_by,
@@ -58,7 +60,15 @@ from federation.placement.plans import Plan
 from federation.placement.policies import PropagationPolicy
 from federation.placement.record import Record, record_of
 from federation.placement.rendering.overrides import override
-from federation.placement.workloads import QUOTA, demand_of, group_kind, is_divided, is_finished, pod_template
+from federation.placement.workloads import (
+    QUOTA,
+    StoppedByRule,
+    demand_of,
+    group_kind,
+    is_divided,
+    is_finished,
+    pod_template,
+)
 
 RECHECK_SECONDS = 2.0
 """Seconds between decisions while the cluster with the data is not healthy."""
@@ -118,6 +128,8 @@ class ApplicationData:
     now: Callable[[], dt.datetime]
     enqueue: Callable[[Ref], None]
     evidence: Callable[[Key], Evidence] = lambda _: Evidence()
+    deleted_claims: Callable[[Key], Mapping[str, Sequence[str]]] = lambda _: {}
+    """By origin. It is empty unless a deletion in the application can be undone."""
     started: asyncio.Event = field(default_factory=asyncio.Event)
     _checks: dict[Key, Checks] = field(default_factory=dict)
     """Has an entry for each BackupSchedule whose Placement has `spec.data`."""
@@ -270,9 +282,10 @@ class ApplicationData:
             if before is None or before.follows is None or before.follows.cluster not in self.fleet.members:
                 return None
             is_released = rebalance_request(info.template) not in ("", before.rebalanced)
+            is_deletion_kept = self.deleted_claims(Key(info.ref.namespace, before.follows.schedule))
             return (
                 msgspec.structs.replace(before.follows, claims=(), replicas=None)
-                if before.follows.has_moved and not is_released
+                if (before.follows.has_moved or is_deletion_kept) and not is_released
                 else None
             )
         if not info.ref.namespace or group_kind(info.template) == QUOTA or is_managed_secret(info.template):
@@ -380,6 +393,7 @@ class ApplicationData:
                 for template, placed in zip(serving, self._placed(serving), strict=True)
             ],
             strays=self._strays(key.namespace, followers, claims, state.cluster),
+            images={str(owner_of(each)): images for each in serving if (images := images_of(each))},
             local_secrets=local_secrets(followers, schedule, federated),
             status=status if status.get("origin") == state.origin else {},
             reports={name: report.restore for name, report in reports.items() if report.restore is not None},
@@ -390,6 +404,8 @@ class ApplicationData:
             replicated=replicated_claims(replicated, schedule, excluded, state.found_claims) if replication else None,
             lagging=lagging,
             objectives=policy.failover.objectives,
+            deleted_claims=self.deleted_claims(key).get(state.origin, ()),
+            keep_deleted_command=keep_deleted_command(policy),
             operations=self.operations.on(ref),
             ended=self.operations.ended_on(ref),
             checks=self.checks_of(key),
@@ -464,4 +480,4 @@ class ApplicationData:
 
 
 def _has_pods(template: Object) -> bool:
-    return is_divided(template) or pod_template(template) is not None
+    return is_divided(template) or isinstance(template, StoppedByRule) or pod_template(template) is not None

@@ -246,12 +246,14 @@ def _is_kept(old: Record, template: Object) -> bool:
     return old.kept_replicas is not None and old.kept_replicas.replicas == replicas_of(template)
 
 
-def tombstone_all(record: Record, why: str, now: dt.datetime, propagation: str = BACKGROUND) -> Record:
+def tombstone_all(
+    record: Record, why: str, now: dt.datetime, propagation: str = BACKGROUND, *, is_kept: bool = False
+) -> Record:
     """Turn every copy into a tombstone. Existing tombstones are kept."""
     names = {assignment.cluster: None for assignment in record.clusters} | {
         eviction.cluster: None for eviction in record.evicting
     }
-    new = [Tombstone(name, record.uid, why, format_time(now), propagation) for name in names]
+    new = [Tombstone(name, record.uid, why, format_time(now), propagation, is_kept) for name in names]
     return replace(
         record,
         clusters=(),

@@ -6,7 +6,7 @@ from cluster.backups.kinds import SCHEDULES
 from cluster.client.informer import Informer
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
-from federation.failover.records.operation import Operation, operation_of
+from federation.failover.records.operation import Operation, Type, operation_of
 from federation.failover.records.orders import EVERYWHERE
 
 
@@ -42,7 +42,11 @@ class OperationIndex:
         """Return the operations on the BackupSchedule that have ended, the last one last."""
         stored = self._informer.list(schedule.namespace) if self._informer is not None else ()
         own = (operation_of(entry) for entry in stored if entry["spec"].get("schedule") == schedule.name)
-        ended = (operation for operation in own if operation.status.result is not None)
+        ended = (
+            operation
+            for operation in own
+            if operation.status.result is not None and operation.spec.type != Type.PREVIEW
+        )
         return sorted(ended, key=lambda operation: (operation.status.completion_time, operation.status.start_time))
 
     def stopped_clusters(self, ref: Ref, assigned: Iterable[str]) -> set[str]:
@@ -58,7 +62,7 @@ class OperationIndex:
 
 def _named(operation: Operation) -> list[Ref]:
     order, namespace = operation.status.order, operation.namespace
-    schedules = filter(None, (operation.spec.schedule, *order.schedules))
+    schedules = () if operation.spec.type == Type.PREVIEW else filter(None, (operation.spec.schedule, *order.schedules))
     return [
         *(Ref(SCHEDULES.group, SCHEDULES.kind, namespace, name) for name in schedules),
         *(Ref(stop.group, stop.kind, namespace, stop.name) for stop in order.stopped),

@@ -45,7 +45,7 @@ class PlacedWorkload(NamedTuple):
             ready,
             "" if report.state == APPLIED else report.message,
             has_claims=any(claims_of(template)),
-            has_replicas=is_divided(template),
+            can_stop=is_divided(template) or self.rule.paths.stop is not None,
             is_custom=is_opaque(template),
         )
 

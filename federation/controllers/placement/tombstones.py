@@ -12,12 +12,13 @@ from enum import Enum
 
 from msgspec.structs import replace
 
-from cluster.api.resources import Resource
+from cluster.api.resources import SECRETS, Resource
 from cluster.client.discovery import preferred_resources
-from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object, key_of
+from cluster.client.rest import ApiClient, get_or_none
+from cluster.machinery.objects import Object, key_of, labels_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from cluster.machinery.timestamps import format_time, parse_time
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.owners import owners_of
 from federation.api.refs import Ref, outliving_key, placement_key, ref_of
 from federation.controllers.placement.decide import TransitionInput, merge_tombstones, pending_tombstones, tombstone_all
@@ -25,8 +26,10 @@ from federation.controllers.placement.fleet import Fleet
 from federation.controllers.placement.rollouts.held_dependencies import HeldDependencies
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.templates import Templates
+from federation.membership.retention.kept_objects import KEEPS_VOLUMES, secret_name
 from federation.placement.not_propagated import is_propagated
 from federation.placement.record import (
+    BACKGROUND,
     DELETED,
     FOREGROUND,
     IN_USE,
@@ -55,6 +58,10 @@ class TemplateState(Enum):
     """The object exists but is labelled as local."""
     EXISTS = "there"
     """The object exists, and the cache will catch up soon."""
+
+
+def _may_have_claims(ref: Ref) -> bool:
+    return ref.kind in ("Namespace", "PersistentVolumeClaim", "StatefulSet") or "." in ref.group
 
 
 class Tombstones:
@@ -98,11 +105,19 @@ class Tombstones:
             if live is TemplateState.EXISTS:
                 return before, RECHECK_SECONDS
             why = NOT_SELECTED if live is TemplateState.NOT_PROPAGATED else self._deletion_reason(ref)
-            after = await self._while_in_use(ref, before) or tombstone_all(before, why, self._clock())
+            after = await self._while_in_use(ref, before) or await self._tombstoned(ref, before, why)
         record = await self._store_or_delete(stored, before, after)
         if record is not None and record.tombstones and self.is_namespace_terminating(ref):
             return await self._move(ref, stored, record)
         return record, IN_USE_SECONDS if after.evicting else None
+
+    async def _tombstoned(self, ref: Ref, before: Record, why: str, propagation: str = BACKGROUND) -> Record:
+        """The API server records a deletion that can be undone before it deletes, so a live read finds that."""
+        is_kept = False
+        if why == DELETED and (before.clusters or before.evicting) and _may_have_claims(ref):
+            entry = await get_or_none(self._client, SECRETS, secret_name(before.uid), SYSTEM_NAMESPACE)
+            is_kept = entry is not None and KEEPS_VOLUMES in labels_of(entry)
+        return tombstone_all(before, why, self._clock(), propagation, is_kept=is_kept)
 
     async def _while_in_use(self, ref: Ref, before: Record) -> Record | None:
         """Return the Placement with all copies left as they are, if an earlier revision of a workload needs them."""
@@ -212,7 +227,7 @@ class Tombstones:
             return None
         before = record_of(stored)
         kept = await self._while_in_use(ref, before) if propagation != ORPHAN else None
-        after = kept or tombstone_all(before, DELETED, self._clock(), propagation)
+        after = kept or await self._tombstoned(ref, before, DELETED, propagation)
         inputs = TransitionInput(now=self._clock(), members=self._fleet.members, reports=self._store.reports(stored))
         after = replace(after, tombstones=pending_tombstones(after, inputs))
         if after != before:

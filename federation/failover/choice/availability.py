@@ -100,10 +100,10 @@ def why_cannot_stop(state: DataState, situation: Situation) -> str:
     """Name a custom resource whose Pods would keep their claims in use while the other workloads are stopped."""
     source = situation.source(state)
     for workload in situation.workloads:
-        groups = _pods_of(workload, source.pods) if source and workload.is_custom and not workload.has_replicas else []
+        groups = _pods_of(workload, source.pods) if source and workload.is_custom and not workload.can_stop else []
         if any(group.has_claims and group.total for group in groups):
             return (
-                f"the federation cannot stop the Pods of {workload.title}; create a KindRule that names its replicas, "
+                f"the federation cannot stop the Pods of {workload.title}; create a KindRule that says how, "
                 "or stop them through its operator"
             )
     return ""

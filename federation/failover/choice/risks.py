@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
+from cluster.backups.schedules import RETENTION_COMPLETE, failure_of, why_destructible
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.failover.choice.availability import describe_node, node_hold, readiness_warnings
 from federation.failover.choice.drills import failed_drills
@@ -114,10 +115,10 @@ def _of_source(state: DataState, situation: Situation, listed: Sequence[Place]) 
             continuous.get("message")
             or f"these claims have lost their data: {', '.join(source.lost if source else ())}"
         )
-        use = situation.command("use", "--cluster", cluster)
+        use, problem = situation.command("use", "--cluster", cluster), what.partition(". ")[0].rstrip(".")
         yield Hold(
             Reason.CLAIMS_CHANGED,
-            f"in {cluster}, {what}; restore their last files, or accept them with `{use}`",
+            f"in {cluster}, {problem[:1].lower()}{problem[1:]}; restore their last files, or accept them with `{use}`",
             restore,
         )
 
@@ -202,6 +203,10 @@ def _warnings(state: DataState, situation: Situation) -> Iterator[Hold]:
     if situation.local_secrets:
         why = f"a standby does not get these Secrets: {', '.join(situation.local_secrets)}"
         yield Hold(Reason.LOCAL_SECRETS, f"{why}; add them to the schedule's spec.secrets if the data depends on them")
+    if why := why_destructible({"spec": spec, "status": situation.status}):
+        yield Hold(Reason.BACKUPS_DESTRUCTIBLE, why)
+    if why := failure_of({"spec": spec, "status": situation.status}, RETENTION_COMPLETE):
+        yield Hold(Reason.RETENTION_UNDECIDED, why)
     if state.backup is not None and state.backup.origin == state.origin and state.backup.time != state.backup_time:
         yield Hold(Reason.CLOCK_AHEAD, f"the clock of {cluster} is ahead: its last backup is dated {state.backup.time}")
     if cluster in situation.healthy and cluster not in situation.candidates:
@@ -211,3 +216,5 @@ def _warnings(state: DataState, situation: Situation) -> Iterator[Hold]:
         )
     elif cluster not in situation.preferred and cluster in situation.healthy:
         yield Hold(Reason.NOT_PREFERRED, f"the data is in {cluster}, which is not in the policy's first group")
+    if command := situation.keep_deleted_command:
+        yield Hold(Reason.DELETION_NOT_KEPT, f"a deletion cannot be undone; to keep one for 7 days, run `{command}`")

@@ -17,6 +17,7 @@ from federation.failover.records.state import (
     DrillReport,
     Hold,
     Line,
+    Point,
     Replica,
     ReportedBackup,
     RestoreReport,
@@ -35,7 +36,7 @@ class Readiness(NamedTuple):
     has_claims: bool = False
     is_custom: bool = False
     """Only the inventory shows whether it has Pods."""
-    has_replicas: bool = True
+    can_stop: bool = True
     """A custom resource has them only through a KindRule. Without them, the federation cannot stop its Pods."""
 
 
@@ -105,6 +106,8 @@ class Checks:
     replicas: dict[str, ReplicaReading] = field(default_factory=dict)
     drills: dict[str, DrillReport] = field(default_factory=dict)
     warm: Standby | None = None
+    points: tuple[Point, ...] | None = None
+    """The warm standby's earlier copies."""
     needs: Needs = field(default_factory=Needs)
     """From the last reading of the source, which may be lost by now."""
 
@@ -120,6 +123,10 @@ class Situation:
     selected: Collection[str]
     """The clusters that the policy selects, in any condition."""
     healthy: Collection[str]
+    deleted_claims: Collection[str] = ()
+    """Patterns of the claims whose deletion can be undone."""
+    keep_deleted_command: str = ""
+    """Set if the policy does not say whether deletions are kept."""
     members: Collection[str] = ()
     preferred: Collection[str] = ()
     """The clusters of the policy's first group."""
@@ -148,6 +155,8 @@ class Situation:
     workloads: Sequence[Readiness] = ()
     strays: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The standbys of each workload that uses the application, but does not follow its data."""
+    images: Mapping[str, str] = field(default_factory=dict)
+    """Those of each workload."""
     local_secrets: Sequence[str] = ()
     """Secrets that the Pods use, and that neither the federation nor a restore provides."""
     status: Object = field(default_factory=dict)

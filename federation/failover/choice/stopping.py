@@ -41,6 +41,8 @@ def without_stop(applied: Object) -> Object:
 
 
 def _stop(workload: Object, paths: KindPaths) -> tuple[Path, object]:
+    if paths.stop:
+        return paths.stop
     if path := replicas_path(workload, paths):
         return path, 0
     if group_kind(workload) in (JOB, CRON_JOB):

@@ -16,9 +16,11 @@ from cluster.machinery.timestamps import format_time, parse_time
 from federation.failover.choice.availability import has_lost_node, with_inventory
 from federation.failover.choice.drills import with_drills
 from federation.failover.choice.objectives import with_measurements
+from federation.failover.choice.points import with_points
 from federation.failover.choice.replicas import with_replicas
 from federation.failover.choice.situation import Situation
 from federation.failover.choice.standby import next_standby
+from federation.failover.inventory.patterns import matches
 from federation.failover.records.operation import Operation, Result, Type
 from federation.failover.records.orders import Order, Switch
 from federation.failover.records.requests import paused_message, requested, with_requests, without_requests
@@ -41,12 +43,18 @@ def next_state(before: DataState | None, situation: Situation) -> DataState:
     state = _with_requests(with_inventory(_with_forgotten_restore(state, situation), situation), situation)
     message = paused_message(state.moving) if state.moving else ""
     state = replace(state, message=message, standby=next_standby(state, situation))
-    return with_measurements(before, with_drills(with_replicas(state, situation), situation), situation)
+    state = with_points(with_drills(with_replicas(state, situation), situation), situation)
+    return with_measurements(before, state, situation)
 
 
 def needs_failover(state: DataState, situation: Situation) -> bool:
     is_lost = state.cluster in situation.lost or has_lost_node(state, situation)
-    return bool(state.cluster) and (is_lost or situation.has_lost_claims(state))
+    source = situation.source(state)
+    # The volumes of deleted claims have later writes than any backup.
+    is_kept = (
+        not state.is_incomplete and source and any(matches(name, situation.deleted_claims) for name in source.lost)
+    )
+    return bool(state.cluster) and (is_lost or (situation.has_lost_claims(state) and not is_kept))
 
 
 def recovered(
@@ -164,7 +172,8 @@ def _with_order(state: DataState, situation: Situation) -> DataState:
             if order.switch.number > holder.switches:
                 state = _switched(state, operation, order.switch, situation)
             holder, order = replace(holder, switches=order.switch.number), Order()
-    is_incomplete = state.is_incomplete or (order.restore is not None and order.restore.cluster == state.cluster)
+    is_restoring = order.replaces_claims or (order.restore is not None and order.restore.cluster == state.cluster)
+    is_incomplete = state.is_incomplete or is_restoring
     return replace(
         state,
         operation=holder,

@@ -84,6 +84,7 @@ async def plan_move(federation: ApiClient, request: Request, source: Site, targe
         findings.block(f"namespace {request.namespace} has PersistentVolumeClaims: {CHOOSE_DATA}")
     if why := running.why_unreadable(record.claims.copied):
         findings.block(f"in {source.name}, {why}")
+    planner.check_operated_claims(record.claims.staying)
     check_source(findings, record, running)
     check_claims(findings, record, claims, await target.workloads())
     check_identity(findings, objects, await _authority(source))

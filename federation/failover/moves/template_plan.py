@@ -1,6 +1,6 @@
 """Selects the federated objects that move, and checks that the federation will place them in the target."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from cluster.api.resources import Resource
 from cluster.backups.kinds import SCHEDULES
@@ -33,6 +33,7 @@ class TemplatePlanner:
         self._federation, self._request, self._findings = federation, request, findings
         self._kinds: dict[tuple[str, str], Resource] = dict(WORKLOAD_KINDS)
         self._placed: dict[Ref, Placed] = {}
+        self._schedules: list[str] = []
 
     async def plan_policies(self) -> Templates:
         """Plan a move during which the workloads keep running."""
@@ -58,7 +59,7 @@ class TemplatePlanner:
             if (placed := Placed(ref_of_template(placement), placement)).assigned:
                 self._placed[placed.ref] = placed
         wanted = await (self._named() if request.objects else self._whole_namespace())
-        schedules = sorted({self._placed[ref].schedule for ref in wanted} - {""})
+        schedules = self._schedules = sorted({self._placed[ref].schedule for ref in wanted} - {""})
         followers = [ref for ref, placed in self._placed.items() if placed.schedule in schedules]
         own = [Ref(SCHEDULES.group, SCHEDULES.kind, request.namespace, name) for name in schedules]
         pinned = [(self._kinds[ref.group, ref.kind], ref.name) for ref in wanted if ref not in (*followers, *own)]
@@ -80,6 +81,18 @@ class TemplatePlanner:
         origins = tuple(state.origin for state in states if state)
         moving = tuple(ref for ref in followers if ref in templates)
         return Templates(policies, tuple(schedules), moving, tuple(stopped), origins)
+
+    def check_operated_claims(self, staying: Collection[str]) -> None:
+        """A move finds only the claims of built-in workloads, so an operator would start with empty ones."""
+        request = self._request
+        for name in self._schedules:
+            placed = self._placed.get(Ref(SCHEDULES.group, SCHEDULES.kind, request.namespace, name))
+            data = placed.data if placed else None
+            if data and data.operated and (left := data.claim_nodes.keys() & set(staying)):
+                command = f"federate data restore {name} -n {request.namespace} --cluster {request.target}"
+                self._findings.block(
+                    f"the claim {min(left)} of {data.operated[0]} would not move: use `{command}`, which loses no write"
+                )
 
     async def _check_schedule(self, schedule: Ref, target: Member) -> None:
         record = self._placed[schedule].record if schedule in self._placed else None

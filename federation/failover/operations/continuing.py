@@ -4,22 +4,26 @@ The stage Restoring: carries out the choice of a place to continue from, and cho
 The source's lease is revoked only when the data is ready in the target, so a failover that is stuck stops nothing.
 """
 
+import asyncio
 import logging
 
 from msgspec.structs import replace
 
+from cluster.backups.drills.preview import end_preview
 from cluster.backups.standby.record import StandbyCopy
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.timestamps import format_time
 from federation.failover.choice.places import describe_place
+from federation.failover.choice.points import describe_point
 from federation.failover.choice.situation import Inspection
 from federation.failover.members.access import FAILURES, describe_failure
 from federation.failover.operations.decider import COMPLETED, FAILED, Decider
-from federation.failover.operations.decisions import Decisions
+from federation.failover.operations.decisions import GLANCE_SECONDS, Decisions
+from federation.failover.operations.from_point import FromPoint, continued_by, restored_to
 from federation.failover.operations.from_standby import FromStandby, continued_backup, restored_from
-from federation.failover.operations.table import DONE, Outcome
+from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.reasons import Reason
-from federation.failover.records.state import Hold, Kind, Place, ReportedBackup, Restore, Restored, RestoreReport
+from federation.failover.records.state import Hold, Kind, Place, Point, ReportedBackup, Restore, Restored, RestoreReport
 
 log = logging.getLogger(__name__)
 
@@ -33,7 +37,7 @@ class Continuation:
     def __init__(self, decisions: Decisions) -> None:
         self._decisions, self._context, self._findings = decisions, decisions.context, decisions.findings
         self._standby = FromStandby(decisions.data, decisions.standbys, decisions.context)
-        self._last_progress = monotonic()
+        self._last_progress, self._without_preview = monotonic(), set[str]()
 
     async def run(self) -> Outcome:
         context, self._last_progress = self._context, monotonic()
@@ -81,6 +85,10 @@ class Continuation:
         if not decider.has_last_writes:
             await context.save(choice=place)
         await context.save(target=place.cluster, is_decided=status.is_decided or decider.operation.spec.force)
+        if place.cluster != decider.state.cluster:
+            await self._end_preview(place.cluster)
+        if point := decider.operation.copy:
+            return await self._from_point(decider, point, place.cluster)
         if place.source == Kind.COPY and (found := self._findings.copies.get(place.cluster)):
             return await self._from_copy(decider, place, found[0])
         restore, promotes = status.order.restore, place.source == Kind.REPLICA
@@ -92,6 +100,16 @@ class Continuation:
         if (report := decider.report_on(restore)) is None:
             return None
         return await self._after_report(decider, place, restore, report)
+
+    async def _end_preview(self, cluster: str) -> None:
+        """The application needs the capacity of its preview. It does not wait for that."""
+        if cluster not in self._without_preview:
+            self._without_preview.add(cluster)
+            try:
+                async with asyncio.timeout(GLANCE_SECONDS):
+                    await end_preview(self._context.member(cluster), self._decisions.key.namespace)
+            except FAILURES as error:
+                log.warning("cannot end the preview in %s: %s", cluster, describe_failure(error))
 
     async def _order(self, restore: Restore) -> None:
         self._last_progress, self._findings.skip = monotonic(), restore.skip
@@ -112,7 +130,8 @@ class Continuation:
         elif hold := decider.before_losing_more(report.backup.time, report.backup.name):
             return hold
         generation = report.current_line.generation if report.current_line else 0
-        return await self._finish(decider, restored, report.backup, generation)
+        whole = decider.operation.spec.claims and decider.operation.status.backup  # the report names only those claims
+        return await self._finish(decider, restored, whole or report.backup, generation)
 
     async def _take_over(self, decider: Decider) -> Hold | None:
         """Let the source's lease be revoked if the failover can then continue, and return why it must wait for that."""
@@ -151,6 +170,30 @@ class Continuation:
             return outcome
         restored = replace(restored, time=format_time(utc_now()))
         await self._context.save(restored=restored, backup=backup, generation=generation)
+        return DONE
+
+    async def _from_point(self, decider: Decider, point: Point, cluster: str) -> Verdict:
+        """No other place will do, because a person has chosen this one."""
+        points, context = FromPoint(self._decisions), self._context
+        try:
+            copy = await points.stage(point, cluster)
+        except FAILURES as error:
+            if context.operation.status.order.replaces_claims and cluster == decider.state.cluster:
+                return Hold(Reason.COPY_UNUSABLE, describe_failure(error))
+            return Outcome(Event.FAILED, f"{cluster} cannot get {describe_point(point)}: {describe_failure(error)}")
+        if hold := await self._take_over(decider):
+            return hold
+        if cluster == decider.state.cluster:
+            await context.order(replaces_claims=True)
+        backup = continued_by(decider, copy)
+        try:
+            await self._standby.promote(decider, cluster, copy, backup)
+        except FAILURES as error:
+            return Hold(Reason.COPY_UNUSABLE, f"the claims in {cluster} cannot be replaced: {describe_failure(error)}")
+        if outcome := self._decisions.now().interruption() or self._decisions.now().why_back():
+            return outcome
+        restored = restored_to(self._decisions.now(), copy, await points.replaced_copy(point, cluster))
+        await context.save(restored=restored, backup=backup)
         return DONE
 
     async def _compare(

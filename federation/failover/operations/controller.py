@@ -89,11 +89,13 @@ class OperationController:
                 await _advance(context, await _until_canceled(context, stage, steps[stage]))
 
     def _conflict(self, context: Context) -> str:
-        """A namespace has one move at a time, with or without a BackupSchedule. The earlier one continues."""
+        """A namespace has one move and one preview at a time. The earlier one continues."""
         own, is_earlier = context.operation, True
         for other in (running.operation for running, _ in self._running.values()):
             is_earlier = is_earlier and other.uid != own.uid
-            is_rival = other.spec.type == own.spec.type == Type.MOVE and other.namespace == own.namespace
+            is_rival = (
+                other.spec.type == own.spec.type in (Type.MOVE, Type.PREVIEW) and other.namespace == own.namespace
+            )
             if is_rival and other.status.result is None and (is_earlier or other.status.stage is not None):
                 return f"{other.title} has not finished"
         return ""

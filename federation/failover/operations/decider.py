@@ -65,8 +65,12 @@ class Decider:
         spec = self.operation.spec
         if spec.type == Type.DECLARE:
             return self.situation.command("use", "--cluster", spec.target, "--force")
-        options = [f"--{name} {value}" for name, value in (("cluster", spec.target), ("backup", spec.backup)) if value]
-        return self.situation.command("restore", *options, "--force")
+        given = (("cluster", spec.target), ("backup", spec.backup), ("at", spec.at))
+        return self.command_with(*(f"--{name} {value}" for name, value in given if value), "--force")
+
+    def command_with(self, *options: str) -> str:
+        """Return a restore of the same claims."""
+        return self.situation.command("restore", *options, *(f"--claim {name}" for name in self.operation.spec.claims))
 
     @property
     def is_source_gone(self) -> bool:
@@ -79,7 +83,7 @@ class Decider:
         """Whether the source has stopped, and has saved its claims in a backup or a copy."""
         status = self.operation.status
         is_copied = status.is_source_stopped and status.choice is not None and status.choice.uses_copy
-        return not self.operation.spec.backup and (bool(status.final_backup) or is_copied)
+        return not self.operation.goes_back and (bool(status.final_backup) or is_copied)
 
     @property
     def known_backup(self) -> ReportedBackup | None:
@@ -101,6 +105,10 @@ class Decider:
             return "" if state.cluster else "no cluster has the data"
         if spec.target and spec.target not in situation.selected:
             return f"the policy selects no cluster {spec.target!r}"
+        if unknown := [name for name in spec.claims if not matches(name, state.claims)]:
+            return f"the application has no claim {unknown[0]}; its claims are {', '.join(state.claims) or 'not known'}"
+        if spec.claims and not self.targets():
+            return f"single claims can be restored only beside the others, while {state.cluster} is healthy"
         if spec.type == Type.RESTORE:
             return f"{spec.target} cannot take the application now" if spec.target and not self.targets() else ""
         if spec.target == state.cluster and spec.target not in situation.healthy:
@@ -130,7 +138,9 @@ class Decider:
         """Return the clusters that can take the application. One that has only lost its claims comes first."""
         state, situation, named = self.state, self.situation, self.operation.spec.target
         own = [state.cluster] if situation.is_whole(state) and not (self._is_automatic and state.dead_nodes) else []
-        others = [name for name in situation.candidates if name != state.cluster]
+        others = [name for name in situation.candidates if name != state.cluster and not self.operation.spec.claims]
+        if point := self.operation.copy:
+            others.sort(key=lambda name: name != point.cluster)
         return [name for name in (*own, *others) if named in ("", name)]
 
     def _places(self) -> list[Place]:
@@ -139,12 +149,23 @@ class Decider:
         contact = status.last_contact or status.start_time
         findings = dataclasses.replace(self.findings, contact=contact, is_forced=operation.spec.force)
         begun = status.order.restore.cluster if status.order.restore else status.target
-        standbys = (name for name in self.situation.standbys(state) if operation.spec.target in ("", name))
+        if point := operation.copy:
+            names = sorted(self.targets(), key=lambda name: name != begun)
+            checked = [
+                name for name in names if not (operation.spec.force or (name == begun and status.is_source_stopped))
+            ]
+            problems = {name: self._problem_in(name) for name in checked}
+            return [Place(Kind.COPY, name, point.time, obstacle=problems.get(name)) for name in names]
+        standbys = (
+            name
+            for name in self.situation.standbys(state)
+            if operation.spec.target in ("", name) and not operation.spec.claims
+        )
         clusters = sorted(dict.fromkeys((*self.targets(), *standbys)), key=lambda name: name != begun)
         listed = places(state, self.situation, clusters, findings)
         if self.has_last_writes and not status.final_backup:
             return [place for place in listed if place.source == Kind.COPY]
-        if name := operation.spec.backup or status.final_backup:
+        if name := operation.backup or status.final_backup:
             time = status.backup.time if status.backup else ""
             return [replace(each, backup=name, time=time) for each in listed if each.source == Kind.BACKUP]
         return listed
@@ -168,7 +189,7 @@ class Decider:
         """Return the wait for an unusable place that has later writes than `time`."""
         spec, findings, now = self.operation.spec, self.findings, self.situation.now
         wait, better = fallback_wait(self._places(), time)
-        if better is None or better.obstacle is None or spec.force or spec.backup or self.has_last_writes:
+        if better is None or better.obstacle is None or spec.force or self.operation.goes_back or self.has_last_writes:
             return None
         if (until := (findings.waiting_since or now) + wait) <= now:
             return None
@@ -223,8 +244,10 @@ class Decider:
         if not target and (problem := problems[targets[0]]):
             refusal = Outcome(Event.FAILED, f"{problem.message}; to continue anyway, run `{self._force}`")
             return replace(problem, command=self._force) if self._is_automatic else refusal
-        if spec.backup:
-            return Place(Kind.BACKUP, target, backup=spec.backup)
+        if point := self.operation.copy:  # in place, the standby's last copy is the way to undo it
+            return Place(Kind.COPY, target, point.time, uses_copy=target == state.cluster)
+        if backup := self.operation.backup:
+            return Place(Kind.BACKUP, target, backup=backup)
         if not (place := hand_over(state, situation, target)).uses_copy or place.cluster in targets:
             return place
         why = f"the warm standby in {place.cluster} has newer files of claim {min(place.earlier)} than any backup"
@@ -232,7 +255,8 @@ class Decider:
         return Place(Kind.SOURCE, target, earlier=dict.fromkeys(place.earlier, "")) if spec.force else refusal
 
     def _problem_in(self, cluster: str) -> Hold | None:
-        problems = (self.findings.standbys.get(cluster), self.situation.checks.repositories.get(cluster))
+        repository = None if self.operation.copy else self.situation.checks.repositories.get(cluster)
+        problems = (self.findings.standbys.get(cluster), repository)
         return next((problem for problem in problems if problem and problem.reason not in ADVISORY), None)
 
     def after_unrelated(self, backup: ReportedBackup) -> Outcome:
@@ -240,7 +264,7 @@ class Decider:
         spec, good = self.operation.spec, self.state.backup
         known = good.contents if good else {}
         intact = [name for name, identity in backup.contents.items() if known.get(name, identity) == identity]
-        if spec.force or spec.backup or not intact:
+        if spec.force or self.operation.goes_back or not intact:
             return DONE
         why = f"restoring the last good backup would set back claim {intact[0]}, which is intact"
         accept = self.situation.command("use", "--cluster", self.state.cluster)
@@ -282,15 +306,14 @@ class Decider:
         """Order a restore. It names only claims that the backup should have, because it fails without one of them."""
         operation, state, situation = self.operation, self.state, self.situation
         final, before, skip = operation.status.final_backup, operation.status.order.restore, skip or self.findings.skip
-        lacking = missing_claims(state.claims, known.claims) if known is not None and known.claims else []
+        is_whole = known is not None and known.claims and not operation.spec.claims
+        lacking = missing_claims(state.claims, known.claims) if known is not None and is_whole else []
         needed = () if operation.spec.force else situation.required
         is_running = any(entry.cluster == cluster and not entry.until for entry in state.unmerged)
         is_own = known is not None and known.origin == state.origin
         # Hanse 0.3.0 restores a backup with earlier files of a claim only by its name.
-        backup = (
-            backup or operation.spec.backup or final or (known.name if known and known.earlier and not skip else "")
-        )
-        wanted = [name for name in state.claims if not (promotes and name in state.replicated)]
+        backup = backup or operation.backup or final or (known.name if known and known.earlier and not skip else "")
+        wanted = operation.spec.claims or [name for name in state.claims if not (promotes and name in state.replicated)]
         number = int(before.origin.rpartition("-")[2]) + 1 if before is not None else 1
         is_saved = bool(final) and backup == final and not (operation.status.choice and operation.status.choice.earlier)
         return Restore(
@@ -321,7 +344,7 @@ class Decider:
         again = partial(self.attempt, restore.cluster, known, promotes=restore.promotes)
         why = f"in {restore.cluster}, {situation.messages.get(restore.cluster) or report.reason}"
         if report.reason in (Reason.NO_BACKUP, Reason.BACKUP_DAMAGED) and (
-            operation.spec.backup or operation.status.final_backup
+            operation.backup or operation.status.final_backup
         ):
             return Outcome(Event.FAILED, why)
         if (
@@ -334,7 +357,13 @@ class Decider:
         inherited = (
             state.restored.backup if state.restored else known.name if known and known.origin != state.origin else ""
         )
-        if report.reason == Reason.NO_BACKUP and inherited and state.cluster and not restore.backup:
+        # A rewind of the repository would bring back the inherited backup together with later ones.
+        was_backed_up = known is not None and known.origin == state.origin and not restore.skip
+        # A repeated attempt reports the backup that it has found while it still has the last attempt's reason.
+        has_none = report.reason == Reason.NO_BACKUP and report.backup is None
+        if has_none and was_backed_up and report.current_line is None:
+            why += "; if the bucket keeps versions, `provision backup rewind` restores deleted backups"
+        elif has_none and inherited and state.cluster and not restore.backup:
             return again(skip=restore.skip, backup=inherited)
         other = report.current_line.backup if report.current_line else ""
         is_usable = other and other not in (*restore.skip, restore.backup)
@@ -359,7 +388,7 @@ class Decider:
     def why_superseded(self, report: RestoreReport, origin: str) -> Hold | None:
         """Return a hold if the repository has later data than that of `origin`, and than the federation knows."""
         state, spec, line = self.state, self.operation.spec, report.current_line
-        if spec.force or spec.backup or not state.cluster or line is None:
+        if spec.force or self.operation.goes_back or not state.cluster or line is None:
             return None
         if line.origin in (state.origin, origin) or line.generation < state.generation:
             return None
@@ -380,13 +409,13 @@ class Decider:
         restored = replace(restored, age_seconds=age, previous_data=report.previous_data)
         if operation.spec.force or is_last:
             return restored
-        if missing := missing_claims(situation.required.difference(replicated), backup.claims):
+        if missing := missing_claims(operation.spec.claims or situation.required.difference(replicated), backup.claims):
             why = f"backup {backup.name} lacks these claims: {', '.join(missing)}"
             return Hold(Reason.CLAIMS_NOT_BACKED_UP, why, self._force)
         if hold := self.why_superseded(report, backup.origin):
             return hold
         limit = situation.max_age_seconds
-        if limit is not None and age > limit and state.cluster and not operation.spec.backup:
+        if limit is not None and age > limit and state.cluster and not operation.backup:
             why = f"backup {backup.name} was {age} seconds old at the last contact, which exceeds maxAgeSeconds"
             return Hold(Reason.BACKUP_TOO_OLD, why, self._force)
         return restored
@@ -398,7 +427,7 @@ class Decider:
         status, state, situation = self.operation.status, self.state, self.situation
         handed_over = status.choice.earlier if is_last and status.choice else {}
         older = {**dict.fromkeys(handed_over, ""), **earlier}
-        is_lossless = is_last and not older
+        is_lossless, named = is_last and not older, self.operation.spec.claims
         # A lost claim whose files were never saved lacks all its writes.
         began = situation.schedule["metadata"].get("creationTimestamp") or time
         return Restored(
@@ -410,7 +439,9 @@ class Decider:
             last_contact=(status.last_contact or status.start_time) if state.cluster else "",
             lossless=is_lossless,
             lost_since="" if is_lossless else min((time, *(saved or began for saved in older.values()))),
-            empty_claims=tuple(sorted(situation.replicas.difference(claims))),
-            lost_claims=tuple(sorted(older)) if is_last else (),
+            empty_claims=() if named else tuple(sorted(situation.replicas.difference(claims))),
+            lost_claims=tuple(sorted(older)) if is_last else named,
+            requested_time=self.operation.spec.at,
+            undo=self.command_with("--backup", status.final_backup) if status.final_backup and not is_last else "",
             is_in_place=bool(state.cluster) and status.target == state.cluster,
         )

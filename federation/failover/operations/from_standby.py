@@ -73,7 +73,8 @@ class FromStandby:
             old = [
                 claim
                 for claim in await list_all(member, CLAIMS, key.namespace)
-                if name_of(claim) in copy.claims or matches(name_of(claim), state.claims)
+                if name_of(claim) in copy.claims
+                or matches(name_of(claim), decider.operation.spec.claims or state.claims)
                 if claim["spec"].get("volumeName") not in copy.volumes.values()
             ]
             if foreign := [claim for claim in old if not (state.claims or is_retained(claim) or is_unmerged(claim))]:

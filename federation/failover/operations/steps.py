@@ -12,18 +12,21 @@ from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.resources import DATA_OPERATIONS
 from federation.controllers.placement.application_data import ApplicationData
 from federation.failover.choice.availability import describe_node, why_not_started
+from federation.failover.choice.points import describe_point, image_warnings
 from federation.failover.choice.transitions import needs_failover
-from federation.failover.members.access import Members
+from federation.failover.inventory.patterns import missing_claims
+from federation.failover.members.access import FAILURES, Members, describe_failure
 from federation.failover.members.requests import accept_partial_restores, inspect_repository, why_running
 from federation.failover.operations.context import Context, Refusal, Step
 from federation.failover.operations.continuing import Continuation
 from federation.failover.operations.decider import NO_STANDBY, Decider
 from federation.failover.operations.decisions import POLL_SECONDS, Decisions
+from federation.failover.operations.from_point import FromPoint
 from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.operation import Stage, Type
 from federation.failover.records.orders import Switch
 from federation.failover.records.reasons import Reason
-from federation.failover.records.state import Hold, Place
+from federation.failover.records.state import Hold, Place, Point
 from federation.failover.standby.updates import WarmStandbys
 from federation.failover.status.losses import describe_restore
 from federation.membership.member_clients import MemberError
@@ -34,6 +37,7 @@ STOP_SECONDS = 300.0
 """Seconds for the Pods to end."""
 START_TIME = dt.timedelta(minutes=15)
 """How long the application has to become ready. A database may have a long log to replay."""
+LAST_COPY_SECONDS = 60.0
 PROBE_SECONDS = 30.0
 """An application that still seems to answer this long after a failover began was really running."""
 
@@ -58,15 +62,18 @@ async def open_steps(
 class _Steps:
     def __init__(self, decisions: Decisions) -> None:
         self._decisions, self._data, self._context = decisions, decisions.data, decisions.context
-        self._key, self._show = decisions.key, decisions.show
+        self._key, self._show, self._points = decisions.key, decisions.show, FromPoint(decisions)
 
     async def plan(self) -> Outcome:
         context, spec = self._context, self._context.operation.spec
         decider = self._decisions.now()
         if why := decider.objection():
             raise Refusal(why)
-        if spec.type == Type.RESTORE and (spec.backup or not decider.state.cluster):
-            await self._find_backup(decider)
+        if spec.at:
+            await context.save(point=await self._points.find(spec.at))
+        operation = context.operation
+        if spec.type == Type.RESTORE and (operation.backup or not (decider.state.cluster or operation.copy)):
+            await self._find_backup(self._decisions.now())
         await self._supersede()
         await context.hold([spec.schedule])
         await context.save(source=decider.state.cluster, target=spec.target)
@@ -76,7 +83,7 @@ class _Steps:
         """Reject a wrong name before the application is stopped for it."""
         if not (targets := decider.targets()):
             raise Refusal(NO_STANDBY.message)
-        schedule, name = self._data.rendered(self._key, targets[0]), decider.operation.spec.backup
+        schedule, name = self._data.rendered(self._key, targets[0]), decider.operation.backup
         try:
             found = await inspect_repository(self._context.member(targets[0]), schedule, "request", backup=name)
         except (ApiError, MemberError) as error:
@@ -84,6 +91,8 @@ class _Steps:
             return
         if found.error or (found.backup is None and not found.is_outdated):
             raise Refusal(found.error or f"the repository has no backup {name or 'of the application'}")
+        if found.backup and (missing := missing_claims(decider.operation.spec.claims, found.backup.claims)):
+            raise Refusal(f"backup {found.backup.name} lacks claim {missing[0]}")
         await self._context.save(backup=found.backup)
 
     async def _supersede(self) -> None:
@@ -112,13 +121,22 @@ class _Steps:
             await context.save(last_contact=contact, is_decided=is_declared and decider.is_source_gone)
             if isinstance(verdict, Place):
                 await context.save(choice=verdict, target=verdict.cluster)
-                return Outcome(Event.SOURCE_READY)
+                return await self._stage(verdict.cluster)
             if isinstance(verdict, Outcome):
                 if not decider.state.cluster and decider.operation.spec.type == Type.RESTORE:
                     await context.order(stops_application=True)
                 return verdict
             await context.save(choice=None if is_declared else decider.expected())
             await self._show(verdict)
+
+    async def _stage(self, cluster: str) -> Outcome:
+        """The application runs until the files of a recovery point have arrived."""
+        if (point := self._context.operation.copy) is not None:
+            try:
+                await self._points.stage(point, cluster)
+            except FAILURES as error:
+                return Outcome(Event.FAILED, f"{cluster} cannot get {describe_point(point)}: {describe_failure(error)}")
+        return Outcome(Event.SOURCE_READY)
 
     async def stop(self) -> Outcome:
         context, deadline = self._context, monotonic() + STOP_SECONDS
@@ -144,6 +162,8 @@ class _Steps:
         source, status = decider.situation.source(decider.state), context.operation.status
         if decider.situation.has_lost_claims(decider.state) or not status.is_source_stopped:
             return DONE
+        if status.choice is not None and status.choice.uses_copy and (point := context.operation.copy):
+            return await self._save_for_undoing(decider, point)
         if status.choice is not None and status.choice.uses_copy:
             return await self._take_last_copy(decider, status.choice.cluster)
         if source is not None and source.is_outdated:
@@ -165,6 +185,20 @@ class _Steps:
                 return DONE if decider.operation.spec.force else Outcome(Event.FAILED, why)
             await self._show(None, f"{cluster} is taking a last backup")
         return outcome
+
+    async def _save_for_undoing(self, decider: Decider, point: Point) -> Outcome:
+        """Without a last copy, the newer data is still in the claims that are set aside."""
+        began, standbys = utc_now(), self._decisions.standbys
+        await self._context.save(message=f"{decider.state.cluster} is sending a last copy to {point.cluster}")
+        try:
+            async with asyncio.timeout(LAST_COPY_SECONDS):
+                await standbys.update(self._key, point.cluster, decider.state, decider.situation)
+                copy = await standbys.storage(self._key, point.cluster).read()
+        except FAILURES as error:
+            log.info("%s has no last copy: %s", decider.operation.title, describe_failure(error))
+            return DONE
+        await self._context.save(final_copy=copy.name if copy is not None and copy.time >= began else "")
+        return DONE
 
     async def _take_last_copy(self, decider: Decider, cluster: str) -> Outcome:
         began, context = format_time(utc_now()), self._context
@@ -197,8 +231,10 @@ class _Steps:
                 log.warning("cannot accept the claims of %s in %s: %s", self._key, status.target, error)
         await context.save(switch_time=status.switch_time or format_time(utc_now()))
         text = describe_restore(status.restored) if status.restored else ""
+        back_to = status.restored.lost_since if status.restored and context.operation.goes_back else ""
+        images = image_warnings(state, back_to) if back_to else ()
         unfenced = "" if status.is_source_stopped else decider.situation.evidence.cannot_fence
-        parts = (text or f"the claims in {status.target} are the current data", unfenced)
+        parts = (text or f"the claims in {status.target} are the current data", unfenced, *images)
         return Outcome(Event.DONE, "; ".join(filter(None, parts)))
 
     async def start(self) -> Outcome:

@@ -61,6 +61,10 @@ TABLE: Mapping[Type, Mapping[Stage, Row]] = {
         Stage.STOPPING: {Event.DONE: Stage.SWITCHING, Event.SOURCE_LOST: Stage.WAITING, **_GIVE_UP},
         **_SWITCH,
     },
+    Type.PREVIEW: {
+        Stage.PLANNING: {Event.DONE: Stage.STARTING, **_REJECT},
+        Stage.STARTING: {Event.DONE: Result.SUCCEEDED, Event.FAILED: Result.FAILED, Event.CANCEL: Result.CANCELED},
+    },
     Type.MOVE: {
         Stage.PLANNING: {Event.DONE: Stage.CLEARING, Event.RESUMED: None, **_REJECT},
         Stage.CLEARING: {Event.DONE: Stage.PREPARING, **_UNDO},

@@ -8,7 +8,7 @@ import msgspec
 from cluster.machinery.objects import Key, Object
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.failover.records.orders import Order
-from federation.failover.records.state import Hold, Place, ReportedBackup, Restored
+from federation.failover.records.state import Hold, Kind, Place, Point, ReportedBackup, Restored
 from federation.placement.stored import Stored
 
 
@@ -17,6 +17,8 @@ class Type(StrEnum):
     FAILOVER = "Failover"
     RESTORE = "Restore"
     DECLARE = "Declare"
+    PREVIEW = "Preview"
+    """It starts a second, isolated application, and so never holds the data."""
 
 
 class Stage(StrEnum):
@@ -53,9 +55,17 @@ class Spec(Stored, frozen=True):
     source: str = msgspec.field(default="", name="from")
     target: str = msgspec.field(default="", name="to")
     backup: str = ""
+    at: str = ""
+    claims: tuple[str, ...] = ()
+    keep_seconds: int = 0
     force: bool = False
     cancel: str = ""
     move: dict[str, Any] | None = None
+
+
+class Preview(Stored, frozen=True):
+    namespace: str
+    until: str
 
 
 class Status(Stored, frozen=True):
@@ -80,6 +90,11 @@ class Status(Stored, frozen=True):
     is_source_stopped: bool = False
     final_backup: str = ""
     """The backup that was taken after that."""
+    final_copy: str = ""
+    """The same for the standby's copy, in a restore of one of its recovery points."""
+    point: Point | None = None
+    """What `spec.at` has selected."""
+    preview: Preview | None = None
     backup: ReportedBackup | None = None
     """The backup to restore, once it is known."""
     generation: int = 0
@@ -102,6 +117,22 @@ class Operation(Stored, frozen=True):
         """The namespace of the application."""
         named = (self.spec.move or {}).get("namespace") if self.key.namespace == SYSTEM_NAMESPACE else None
         return str(named or self.key.namespace)
+
+    @property
+    def backup(self) -> str:
+        """The backup that a person has chosen, by its name or by a time."""
+        point = self.status.point
+        return point.name if point is not None and point.source == Kind.BACKUP else self.spec.backup
+
+    @property
+    def copy(self) -> Point | None:
+        """The standby's recovery point that a person has chosen."""
+        point = self.status.point
+        return point if point is not None and point.source == Kind.COPY else None
+
+    @property
+    def goes_back(self) -> bool:
+        return bool(self.spec.backup or self.spec.at)
 
     @property
     def is_canceled(self) -> bool:

@@ -37,4 +37,6 @@ class Order(Stored, frozen=True):
     final_backup: str = ""
     """A token that asks that cluster for a backup once no Pod uses the claims."""
     restore: Restore | None = None
+    replaces_claims: bool = False
+    """The operation itself has begun to replace the claims in the cluster with the data."""
     switch: Switch | None = None

@@ -77,9 +77,12 @@ class Reason(StrEnum):
     OTHER_CLAIMS = "OtherClaims", "The namespace has claims that no application's backups include."
     UNKNOWN_CLAIMS = "UnknownClaims", "No claim of an operator was found, so all that the schedule selects count."
     LOCAL_SECRETS = "LocalSecrets", "The Pods use Secrets that a standby does not get."
+    BACKUPS_DESTRUCTIBLE = "BackupsDestructible", "The repository's keys can destroy the backups, or that is unknown."
+    RETENTION_UNDECIDED = "RetentionUndecided", "Backups from before a move or a failover are kept until you decide."
     CLOCK_AHEAD = "ClockAhead", "The clock of the cluster with the data is ahead."
     NOT_ELIGIBLE = "NotEligible", "The policy no longer allows the cluster with the data."
     NOT_PREFERRED = "NotPreferred", "The data is not in the policy's first group of clusters."
+    DELETION_NOT_KEPT = "DeletionNotKept", "The policy lacks `keepDeletedSeconds`, so a deletion cannot be undone."
 
 
 BRIEF = (Reason.READING_CLAIMS, Reason.SOURCE_UNDECIDED, Reason.STANDBY_NOT_CHECKED)

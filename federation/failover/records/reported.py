@@ -6,6 +6,7 @@ over, so it is replaced by a failure that names it.
 """
 
 from collections.abc import Mapping
+from typing import Annotated
 
 import msgspec
 from msgspec.structs import replace
@@ -13,16 +14,16 @@ from msgspec.structs import replace
 from cluster.backups.drills.schedule import FAILED, FROM_BACKUP, FROM_COPY
 from cluster.backups.errors import Reason
 from cluster.backups.schedules import READY
-from cluster.backups.validation import fault_in_summary
+from cluster.backups.validation import MAX_NUMBER, fault_in_summary
 from cluster.machinery.objects import Object
-from cluster.machinery.timestamps import parse_time
+from cluster.machinery.timestamps import format_time, parse_time
 from cluster.wording import printable
-from federation.failover.records.state import DrillReport, Line, Recovery, ReportedBackup, RestoreReport
+from federation.failover.records.state import DrillReport, Line, ListedBackup, Recovery, ReportedBackup, RestoreReport
 
 MAX_MESSAGE = 2048
 _MAX_VALUE_BYTES = 256 * 1024
 """A Placement has a backup in its spec and in its status, and must stay below the size limit of an object."""
-_MAX_CONDITIONS = 32
+_MAX_CONDITIONS, _MAX_BACKUPS = 32, 200
 
 
 class _Condition(msgspec.Struct):
@@ -49,6 +50,8 @@ _SCHEDULE_FIELDS: Mapping[str, object] = {
     "lastBackup": ReportedBackup,
     "unrelatedBackup": ReportedBackup,
     "currentLine": Line,
+    "backups": Annotated[list[ListedBackup], msgspec.Meta(max_length=_MAX_BACKUPS)],
+    "backupCount": Annotated[int, msgspec.Meta(ge=0, le=MAX_NUMBER)],
     "conditions": list[_Condition],
 }
 
@@ -111,6 +114,12 @@ def _fault(value: object, kind: object) -> str:
                     times=map(parse_time, (backup.time, *backup.earlier.values())),
                     numbers=[backup.sequence],
                 )
+            case [ListedBackup(), *_] as listed:
+                texts = [text for each in listed for text in (each.time, each.until)]
+                names, sizes = [each.name for each in listed], [each.bytes for each in listed]
+                fault = fault_in_summary(names=names, times=map(parse_time, texts), numbers=sizes)
+                if not fault and any(format_time(parse_time(text)) != text for text in texts):
+                    fault = "a time is not in UTC and whole seconds"
             case Line() as line:
                 origins = (line.origin, *line.rivals)
                 fault = fault_in_summary(names=filter(None, [line.backup]), origins=origins, numbers=[line.generation])

@@ -48,6 +48,36 @@ class Place(Stored, frozen=True):
         return min(filter(None, (self.time, *self.earlier.values())), default="")
 
 
+class Point(Stored, frozen=True):
+    """A copy or a backup that the application can go back to."""
+
+    source: Kind
+    name: str
+    time: str
+    """It has all earlier writes."""
+    until: str
+    """It has no later write."""
+    bytes: int = 0
+    """What a restore would transfer."""
+    cluster: str = ""
+    """The standby that has the copy."""
+    seconds: int = 0
+    """How long a restore would take."""
+
+
+class ListedBackup(Stored, frozen=True):
+    name: str
+    time: str
+    until: str
+    bytes: int = 0
+
+
+class ImageChange(Stored, frozen=True):
+    time: str
+    workload: str
+    before: str
+
+
 class DeadNode(Stored, frozen=True):
     """A node of the cluster with the data that is not ready, and that the application needs."""
 
@@ -137,6 +167,12 @@ class Restored(Stored, frozen=True):
     lost_claims: tuple[str, ...] = ()
     """Set if only these claims lack writes, because the others were saved after the application had stopped."""
     is_in_place: bool = False
+    requested_time: str = ""
+    """Set if a person has asked to go back to this time."""
+    replaced_copy: str = ""
+    """The standby's last copy of the earlier data, if all its writes are kept, so that updates may replace it."""
+    undo: str = ""
+    """The command that brings back the data that a restore to an earlier time has replaced."""
 
 
 class Standby(Stored, frozen=True):
@@ -155,6 +191,8 @@ class Standby(Stored, frozen=True):
     """For each claim that has lost its data: the time of the earlier copy whose files it has instead."""
     obstacle: str = ""
     """Why the application could not start from that copy now."""
+    until: str = ""
+    """That copy has no later write."""
 
 
 class Replica(Stored, frozen=True):
@@ -304,6 +342,14 @@ class DataState(Stored, frozen=True):
     max_age_seconds: int | None = None
     standby: Standby | None = None
     """Set while the policy asks for a warm standby, and until its claims are removed."""
+    points: tuple[Point, ...] = ()
+    """Oldest first, without the standby's current copy."""
+    unlisted_backups: int = 0
+    images: dict[str, str] = {}  # noqa: RUF012 - unlike a factory's result, it is omitted while it is empty
+    """Those of each workload."""
+    image_changes: tuple[ImageChange, ...] = ()
+    images_since: str = ""
+    """All later changes are listed."""
     replicated: tuple[str, ...] = ()
     """The patterns of the claims that the application replicates itself."""
     replicas: tuple[Replica, ...] = ()

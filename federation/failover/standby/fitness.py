@@ -77,7 +77,9 @@ async def _lacks_storage(data: ApplicationData, member: ApiClient, cluster: str,
         )
     classes = situation.checks.needs.storage_classes
     if classes and (lacking := classes - set(map(name_of, await list_all(member, _STORAGE_CLASSES, "")))):
-        return Hold(Reason.STANDBY_LACKS_STORAGE_CLASS, f"standby {cluster} lacks StorageClass {min(lacking)}")
+        remedy = f"create it, or join the cluster again with --storage-class {min(lacking)}"
+        why = f"standby {cluster} lacks StorageClass {min(lacking)}; {remedy}"
+        return Hold(Reason.STANDBY_LACKS_STORAGE_CLASS, why)
     return None
 
 

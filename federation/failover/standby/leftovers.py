@@ -10,6 +10,7 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.timestamps import parse_time
 from federation.failover.choice.situation import Situation
+from federation.failover.inventory.patterns import matches
 from federation.failover.records.state import DataState
 from federation.failover.standby.source import SourceClaims
 from federation.membership.retention.unmerged import mark_unmerged
@@ -63,4 +64,5 @@ def _created(claim: Object) -> dt.datetime:
 def _may_return(part: StandbyCopy, source: SourceClaims, state: DataState, situation: Situation) -> bool:
     (name,) = part.claims
     is_recent = situation.declared.may_be_operated(name) and utc_now() - part.time < _OPERATOR_TIME
-    return is_recent or name in (*source.broken, *(state.backup.claims if state.backup else ()))
+    is_deleted = part.origin == state.origin and matches(name, situation.deleted_claims)
+    return is_recent or is_deleted or name in (*source.broken, *(state.backup.claims if state.backup else ()))

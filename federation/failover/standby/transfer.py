@@ -25,6 +25,7 @@ from federation.controllers.placement.application_data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.records.state import DataState, ReportedBackup
 from federation.failover.standby.leftovers import retire, sweep
+from federation.failover.standby.recovery_points import record_copy
 from federation.failover.standby.source import SourceClaims, pods_to_place, saved_secrets, sort_claims
 
 log = logging.getLogger(__name__)
@@ -40,6 +41,8 @@ class Transfer:
     source: ApiClient
     cluster: str
     storage: StandbyStorage
+    series: list[StandbyCopy]
+    """The recovery points. The update changes them."""
     emptied: dict[str, int]
     """For each claim that seems to have been emptied: the last backup when that was noticed. It outlasts the update."""
 
@@ -54,10 +57,11 @@ class Transfer:
         state, storage, key = self.state, self.storage, self.situation.key
         source = await self._compare(last)
         claims = source.intact
-        if last is not None and last.origin != state.origin and not last.is_contained_in(claims):
+        is_kept = last is not None and state.restored is not None and state.restored.replaced_copy == last.name
+        if last is not None and last.origin != state.origin and not (is_kept or last.is_contained_in(claims)):
             await retire(storage, last)
             await storage.remove()
-            last = None
+            last, self.series[:] = None, []
         parts = await sweep(storage, last, source, state, self.situation) | _parts_of(last)
         holders = await storage.holders_of(parts)
         self._require_copies(source.broken, {name: parts[name] for name in holders})
@@ -73,7 +77,7 @@ class Transfer:
                 last,
             ),
             holders={name: claim for name, claim in holders.items() if name in claims or name in source.broken},
-            diverged=[name for name in holders if not parts[name].is_contained_in(claims)],
+            diverged=[name for name in holders if not (is_kept or parts[name].is_contained_in(claims))],
             image=schedule["spec"].get("image", ""),
         )
         try:
@@ -86,11 +90,12 @@ class Transfer:
             raise BackupError(f"the claims in {state.cluster} have changed during the copy")
         for name in (claims.keys() - copy.claims.keys()) | source.broken.keys():
             copy = copy.with_earlier(parts[name])
-        copy = msgspec.structs.replace(copy, secrets=await saved_secrets(self.source, schedule))
+        sent = copy.sent_bytes + (last.sent_bytes if last else 0)
+        copy = msgspec.structs.replace(copy, secrets=await saved_secrets(self.source, schedule), sent_bytes=sent)
         for name, holder in holders.items():
             if name in (last.claims if last else ()) and parts[name].volumes[name] != copy.volumes.get(name):
                 await storage.release(holder, parts[name])
-        await storage.write(copy)
+        self.series[:] = await record_copy(storage, copy, last, self.series, self.situation.warm_standby)
         await on_complete(copy)
         await self._prune({name: name_of(targets[name]) for name in claims.keys() - copy.earlier.keys()}, {copy.name})
         if copy.volumes != (last.volumes if last else {}):
@@ -144,7 +149,7 @@ class Transfer:
             return InstantCopier(self._copies, self.storage.copies, pairs, _prefix(state), rate)
 
         name, taken = await copier(wanted.claims).take()
-        emptied = self._find_emptied(wanted, parts, taken)
+        until, emptied = utc_now(), self._find_emptied(wanted, parts, taken)
         claims = {name: claim for name, claim in wanted.claims.items() if name not in emptied}
         if not claims:
             advice = f"If the application replaces them all, set its annotation {MAY_BE_EMPTIED} to true."
@@ -166,6 +171,9 @@ class Transfer:
             volumes={name: targets[name]["spec"]["volumeName"] for name in claims},
             pods=tuple(wanted.pods),
             renamed=tuple(name for name in claims if name_of(targets[name]) != standby_name(name)),
+            until=until,
+            backup=backup.name,
+            sent_bytes=sent,
         )
 
     @property
@@ -199,7 +207,8 @@ class Transfer:
     async def _prune(self, targets: Mapping[str, str], kept: Collection[str]) -> None:
         """The source also keeps the copies of a running move, and those that a third cluster's old claims have."""
         state, source = self.state, self._copies
-        await self.storage.copies.prune(targets.values(), "", kept)
+        points = {point.copy_of(name) for point in self.series for name in point.claims}
+        await self.storage.copies.prune(targets.values(), "", kept, points)
         names = dict(zip(targets, await for_each(targets, source.names), strict=True))
         is_busy = (self.data.state_of(self.situation.key) or state).operation is not None
         keeps_others = is_busy or any(entry.cluster not in (self.cluster, state.cluster) for entry in state.unmerged)

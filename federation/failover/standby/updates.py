@@ -8,7 +8,7 @@ or an operation begins. See federation/decisions/0041-warm-standby.md.
 import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 
@@ -30,6 +30,7 @@ from federation.failover.choice.standby import warm_cluster
 from federation.failover.members.access import FAILURES, Members, describe_failure
 from federation.failover.records.state import DataState, Standby
 from federation.failover.standby.leftovers import retire
+from federation.failover.standby.recovery_points import as_point, until_of
 from federation.failover.standby.source import sort_claims
 from federation.failover.standby.transfer import Transfer
 
@@ -49,6 +50,8 @@ class WarmStandbys:
         self._emptied: dict[Key, dict[str, int]] = defaultdict(dict)
         self._fitness: dict[Key, tuple[str, Fitness, float]] = {}
         """The copy that was examined last, the result, and since when copies have had an obstacle."""
+        self._series: dict[Key, tuple[str, list[StandbyCopy]]] = {}
+        """The copy that was recorded last, and the recovery points before it."""
         self._readers: dict[str, SiteReader] = defaultdict(SiteReader)
         self._sites: dict[Key, tuple[str, str]] = {}
         """The source and the standby of each application, so that its claims can be removed after it."""
@@ -86,6 +89,11 @@ class WarmStandbys:
     async def _update(self, key: Key, cluster: str, state: DataState, situation: Situation) -> None:
         storage, known = self._cached_storage(key, cluster), self._data.checks_of(key).warm
         last = await storage.read()
+        recorded, series = self._series.pop(key, ("", []))
+        if last is None or recorded != last.name:
+            series = await storage.series() if last else []
+            self._report_points(key, cluster, series, last)
+        self._series[key] = last.name if last else "", series
         if known is None or known.cluster != cluster or (last and self._fitness.get(key, ("",))[0] != last.name):
             await self._examine(key, cluster, state)
         self._require_writable(state.cluster, cluster)
@@ -99,6 +107,8 @@ class WarmStandbys:
 
         async def on_complete(copy: StandbyCopy) -> None:
             examiner.cancel()
+            self._series[key] = copy.name, series
+            self._report_points(key, cluster, series, copy)
             await self._examine(key, cluster, state, copy=copy)
 
         transfer = Transfer(
@@ -108,6 +118,7 @@ class WarmStandbys:
             source=self._members.client(state.cluster),
             cluster=cluster,
             storage=storage,
+            series=series,
             emptied=self._emptied[key],
         )
         examiner = asyncio.create_task(keep_examining())  # a transfer can take hours
@@ -148,8 +159,15 @@ class WarmStandbys:
             contents={name: contents.id for name, contents in copy.contents.items()},
             earlier={name: format_time(time) for name, time in copy.earlier.items()},
             obstacle=fitness.obstacle[:_MAX_MESSAGE],
+            until=until_of(copy),
         )
         return self._report(key, standby)
+
+    def _report_points(self, key: Key, cluster: str, series: Sequence[StandbyCopy], copy: StandbyCopy | None) -> None:
+        """Their sizes change with every copy, which is no reason to report them again."""
+        checks, points = self._data.checks_of(key), tuple(as_point(each, copy, cluster) for each in series if copy)
+        if checks.points is None or [each.name for each in checks.points] != [each.name for each in points]:
+            checks.points = points
 
     def _report(self, key: Key, standby: Standby) -> None:
         self._data.checks_of(key).warm = standby
@@ -160,7 +178,7 @@ class WarmStandbys:
         storage, standby = self.storage(key, cluster), state.standby or Standby(state.origin)
         async with self.lock(key, cluster):
             copy = await storage.read()
-            if copy is not None or await storage.claims():
+            if await storage.exists():
                 is_replaced = situation.warm_standby is None or standby.time or cluster == state.cluster
                 if not is_replaced or cluster == warm_cluster(state, situation):
                     return RETRY
@@ -206,9 +224,11 @@ class WarmStandbys:
         while True:
             await asyncio.sleep(RETRY)
             for key in self._sites.keys() - set(self._data.schedules()):
+                if self._data.deleted_claims(key):  # the copy stays for as long as the deletion can be undone
+                    continue
                 try:
                     async with asyncio.timeout(CLEAN_SECONDS):
-                        await self._forget(key, *self._sites[key])
+                        await self.forget(key, *self._sites[key])
                 except FAILURES as error:
                     if failures.get(key) != (why := _describe(error)):
                         log.warning("cannot remove the standby of %s: %s", key, why)
@@ -216,7 +236,7 @@ class WarmStandbys:
                 else:
                     failures.pop(key, None)
 
-    async def _forget(self, key: Key, source: str, cluster: str) -> None:
+    async def forget(self, key: Key, source: str, cluster: str) -> None:
         async with self.lock(key, cluster):
             if cluster in self._data.fleet.members:
                 self._require_writable(source, cluster)
@@ -228,7 +248,7 @@ class WarmStandbys:
                 await self._remove(
                     key, cluster, copy, {name: claim for name, claim in claims.items() if not is_lost(claim)}
                 )
-        for known in (self._sites, self._emptied, self._fitness):
+        for known in (self._sites, self._emptied, self._fitness, self._series):
             known.pop(key, None)
 
 

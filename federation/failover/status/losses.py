@@ -43,6 +43,7 @@ def describe_restore(restored: Restored) -> str:
     else:
         text += f"writes after {since} may be missing"
     text += f"; these claims began empty: {', '.join(restored.empty_claims)}" if restored.empty_claims else ""
+    text += f"; to undo this, run `{restored.undo}`" if restored.undo else ""
     return text + (f"; the replaced files are in backup {restored.previous_data}" if restored.previous_data else "")
 
 

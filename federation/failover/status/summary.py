@@ -103,6 +103,8 @@ def _restore_fields(restored: Restored) -> Object:
         "lossless": restored.lossless,
         "replicaTime": restored.replica_time or None,
         "lostSince": None if restored.lossless else min(times, default=""),
+        "requestedTime": restored.requested_time or None,
+        "undo": restored.undo or None,
         "lostClaims": list(restored.lost_claims),
         "emptyClaims": list(restored.empty_claims),
         "message": describe_restore(restored),

@@ -5,21 +5,16 @@ import contextlib
 
 from cluster.api.resources import SECRETS, Resource
 from cluster.backups.drills.schedule import OBJECTS_KEY, drill_for, pack_objects
-from cluster.backups.finished_jobs import is_finished_job
 from cluster.backups.kinds import DRILLS, EXCLUDE
-from cluster.backups.workloads import pod_of
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
 from cluster.machinery.status_errors import NotFound
-from federation.api.refs import Ref, group_of, ref_of
 from federation.controllers.placement.application_data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.inventory.patterns import as_fields, missing_claims
 from federation.failover.records.reported import drill_report
 from federation.failover.records.state import DataState, DrillReport
-from federation.placement.dependencies import dependencies_of
-from federation.placement.record import record_of
-from federation.placement.rendering.overrides import override
+from federation.failover.standby.objects import objects_after_failover
 
 STANDBY_DRILL = "federation.hanse.io/drill"
 """Label of the Drills that the federation created."""
@@ -45,7 +40,7 @@ async def keep_drill(
     if needed := situation.required.intersection(lacking):
         return held(f"the last backup lacks claim {min(needed)}")
     try:
-        packed = pack_objects(_objects_after_failover(data, key, cluster))
+        packed = pack_objects(objects_after_failover(data, key, cluster))
     except ValueError as error:
         return held(str(error))
     if len(packed) > _MAX_SECRET_BYTES:
@@ -96,31 +91,3 @@ async def _put(member: ApiClient, resource: Resource, wanted: Object, field: str
     if STANDBY_DRILL not in labels_of(live):
         return None
     return live if live.get(field) == value else await member.update(resource, {**live, field: value})
-
-
-def _objects_after_failover(data: ApplicationData, key: Key, cluster: str) -> list[Object]:
-    """Return what follows the data, the standby's other workloads, and what they need. Raises ValueError."""
-    chosen: dict[Ref, Object] = {}
-    for template in data.templates.list(key.namespace):
-        if (stored := data.store.get(ref_of(template))) is None:
-            continue
-        record = record_of(stored)
-        is_there = pod_of(template) is not None and any(copy.cluster == cluster for copy in record.clusters)
-        if record.follows.schedule == key.name if record.follows else is_there:
-            chosen[ref_of(template)] = template
-    objects, pending = [], list(chosen.values())
-    while pending:
-        template = pending.pop()
-        result = override(template, data.fleet.members[cluster], data.index.overrides_for(template), cluster)
-        if result.fault:
-            raise ValueError(f"{template['kind']} {name_of(template)}: {result.fault}")
-        kept = {field: template["metadata"][field] for field in ("name", "namespace", "uid")}
-        kept |= {field: result.obj["metadata"].get(field) or {} for field in ("labels", "annotations")}
-        fields = {name: part for name, part in result.obj.items() if name != "status" or is_finished_job(template)}
-        objects.append({**fields, "metadata": kept})
-        for needed in dependencies_of(template):
-            ref = Ref(group_of(needed.api_version), needed.kind, needed.namespace, needed.name)
-            if ref not in chosen and ref.namespace and (found := data.templates.get(ref)) is not None:
-                chosen[ref] = found
-                pending.append(found)
-    return sorted(objects, key=lambda obj: (obj["kind"], name_of(obj)))

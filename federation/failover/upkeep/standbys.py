@@ -12,7 +12,7 @@ from federation.failover.records.reasons import Reason
 from federation.failover.records.state import DataState, DrillReport, Hold
 from federation.failover.standby.fitness import what_standby_lacks
 from federation.failover.upkeep.drills import delete_drill, keep_drill
-from federation.failover.upkeep.job import RETRY, Job
+from federation.failover.upkeep.job import RETRY, STANDBY_SECONDS, Job
 from federation.failover.upkeep.source import inspect
 
 FITNESS_SECONDS, DRILL_SECONDS = 15.0, 10.0
@@ -63,6 +63,8 @@ class CheckRepository(Job):
             results[self.cluster] = Hold(Reason.REPOSITORY_NOT_CHECKED, why)
             return REPOSITORY_SECONDS
         inspection = await inspect(self, backup.origin)
+        if not (inspection.error or inspection.backup) and backup.origin != state.origin:
+            return STANDBY_SECONDS  # the first backup of the new origin may have made it expire
         why = inspection.error or ("" if inspection.backup else "the repository has no backup")
         results[self.cluster] = (
             Hold(Reason.STANDBY_CANNOT_RESTORE, f"in standby {self.cluster}, {why}") if why else None

@@ -4,10 +4,12 @@ import contextlib
 from collections.abc import Collection
 
 from cluster.api import resources
+from cluster.backups.selection import list_all
 from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
+from federation.membership.retention.kept_volumes import Keeper
 from federation.membership.retention.marks import is_managed, is_retained, retain_patch, reuse_patch
 from federation.membership.retention.stateful_sets import ordinal_of_claim, ordinals_of
 
@@ -36,13 +38,16 @@ class MemberClaims:
             if not is_retained(claim):
                 await self._patch(claim, retain_patch(claim, reason))
 
-    async def delete(self, stateful_set: Object, ordinals: Collection[int]) -> None:
+    async def delete(self, stateful_set: Object, ordinals: Collection[int], keeper: Keeper | None = None) -> None:
         """Delete the claims of these ordinals. The member keeps each one until its Pod has terminated."""
         for ordinal, claim in await self._of(stateful_set) if ordinals else ():
             if ordinal in ordinals:
                 metadata = claim["metadata"]
                 options = {"preconditions": {"uid": metadata["uid"]}}
                 with contextlib.suppress(NotFound):
+                    if keeper is not None:
+                        whole = await self._member.get(CLAIMS, metadata["name"], namespace=metadata["namespace"])
+                        await keeper.keep_claim(whole)
                     await self._member.delete(
                         CLAIMS, metadata["name"], namespace=metadata["namespace"], options=options
                     )
@@ -64,6 +69,16 @@ class MemberClaims:
                 patch = retain_patch(claim, reason)
                 patch["metadata"] |= {"ownerReferences": kept or None, "resourceVersion": metadata["resourceVersion"]}
                 await self._patch(claim, patch)
+
+    async def keep_owned(self, owner: Object, keeper: Keeper) -> None:
+        """Keep the claims that garbage collection deletes after the owner, and the Secrets that their data may need."""
+        leads_to_owner = {owner["metadata"]["uid"]: True}
+        for kind in (CLAIMS, resources.SECRETS):
+            for obj in await list_all(self._member, kind, owner["metadata"].get("namespace") or ""):
+                for reference in obj["metadata"].get("ownerReferences") or ():
+                    if await self._leads(reference, obj["metadata"]["namespace"], leads_to_owner):
+                        await (keeper.keep_claim(obj) if kind == CLAIMS else keeper.keep_object(obj))
+                        break
 
     async def _leads(self, reference: Object, namespace: str, known: dict[str, bool], depth: int = 0) -> bool:
         """Return whether following owner references reaches an object that is true in `known`, which is extended."""

@@ -4,9 +4,11 @@ import asyncio
 from collections.abc import Callable
 
 from cluster.api.resources import Resource
+from cluster.backups.kinds import SESSION
+from cluster.backups.standby.record import STANDBY
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, labels_of
 from cluster.machinery.status_errors import ApiError, Forbidden
 from federation.membership.retention.marks import DATA_KINDS, is_managed, is_retained
 
@@ -16,6 +18,8 @@ _NO_OBJECTS = frozenset({404, 405})
 _DERIVED_KINDS = frozenset({"Event", "Endpoints", "EndpointSlice", "Lease", "ServiceImport"})
 _CREATED_IN_EVERY_NAMESPACE = frozenset({("ServiceAccount", "default"), ("ConfigMap", "kube-root-ca.crt")})
 _TOKEN_OF = "kubernetes.io/service-account.name"  # noqa: S105 - an annotation's name
+_OWN_LABELS = frozenset({STANDBY, SESSION, "federation.hanse.io/failover"})
+"""Those of a warm standby, a running backup and a check of the repository."""
 _IMPORTED = "federation.hanse.io/imported"
 
 
@@ -40,14 +44,18 @@ def keeps_namespace(resource: Resource, obj: Object, *, requested: bool) -> bool
     )
 
 
-async def namespace_content(member: ApiClient, name: str, *, requested: bool) -> str:
-    """Return why the Namespace must be kept, or an empty string. Raises ApiError."""
+async def namespace_content(member: ApiClient, name: str, *, requested: bool, is_kept: bool = False) -> str:
+    """Return why the Namespace must stay, or an empty string. If the deletion `is_kept`, Hanse's objects go too."""
     served, missing = await preferred_resources(member)
     slots = asyncio.Semaphore(CONCURRENCY)
 
     async def search(resource: Resource) -> str:
+        def keeps(obj: Object) -> bool:
+            is_passing = is_kept and not _OWN_LABELS.isdisjoint(labels_of(obj))
+            return not is_passing and keeps_namespace(resource, obj, requested=requested)
+
         async with slots:
-            return await _first(member, resource, name, lambda obj: keeps_namespace(resource, obj, requested=requested))
+            return await _first(member, resource, name, keeps)
 
     kinds = [resource for resource in served if resource.namespaced and {"list", "delete"} <= resource.verbs]
     reasons = await asyncio.gather(*(search(resource) for resource in kinds if resource.kind not in _DERIVED_KINDS))

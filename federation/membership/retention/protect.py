@@ -2,13 +2,16 @@
 
 import contextlib
 
-from cluster.api.resources import Resource, by_kind
-from cluster.client.rest import ApiClient
+from cluster.api.resources import NAMESPACES, Resource, by_kind
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.retention.claims import MemberClaims
 from federation.membership.retention.contents import definition_content, namespace_content
+from federation.membership.retention.kept_volumes import Keeper
 from federation.membership.retention.marks import (
+    CLAIM,
     DATA_KINDS,
     DEFINITION,
     NAMESPACE,
@@ -40,6 +43,7 @@ async def protect_data(
     uid: str,
     cause: str,
     template: Object | None = None,
+    kept_for: str = "",
 ) -> bool:
     """
     Prepare the deletion of a copy. Return True if the copy was retained and must not be deleted. Raises ApiError.
@@ -48,6 +52,7 @@ async def protect_data(
         uid: UID of the copy.
         cause: completes the sentence "The object …", such as "was evicted". REQUESTED if a user deleted the template.
         template: the copy's template, if it still exists.
+        kept_for: the UID of the deleted template, if the deletion can be undone. The volumes then outlast their claims.
     """
     kind = (resource.group, resource.kind)
     may_own_claims = kind == ("apps", "StatefulSet") or by_kind(resource.api_version, resource.kind) is None
@@ -61,10 +66,18 @@ async def protect_data(
         return False  # the precondition of the deletion fails too
     if is_retained(live) and not is_managed(live):
         return True
+    keeper = Keeper(member, kept_for) if kept_for else None
+    if keeper is not None and not await get_or_none(member, NAMESPACES, SYSTEM_NAMESPACE):
+        keeper, cause = None, f"was deleted, and the cluster has no namespace {SYSTEM_NAMESPACE} for its record"
     if kind not in RETAINABLE_KINDS:
-        await _protect_claims(member, resource, live, cause, template)
+        await _protect_claims(member, resource, live, cause, template, keeper)
         return False
-    if reason := await _reason_to_retain(member, kind, live, cause):
+    reason = await _reason_to_retain(member, kind, live, cause, is_kept=keeper is not None)
+    if keeper is not None and kind == CLAIM:
+        await keeper.keep_claim(live)
+    elif keeper is not None and kind == NAMESPACE:
+        await keeper.keep_namespace(name, is_left=bool(reason))
+    if reason:
         await member.patch(resource, name, retain_patch(live, reason), namespace=namespace)
     return bool(reason)
 
@@ -78,17 +91,19 @@ async def remove_copy(member: ApiClient, resource: Resource, metadata: Object, c
             await member.delete(resource, name, namespace=namespace, options=options)
 
 
-async def _reason_to_retain(member: ApiClient, kind: tuple[str, str], live: Object, cause: str) -> str:
+async def _reason_to_retain(
+    member: ApiClient, kind: tuple[str, str], live: Object, cause: str, *, is_kept: bool
+) -> str:
     requested = cause == REQUESTED
     if kind == NAMESPACE:
-        return await namespace_content(member, live["metadata"]["name"], requested=requested)
+        return await namespace_content(member, live["metadata"]["name"], requested=requested, is_kept=is_kept)
     if kind == DEFINITION:
         return await definition_content(member, live, requested=requested)
     return f"it {cause}" if kind in DATA_KINDS and not requested else ""
 
 
 async def _protect_claims(
-    member: ApiClient, resource: Resource, live: Object, cause: str, template: Object | None
+    member: ApiClient, resource: Resource, live: Object, cause: str, template: Object | None, keeper: Keeper | None
 ) -> None:
     claims, metadata = MemberClaims(member), live["metadata"]
     reason = f"{resource.kind} {metadata['name']} {cause}"
@@ -98,10 +113,12 @@ async def _protect_claims(
             change = {"spec": {POLICY_FIELD: {"whenDeleted": RETAIN}}}
             await member.patch(resource, metadata["name"], change, namespace=metadata["namespace"])
         await claims.detach_from(live, reason)
+    elif keeper is not None:
+        await claims.keep_owned(live, keeper)
     if not has_claims(live):
         return
     await claims.retain_all(live, reason)
     if cause == REQUESTED and recorded_policy(live).get("whenDeleted") == DELETE:
-        await claims.delete(live, ordinals_of(live))
+        await claims.delete(live, ordinals_of(live), keeper)
     elif template is not None:
         await claims.delete(live, scaled_away(live, template))

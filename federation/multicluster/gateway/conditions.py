@@ -39,7 +39,7 @@ def _port_obstacles(export: Export, carried: Carried | None) -> list[Obstacle]:
     if not facts_of(service, export.slices).ready:
         return [*obstacles, Obstacle("NoEndpoints", "the Service has no ready endpoints")]
     message = (
-        f"no gateway Pod reaches the gateway of cluster {export.cluster}; check `federate service-gateway status`, "
+        f"no gateway Pod reaches the gateway of cluster {export.cluster}; check `federate service-gateway`, "
         "and that firewalls admit the port that it shows"
     )
     return [*obstacles, Obstacle("NotConnected", message)]

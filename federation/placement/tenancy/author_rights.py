@@ -18,6 +18,8 @@ RBAC = "rbac.authorization.k8s.io"
 EVERY_KIND = "*"
 FOR_TENANT = "federation-for-tenant"
 """The field manager with which a controller writes a policy on behalf of a tenant, and so not as an administrator."""
+UNDOING_DELETION = "federation-undo"
+"""The field manager with which a controller creates a deleted object again. A policy keeps its author's rights."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ from cluster.backups.catalog import open_repository
 from cluster.backups.errors import BackupError
 from cluster.backups.repository import Bucket, Repository
 from cluster.backups.repository_trial import try_repository
+from cluster.bucket_versions.protection import check_protection
 from cluster.clock import utc_now
 from cluster.fencing import bucket as requests, trial
 from cluster.fencing.bucket import BucketError
@@ -74,6 +75,7 @@ async def verify_bucket(run: Run, bucket: Bucket, report: Callable[[str], None])
         else:
             await check("off-site copies, from this machine", asyncio.to_thread(trials.with_sdk, trials.as_offsite))
             await check("shared state, from this machine", asyncio.to_thread(trials.with_sdk, trials.as_shared_state))
+        report(f"note    old versions: {(await check_protection(bucket)).message}")
     finally:
         await check("clean up", trials.clean_up())
     return checks

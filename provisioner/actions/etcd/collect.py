@@ -59,7 +59,7 @@ async def collect_snapshots(run: Run, *, keep: int, bucket: S3Folder | None = No
             raise ProvisionError(
                 "cannot collect snapshots",
                 why="no etcd host is reachable",
-                next_step=f"`provision etcd snapshots {run.spec.name}` lists the local snapshots.",
+                next_step=f"`provision etcd snapshot --list {run.spec.name}` lists the local snapshots.",
             )
         fetched, failures = [], {}
         for snapshot in missing_snapshots(snapshots_in(run.home.snapshots), _flatten_snapshots(on_hosts), keep):

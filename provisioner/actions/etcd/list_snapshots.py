@@ -1,4 +1,4 @@
-"""`provision etcd snapshots`: list snapshots and where each is stored. Read-only."""
+"""`provision etcd snapshot --list`: list snapshots and where each is stored. Read-only."""
 
 import asyncio
 from collections.abc import Iterable, Mapping

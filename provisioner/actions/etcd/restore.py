@@ -98,7 +98,7 @@ def resume_or_start_restore(run: Run, snapshot: Path, *, without: Sequence[str] 
         raise InventoryError(
             f"there is no snapshot {snapshot}",
             why="no such file",
-            next_step=f"`{run.home.command('etcd snapshots')}` lists the available snapshots.",
+            next_step=f"`{run.home.command('etcd snapshot --list')}` lists the available snapshots.",
         )
     begun = read_operation(run.home, Restore)
     if begun is not None and (begun.snapshot, begun.without) == (snapshot.name, tuple(without)):

@@ -1,5 +1,5 @@
 """
-`provision etcd snapshots --verify`: test-restore each snapshot in a scratch etcd on a member's host and count its
+`provision etcd snapshot --verify`: test-restore each snapshot in a scratch etcd on a member's host and count its
 objects. The cluster is not changed.
 """
 

@@ -96,7 +96,7 @@ def target_of(keys: Sequence[str], *, back: bool) -> str:
         raise InventoryError(
             "no key rotation is in progress",
             why=f"{keys[0]} is the only key in use",
-            next_step="`provision secrets status` shows which keys encrypt the Secrets.",
+            next_step="`provision etcd status --encryption` shows which keys encrypt the Secrets.",
         )
     return ""
 

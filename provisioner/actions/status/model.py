@@ -158,6 +158,10 @@ class ClusterStatus:
     """The preflight checks for which the next change would be rejected."""
     suspended_schedules: list[str] = field(default_factory=list)
     """The BackupSchedules that a user has suspended, as NAMESPACE/NAME."""
+    destructible_backups: dict[str, str] = field(default_factory=dict)
+    """For a BackupSchedule's NAMESPACE/NAME: how its keys could destroy the backups, or why that is unknown."""
+    undecided_retention: dict[str, str] = field(default_factory=dict)
+    """For a BackupSchedule's NAMESPACE/NAME: which backups of earlier origins are kept until its owner decides."""
     lacks_renewal_timer: bool = False
     """Whether some certificates are renewed only by a command, and this machine has no timer for that."""
     acknowledged: dict[str, str] = field(default_factory=dict)

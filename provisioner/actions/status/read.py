@@ -25,7 +25,7 @@ from provisioner.actions.certs.schedule import is_scheduled
 from provisioner.actions.certs.status import invalid_authorities, read_certificates
 from provisioner.actions.lost_data.locations import Location
 from provisioner.actions.status.acknowledged import read_acknowledged
-from provisioner.actions.status.backups import read_backup_problems
+from provisioner.actions.status.backups import Backups, read_backups
 from provisioner.actions.status.controllers import read_stuck_controllers
 from provisioner.actions.status.end_of_life import unsupported_components
 from provisioner.actions.status.lost_data import nodes_without_host, read_lost_claims
@@ -88,7 +88,7 @@ async def read_status(run: Run) -> ClusterStatus:
     )
     members = await _etcd_members(run, await _compare_stores(run, hosts, taken))
     monitored = await _monitoring(run, hosts)
-    nodes, sandbox_failures, (backup_problems, suspended, drills) = await _nodes(run, hosts)
+    nodes, sandbox_failures, backups = await _nodes(run, hosts)
     why = {host.name: NO_API for host in run.spec.hosts} if nodes is None else not_ready(run.spec, nodes, strict=True)
     for status, host in zip(hosts, run.spec.hosts, strict=True):
         if host.has(Role.NODE):
@@ -99,7 +99,7 @@ async def read_status(run: Run) -> ClusterStatus:
             status.has_outdated_labels = node is not None and _has_outdated_labels(node, host)
     if read_operation(run.home, VersionChange):
         await _add_served_versions(run, hosts, nodes or ())
-    lost_claims, missing = ([], []) if nodes is None else await _lost_claims(run, backup_problems)
+    lost_claims, missing = ([], []) if nodes is None else await _lost_claims(run, backups.problems)
     volume_problems = volume_findings(nodes or (), missing, [claim.name for claim in lost_claims])
     await asyncio.gather(*(transport.close() for transport in run.transports.values()))
     healthy = all(
@@ -124,7 +124,7 @@ async def read_status(run: Run) -> ClusterStatus:
     lacks_release = upgrade is not None and await asyncio.to_thread(_lacks_release, run, upgrade)
     open_work = unfinished_work(home, upgrade=upgrade, present=present, lacks_release=lacks_release)
     if nodes is not None:
-        open_work += await read_volume_moves(run, CHECKS_TIMEOUT, backup_problems)
+        open_work += await read_volume_moves(run, CHECKS_TIMEOUT, backups.problems)
     authorities = [entry.name for entry in invalid_authorities(home.pki, now)]
     certificates = read_certificates(run.spec, home.pki, now)
     has_copy = any(now - snapshot.taken <= MAX_COPY_AGE for snapshot in snapshots_in(home.snapshots))
@@ -157,8 +157,8 @@ async def read_status(run: Run) -> ClusterStatus:
         lacks_snapshot_copy=bool(kept and kept.taken) and not has_copy and not run.spec.etcd.offsite,
         lacks_backup=not has_copy and not (kept and run.spec.etcd.snapshot_interval),
         offsite=_offsite(run, copies, now),
-        backup_problems=backup_problems,
-        drills=drills,
+        backup_problems=backups.problems,
+        drills=backups.drills,
         lost_claims=lost_claims,
         volume_problems=volume_problems,
         nodes_without_host=[] if open_work else nodes_without_host(nodes or (), [host.name for host in hosts]),
@@ -167,7 +167,9 @@ async def read_status(run: Run) -> ClusterStatus:
         failed_checks=[
             result for result in check_facts(run.spec, run.facts, _CLOCK_CHECKS) if result.severity is Severity.ERROR
         ],
-        suspended_schedules=suspended,
+        suspended_schedules=backups.suspended,
+        destructible_backups=backups.destructible,
+        undecided_retention=backups.undecided,
         lacks_renewal_timer=home.kind == CLUSTER and not run.spec.renews_all_certificates and not is_scheduled(home),
         acknowledged=read_acknowledged(home, now.date()),
     )
@@ -358,22 +360,20 @@ async def _etcd_members(run: Run, responding: Collection[str]) -> list[str]:
     return []
 
 
-async def _nodes(
-    run: Run, hosts: Sequence[HostStatus]
-) -> tuple[list[Object] | None, dict[str, str], tuple[list[str], list[str], list[str]]]:
+async def _nodes(run: Run, hosts: Sequence[HostStatus]) -> tuple[list[Object] | None, dict[str, str], Backups]:
     """Return the Nodes, or None if the API does not respond, their sandbox failures, and the backups' problems."""
     path = run.home.path / "admin.conf"
     if not run.spec.with_role(Role.NODE) or not path.exists():
-        return None, {}, ([], [], [])
+        return None, {}, Backups()
     try:
         async with (
             asyncio.timeout(CHECKS_TIMEOUT if any(host.apiserver == "ready" for host in hosts) else HOST_TIMEOUT),
             ApiClient.from_kubeconfig(str(path), user_agent="provision") as client,
         ):
             nodes = list((await client.list(resources.NODES))["items"])
-            return nodes, await read_sandbox_failures(client), await read_backup_problems(client)
+            return nodes, await read_sandbox_failures(client), await read_backups(client)
     except (ApiError, TimeoutError, OSError):
-        return None, {}, ([], [], [])
+        return None, {}, Backups()
 
 
 def add_node_status(status: HostStatus, node: Object | None) -> None:

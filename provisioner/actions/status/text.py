@@ -83,6 +83,18 @@ def left_behind(status: ClusterStatus) -> Iterator[Advice]:
             f"""kubectl patch backupschedule {name} -n {namespace} --type merge -p '{{"spec":{{"suspend":false}}}}'"""
         )
         yield Advice(resume, f"BackupSchedule {key} is suspended.", finding=f"suspended.{namespace}.{name}")
+    for key, why in status.destructible_backups.items():
+        namespace, _, name = key.partition("/")
+        yield Advice(
+            f"kubectl describe backupschedule {name} -n {namespace}",
+            f"BackupSchedule {key}: {why}",
+            "Set up the bucket and its keys as docs/operate/protect-backups.md describes.",
+            finding=f"bucket.{namespace}.{name}",
+        )
+    for key, why in status.undecided_retention.items():
+        namespace, _, name = key.partition("/")
+        listing = f"kubectl get backupschedule {name} -n {namespace} -o jsonpath='{{.status.wouldExpire}}'"
+        yield Advice(listing, f"BackupSchedule {key}: {why}", finding=f"retention.{namespace}.{name}")
 
 
 def _monitored(reported: Monitoring) -> str:

@@ -253,7 +253,7 @@ def check_components(run: Run, bundle: Bundle) -> None:
     """Raise InventoryError if the hosts cannot move to the new release. Requires facts."""
     next_step = (
         f"Restore a snapshot together with that release: `{run.home.command('etcd restore')} SNAPSHOT --release "
-        f"{bundle.digest}`; `{run.home.command('etcd snapshots')}` lists the snapshots."
+        f"{bundle.digest}`; `{run.home.command('etcd snapshot --list')}` lists the snapshots."
     )
     check_etcd(_versions_of_members(run), bundle.versions.etcd, next_step)
     # An unfinished upgrade can always be rolled back, as it is after a failed health check.

@@ -8,15 +8,15 @@ from rich.filesize import decimal
 
 from cluster.backups.backup import BackupRequest, back_up
 from cluster.backups.catalog import delete_backup, list_backups
-from cluster.backups.history.choice import Choice
 from cluster.backups.history.lines import Backup, Consistency
 from cluster.backups.history.retention import PERIODS
-from cluster.backups.restore import ExistingData, RestoreRequest, restore_application
 from cluster.cli_support import options
 from cluster.machinery.labels import Selector
 from cluster.machinery.status_errors import ApiError
 from cluster.wording import pluralize
 from provisioner.cli.backup.lost import restore_lost
+from provisioner.cli.backup.restore import restore
+from provisioner.cli.backup.rewind import rewind
 from provisioner.cli.backup.schedule_objects import apply_schedule
 from provisioner.cli.backup.target import TARGET, targeting, valid_name
 from provisioner.cli.frame import YES, confirm
@@ -27,13 +27,6 @@ def _selector(_context: click.Context, _parameter: click.Parameter, text: str) -
         return Selector.parse(text)
     except ApiError as error:
         raise click.BadParameter(str(error)) from error
-
-
-def _classes(_context: click.Context, _parameter: click.Parameter, pairs: tuple[str, ...]) -> dict[str, str]:
-    classes = dict(pair.partition("=")[::2] for pair in pairs)
-    if not all(classes.values()):
-        raise click.BadParameter("expected OLD=NEW")
-    return classes
 
 
 _SELECTION = options.combined(
@@ -78,7 +71,9 @@ def backup() -> None:
     """
 
 
+backup.add_command(restore)
 backup.add_command(restore_lost)
+backup.add_command(rewind)
 
 
 @backup.command()
@@ -121,55 +116,6 @@ def _row(entry: Backup) -> tuple[str, ...]:
     if entry.earlier:
         note = f"earlier files of {', '.join(each.claim for each in entry.earlier)}"
     return entry.name, f"{entry.time:%Y-%m-%d %H:%M:%S %Z}", entry.consistency.lower(), *contents, entry.origin, note
-
-
-@backup.command()
-@TARGET
-@click.option(
-    "--backup", "chosen", default="", metavar="BACKUP", help="The backup to restore, instead of the last good one."
-)
-@click.option("--schedule", default="", metavar="NAME", help="Use only the backups of this BackupSchedule.")
-@click.option("--origin", default="", help="Use only the backups with this origin.")
-@click.option("--into", metavar="NAMESPACE", callback=valid_name, help="Restore into another namespace.")
-@click.option(
-    "--storage-class", "classes", multiple=True, metavar="OLD=NEW", callback=_classes, help="Use another StorageClass."
-)
-@click.option("--overwrite", is_flag=True, help="Stop the workloads, back up their files, and replace the files.")
-@click.option(
-    "--privileged",
-    is_flag=True,
-    help="Allow cluster-scoped objects, namespace labels, roles beyond `admin` and Pods beyond `baseline`.",
-)
-def restore(
-    chosen: str, into: str | None, classes: dict[str, str], overwrite: bool, privileged: bool, **given: Any
-) -> None:
-    """
-    Restore the files of a backup, and then its objects.
-
-    Objects that already exist are not changed, except for claims that have lost their files.
-    A restored BackupSchedule is suspended.
-    """
-    with targeting("the restore failed", given) as target:
-        request = RestoreRequest(
-            namespace=into or target.namespace,
-            source_namespace=target.namespace,
-            repository=target.repository,
-            choice=Choice(backup=chosen, schedule=given["schedule"], origin=given["origin"]),
-            storage_classes=classes,
-            existing_data=ExistingData.BACK_UP if overwrite else ExistingData.FAIL,
-            image=target.image,
-        )
-        restored = target.run(lambda client: restore_application(client, request, target.report, privileged=privileged))
-        existing = restored.objects.existing
-        target.print_result(
-            f"Restored backup {restored.backup.name} into namespace {request.namespace}.",
-            *([f"These objects already existed: {', '.join(existing)}."] if existing else []),
-            namespace=request.namespace,
-            backup=msgspec.to_builtins(restored.backup),
-            created=restored.objects.created,
-            existing=existing,
-            previous_data=restored.previous_data,
-        )
 
 
 @backup.command()

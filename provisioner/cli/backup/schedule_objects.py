@@ -7,14 +7,14 @@ from cluster.api.resources import SECRETS
 from cluster.backups.backup import BackupRequest
 from cluster.backups.catalog import open_repository
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import SCHEDULES
+from cluster.backups.kinds import RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
 from cluster.backups.repository import CA, Bucket, Directory, declared_password
 from cluster.backups.repository_trial import try_repository
 from cluster.backups.schedules import next_time
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.labels import Selector
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.status_errors import NotFound
 
 _OPERATORS = {"in": "In", "notin": "NotIn", "exists": "Exists", "!": "DoesNotExist"}
@@ -53,13 +53,23 @@ async def apply_schedule(
         await _try_bucket(client, request)
     values = {**repository.variables, CA: repository.ca}
     data = {key: base64.b64encode(value.encode()).decode() for key, value in values.items() if value}
-    for resource, name, content in (
-        (SECRETS, secret_name, {"data": data}),
-        (SCHEDULES, request.schedule, {"spec": {key: value for key, value in spec.items() if value}}),
+    scope = await _retention_scope(client, request)
+    for resource, name, annotations, content in (
+        (SECRETS, secret_name, {}, {"data": data}),
+        (SCHEDULES, request.schedule, scope, {"spec": {key: value for key, value in spec.items() if value}}),
     ):
-        metadata = {"name": name, "namespace": namespace}
+        metadata = {"name": name, "namespace": namespace, **({"annotations": annotations} if annotations else {})}
         obj = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata, **content}
         await client.apply(resource, obj, field_manager=_MANAGER)
+
+
+async def _retention_scope(client: ApiClient, request: BackupRequest) -> dict[str, str]:
+    """Return the annotation. An existing schedule keeps its own, or stays without one until its owner decides."""
+    try:
+        schedule = await client.get(SCHEDULES, request.schedule, namespace=request.namespace)
+    except NotFound:
+        return {RETENTION_SCOPE: WHOLE_HISTORY}
+    return {name: value for name, value in annotations_of(schedule).items() if name == RETENTION_SCOPE}
 
 
 async def _try_bucket(client: ApiClient, request: BackupRequest) -> None:

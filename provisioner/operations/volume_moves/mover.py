@@ -32,7 +32,15 @@ from cluster.waiting import Wait
 from provisioner.execution.failpoints import reach
 from provisioner.operations.volume_moves import hold, switch
 from provisioner.operations.volume_moves.planning import read_namespace, why_cannot_start
-from provisioner.operations.volume_moves.record import PREFIX, Stage, VolumeMove, delete_move, read_move, write_move
+from provisioner.operations.volume_moves.record import (
+    PREFIX,
+    Stage,
+    VolumeMove,
+    delete_move,
+    is_from_snapshot,
+    read_move,
+    write_move,
+)
 from provisioner.operations.volume_moves.temporary import delete_temporary, provide_volumes
 
 _ANY_TAINT = {"operator": "Exists", "effect": "NoSchedule"}
@@ -69,7 +77,8 @@ class Mover:
         self._target = End(client, move.namespace, targets, self._repository, lease=f"{move.name}-to")
 
     async def run(self) -> None:
-        await self._record()
+        if not await is_from_snapshot(self._client, self.move):  # a write would hide that
+            await self._record()
         if not await self._has_namespace():
             await self._abandon()
             return
@@ -127,6 +136,8 @@ class Mover:
         return {name: claim for name, claim in claims.items() if claim}
 
     async def _why_source_is_gone(self) -> str:
+        if await is_from_snapshot(self._client, self.move):
+            return "etcd was restored from a snapshot of the unfinished move, and the new volume may have newer files"
         claims = await self._originals()
         for moved in self.move.claims:
             metadata = (claim := claims.get(moved.name, {})).get("metadata", {})

@@ -14,6 +14,7 @@ from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
+from cluster.snapshots.store_file import BUMP
 from cluster.wording import pluralize
 
 MOVE = f"{GROUP}/volume-move"
@@ -100,6 +101,13 @@ async def unfinished_moves(client: ApiClient) -> list[VolumeMove]:
 async def read_move(client: ApiClient, move: VolumeMove) -> VolumeMove | None:
     stored = await get_or_none(client, CONFIG_MAPS, move.name, _NAMESPACE)
     return None if stored is None else _decoded(stored)
+
+
+async def is_from_snapshot(client: ApiClient, move: VolumeMove) -> bool:
+    """Return whether etcd was restored since the record was written. A restore skips that many revisions."""
+    listed = await client.list(CONFIG_MAPS, namespace=_NAMESPACE, label_selector=f"{MOVE}={move.id}")
+    now = int(listed["metadata"]["resourceVersion"])
+    return any(now - int(stored["metadata"]["resourceVersion"]) >= BUMP for stored in listed["items"])
 
 
 async def write_move(client: ApiClient, move: VolumeMove) -> None:

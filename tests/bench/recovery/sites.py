@@ -11,17 +11,18 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from tests.bench.local_cluster import HOME
 from tests.fakes.oci_images import layer_archive
 from tests.machines.conftest import BIN, Kubectl, Operator, address_of, run
 from tests.package_layers import Debian, layer_file
 from tests.ports import free_ports
-from tests.s3_server import BUCKET, seaweedfs
+from tests.s3_server import BUCKET, ENVIRONMENT, seaweedfs
 from tests.soak.guestbook import Site
 from tests.soak.postgresql import IMAGE, LAYER, PROGRAMS
 from tests.tutorial_services import new_address
+from tests.waiting import eventually
 
 NAME, EAST, WEST = "recovery", "recovery-east", "recovery-west"
 RSYNC_IMAGE = "hanse.local/rsync:3"
@@ -34,11 +35,41 @@ provisioner: local.hanse.io
 parameters: {backing: btrfs}
 volumeBindingMode: WaitForFirstConsumer
 """
+_APPLICATION = """
+apiVersion: federation.hanse.io/v1beta1
+kind: PropagationPolicy
+metadata: {name: db}
+spec:
+  resourceSelectors:
+  - {apiVersion: backup.hanse.io/v1alpha1, kind: BackupSchedule}
+  - {apiVersion: apps/v1, kind: StatefulSet}
+  placement:
+    clusterAffinities:
+    - {affinityName: primary, clusterNames: [%(east)s]}
+    - {affinityName: standby, clusterNames: [%(west)s]}
+  failover: {tolerationSeconds: 12, data: {backupSchedule: db%(data)s}}
+---
+apiVersion: backup.hanse.io/v1alpha1
+kind: BackupSchedule
+metadata: {name: db}
+spec: {schedule: "@every 10s", repository: {url: "%(repository)s", secretName: repository}}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: repository}
+stringData: %(credentials)s
+---
+"""
 _BEGAN = time.monotonic()
 
 
 def note(text: str) -> None:
     print(f"[{time.monotonic() - _BEGAN:4.0f} s] {text.strip()}", file=sys.stderr, flush=True)
+
+
+def wait_for(condition: Callable[[], object], what: str) -> None:
+    eventually(lambda: condition() or time.sleep(0.2), what, timeout=float(os.environ.get("HANSE_RECOVERY_WAIT", 600)))
+    note(what)
 
 
 @dataclasses.dataclass
@@ -94,6 +125,13 @@ class Sites:
             for kinds in ("pods,persistentvolumeclaims", "events"):
                 done = site.try_kubectl("get", kinds, "--all-namespaces", "--request-timeout=5s")
                 note(done.out[-5000:] + done.err)
+
+
+def application(sites: Sites, data: str = "") -> str:
+    """Return the manifests that protect the StatefulSets of a namespace. `data` continues `failover.data`."""
+    credentials = json.dumps({**ENVIRONMENT, "RESTIC_PASSWORD": "not-a-secret"})
+    values = {"east": EAST, "west": WEST, "repository": sites.repository, "credentials": credentials}
+    return _APPLICATION % (values | {"data": data})
 
 
 @contextlib.contextmanager

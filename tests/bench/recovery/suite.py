@@ -10,43 +10,16 @@ import itertools
 import json
 import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 from tests.bench.figures import Figures, machine_cpu_seconds
 from tests.bench.recovery import database
 from tests.bench.recovery.database import Commit, longest_gap, query
-from tests.bench.recovery.sites import EAST, NAME, RSYNC_IMAGE, WEST, Sites, note, running_sites
-from tests.s3_server import ENVIRONMENT
+from tests.bench.recovery.sites import NAME, RSYNC_IMAGE, Sites, application, note, running_sites, wait_for
 from tests.soak.guestbook import Site
-from tests.waiting import eventually
 
 WINDOW_SECONDS = 25
 """The length of each observation of the steady state, which is five of the standby's default intervals."""
-_APPLICATION = """
-apiVersion: federation.hanse.io/v1beta1
-kind: PropagationPolicy
-metadata: {name: db}
-spec:
-  resourceSelectors:
-  - {apiVersion: backup.hanse.io/v1alpha1, kind: BackupSchedule}
-  - {apiVersion: apps/v1, kind: StatefulSet}
-  placement:
-    clusterAffinities:
-    - {affinityName: primary, clusterNames: [%(east)s]}
-    - {affinityName: standby, clusterNames: [%(west)s]}
-  failover: {tolerationSeconds: 12, data: {backupSchedule: db}}
----
-apiVersion: backup.hanse.io/v1alpha1
-kind: BackupSchedule
-metadata: {name: db}
-spec: {schedule: "@every 10s", repository: {url: "%(repository)s", secretName: repository}}
----
-apiVersion: v1
-kind: Secret
-metadata: {name: repository}
-stringData: %(credentials)s
----
-"""
 _RSYNC_POD = """
 apiVersion: v1
 kind: Pod
@@ -87,11 +60,6 @@ def measure(figures: Figures) -> None:
             case.measure_restic()
 
 
-def _wait(condition: Callable[[], object], what: str) -> None:
-    eventually(lambda: condition() or time.sleep(0.2), what, timeout=float(os.environ.get("HANSE_RECOVERY_WAIT", 600)))
-    note(what)
-
-
 def _timestamp(text: str) -> float:
     return dt.datetime.fromisoformat(text).timestamp()
 
@@ -125,16 +93,15 @@ class _Case:
     def _writing(self, *endpoints: tuple[str, int]) -> Iterator[list[Commit]]:
         endpoints = endpoints or (self._at(self._sites.east), self._at(self._sites.west))
         with database.writing(self._rows, *endpoints) as commits:
-            _wait(lambda: commits, "the client writes")
+            wait_for(lambda: commits, "the client writes")
             yield commits
 
     def _deploy(self, states: list[tuple[float, dict]]) -> None:
         """Only the empty database is backed up, so that restic does not compete with what is measured."""
-        credentials = json.dumps({**ENVIRONMENT, "RESTIC_PASSWORD": "not-a-secret"})
-        values = {"east": EAST, "west": WEST, "repository": self._sites.repository, "credentials": credentials}
-        self._kubectl("apply", "-f", "-", stdin=_APPLICATION % values + database.manifests("instant", self._gigabytes))
+        manifests = application(self._sites) + database.manifests("instant", self._gigabytes)
+        self._kubectl("apply", "-f", "-", stdin=manifests)
         self._port = int(self._kubectl("get", "service/db", "-ojsonpath={..nodePort}"))
-        _wait(lambda: states[-1][1].get("backup", {}).get("claims"), "there is a backup")
+        wait_for(lambda: states[-1][1].get("backup", {}).get("claims"), "there is a backup")
         self._kubectl("patch", "backupschedule/db", "--type=merge", '--patch={"spec":{"suspend":true}}')
         self._kubectl("rollout", "status", "statefulset/db", "--timeout=180s")
         time.sleep(2)  # until kube-proxy has the endpoint
@@ -153,7 +120,7 @@ class _Case:
                     has_copy = standby.get("cluster") == site.name and standby.get("time")
                     return has_copy and _timestamp(standby["time"]) > since
 
-                _wait(is_warm, f"{site.name} has a copy")
+                wait_for(is_warm, f"{site.name} has a copy")
 
             self._deploy(states)
             with self._writing() as commits:
@@ -171,10 +138,10 @@ class _Case:
                 before = _received_bytes(east)
                 wait_until_warm(east, began)
                 self._add("way back, received by the returned site", (_received_bytes(east) - before) / 1e6, "MB")
-                _wait(lambda: "until" in states[-1][1]["unmerged"][0], "the old Pod is gone")
+                wait_for(lambda: "until" in states[-1][1]["unmerged"][0], "the old Pod is gone")
                 self._add("move with instant copies, downtime", self._move(commits, west, east), "s")
             self._set_standby(None, tolerationSeconds=3600)  # the next case cuts the power again
-            _wait(lambda: "standby" not in states[-1][1], "the standby is removed")
+            wait_for(lambda: "standby" not in states[-1][1], "the standby is removed")
         west.kubectl("delete", "persistentvolumeclaims", "--all", f"--namespace={self._namespace}")
 
     def _observe(self, commits: list[Commit]) -> dict[str, float]:
@@ -220,7 +187,7 @@ class _Case:
     def _lose_power(self, commits: list[Commit]) -> None:
         east, west = self._sites.east, self._sites.west
         self._sites.power("kill", east)
-        _wait(lambda: commits[-1].endpoint == self._at(west), "the standby serves")
+        wait_for(lambda: commits[-1].endpoint == self._at(west), "the standby serves")
         served = next(commit.time for commit in commits if commit.endpoint == self._at(west))
         last = max(commit.time for commit in commits if commit.endpoint == self._at(east))
         (operation,) = json.loads(self._kubectl("get", "dataoperations", "-ojson"))["items"]
@@ -242,7 +209,7 @@ class _Case:
         return [commit for commit in acknowledged if commit.number not in stored]
 
     def _downtime(self, commits: list[Commit], began: float, target: tuple[str, int]) -> float:
-        _wait(lambda: commits[-1].endpoint == target, "the target serves")
+        wait_for(lambda: commits[-1].endpoint == target, "the target serves")
         assert not self._missing([commit for commit in commits if commit.time > began], target), "commits were lost"
         return longest_gap(commits, began)
 
@@ -268,7 +235,7 @@ class _Case:
         west.kubectl("create", "namespace", "rsync")
         stopped = database.manifests("local", self._gigabytes).replace("replicas: 1", "replicas: 0")
         stopped = stopped.replace("port: 5432}", f"port: 5432, nodePort: {_RSYNC_NODE_PORT}}}")
-        _wait(lambda: west.try_kubectl("get", "serviceaccount/default", there).code == 0, "the namespace is ready")
+        wait_for(lambda: west.try_kubectl("get", "serviceaccount/default", there).code == 0, "the namespace is ready")
         west.kubectl("apply", there, "-f", "-", stdin=f"{_RSYNC_CLAIM % (self._gigabytes + 1)}{pod}---\n{stopped}")
         east.kubectl("apply", here, "-f", "-", stdin=pod)
         for site, namespace in ((east, here), (west, there)):

@@ -21,6 +21,7 @@ from cluster.backups.instant import streams
 from cluster.backups.instant.copies import InstantCopies
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.kubelet.volumes.btrfs.store import MAX_COPIES
 from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.machinery.timestamps import format_micro_time
 from tests.federations.simulated.data_restic import Storage, is_among, read_files
@@ -40,11 +41,13 @@ DEFAULT_CLASS = {
     "parameters": {},
 }
 SEND_SECONDS = 0.5
+_FIELDS = ("id", "name", "time", "space_percent")
 
 
 class Kubelets:
     def __init__(self, storage: Storage) -> None:
         self._storage, self._copies = storage, storage.instant_copies
+        self._percents: dict[tuple[str, str], int] = {}
         self.transfers: list[tuple[str, str, int]] = []
         """The receiving node, the base and the bytes of files of each completed one."""
 
@@ -55,13 +58,20 @@ class Kubelets:
                 return {"time": format_micro_time(utc_now()), "files": files}
             case "GET", ["volumes", volume, "copies"]:
                 listed = self._copies[volume].items()
-                return {"copies": [{"name": name, "id": name, "time": time} for name, (time, _) in listed]}
+                entries = [(name, time, self._percents.get((volume, name), 0)) for name, (time, _) in listed]
+                return {"copies": [dict(zip(_FIELDS, (entry[0], *entry), strict=True)) for entry in entries]}
+            case "PUT", ["volumes", volume, "copies", name, "expendable"]:
+                self._get(volume, name)
+                self._percents[volume, name] = int(params["percent"])
             case "PUT", ["volumes", volume, "copies", name]:
                 self._copies[volume][name] = self._get(params["source"], name)
             case "DELETE", ["volumes", volume, "copies", name]:
                 self._copies[volume].pop(name, None)
             case "PUT", ["volumes", volume, "copies", name, "activate"]:
                 self._activate(volume, self._get(volume, name)[1], replace=params["replace"] == "yes")
+                self._percents.pop((volume, name), None)
+                for other in [other for other in self._copies[volume] if self._percents.pop((volume, other), 0)]:
+                    del self._copies[volume][other]
             case "GET", ["volumes"]:
                 return {"btrfs": False}
             case unknown:
@@ -113,6 +123,7 @@ class Kubelets:
         old = self._get(volume, base)[1] if base else {}
         files = {file: old.get(file, b"")[:kept] + rest for file, (kept, rest) in changes.items()}
         self._copies[volume][name] = time, files
+        assert len(self._copies[volume]) <= MAX_COPIES
         self.transfers.append((node, base, sum(len(rest) for _, rest in changes.values())))
 
     async def _reach(self, client: ApiClient, path: str) -> tuple[str, list[str]]:

@@ -7,6 +7,7 @@ disaster. Faults that end by themselves may overlap with it. The status has time
 
 import asyncio
 import copy
+import datetime as dt
 import logging
 import random
 import sys
@@ -15,27 +16,34 @@ from pathlib import Path
 
 from cluster.api.resources import PODS
 from cluster.backups.kinds import CLAIMS
+from cluster.clock import utc_now
 from cluster.machinery.objects import Key
+from cluster.machinery.timestamps import format_time
 from cluster.process.environment import collect_garbage_rarely
 from federation.host.data import operate
 from tests.fakes import virtual_time
 from tests.fakes.member.controllers import STATEFUL_SETS
-from tests.federations.simulated.data_faults import LASTING, Faults, memory_folder
+from tests.federations.simulated.data_buckets import BucketEvents
+from tests.federations.simulated.data_deletions import Deletions
+from tests.federations.simulated.data_faults import LASTING, memory_folder
 from tests.federations.simulated.data_history import NAMES, DataHistory, starting_application
 from tests.federations.simulated.data_nodes import EVICTION_SECONDS, GRACE_SECONDS
 from tests.federations.simulated.data_predictions import NOTICE_SECONDS, Predictions
 from tests.federations.simulated.data_shapes import MAX_REPLICAS, Shape, draw_shape
-from tests.federations.simulated.data_sites import FEDERATION, NAME, NAMESPACE, Site
+from tests.federations.simulated.data_sites import CLAIM, FEDERATION, NAME, NAMESPACE, Site
 from tests.federations.simulated.platform_history import START
 from tests.federations.simulated.repeatable import repeatable
 from tests.federations.simulated.stack import background
 
-CHANGES = {"scale": 4, "add_workload": 3, "remove_workload": 1, "expand": 2, "switch_over": 2}
+CHANGES = {
+    "scale": 4, "add_workload": 3, "remove_workload": 1, "expand": 2, "switch_over": 2, "go_back": 3,
+    "undo_deletion": 5, "limit_history": 1,
+}  # fmt: skip
 FAULTS = {
     "replace_claim": 4, "dead_node": 3, "cordon": 3, "drain": 2, "cut_route": 5, "partition": 1, "power_loss": 1,
     "api_outage": 1, "standby_outage": 2, "full_disk": 1, "crash": 1, "federation_outage": 1,
 }  # fmt: skip
-DISASTERS = {"lose_site": 4, "isolate_site": 3, "lose_node": 4}
+DISASTERS = {"lose_site": 4, "isolate_site": 3, "lose_node": 4, "lose_bucket_and_site": 2}
 """The methods of Disasters, with their weights."""
 START_SECONDS = 180
 """An application without faults is Protected after this long."""
@@ -46,7 +54,7 @@ WATCHED_SECONDS = 70
 """How long a history continues after the disaster if nothing was promised, or the application still runs."""
 
 
-class Disasters(Faults):
+class Disasters(BucketEvents, Deletions):
     _properties: Predictions
 
     def __init__(self, history: DataHistory, properties: Predictions, chance: random.Random, shape: Shape) -> None:
@@ -148,7 +156,13 @@ class Disasters(Faults):
     async def switch_over(self) -> None:
         await self._operate(f"restore --cluster {self._standby()}", type="Restore", to=self._standby())
 
-    async def _operate(self, title: str, **spec: str) -> None:
+    async def go_back(self, seconds: str = "", claim: str = "") -> None:
+        """A user's mistake is undone. The application may be too young for that."""
+        age = dt.timedelta(seconds=int(seconds or self._chance.choice((3, 10, 30, 70))))
+        at, claims = format_time(utc_now() - age), [claim] if claim else self._chance.choice(([], [], [CLAIM]))
+        await self._operate(f"restore --at {at} {claims}", type="Restore", at=at, claims=claims)
+
+    async def _operate(self, title: str, **spec: object) -> None:
         command = operate(self._stack.tenant, Key(NAMESPACE, NAME), spec, lambda _: None)
         await asyncio.wait([self._run(f"federate data {title}", command)], timeout=self._chance.choice((10, 90, 90)))
 

@@ -16,8 +16,7 @@ from tests.federations.simulated.data_sites import Site, current_place
 @contextlib.contextmanager
 def simulated_network(storage: Storage, sites: Mapping[str, Site], *, has_probes: bool) -> Iterator[None]:
     """With `has_probes`, the application has an address in each site, as it does with an Ingress. None is dialed."""
-    objects: dict[str, bytes] = {}
-    writes = itertools.count()
+    objects, writes = storage.objects, itertools.count()
 
     async def request(method: str, url: str, _ca: str, body: bytes = b"", *, stamped: bool = False) -> bytes | None:
         await asyncio.sleep(0)

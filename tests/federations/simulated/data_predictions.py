@@ -48,6 +48,8 @@ class Predictions(Story):
         self._stopped = ""
         """Set while a healthy application was stopped, and has not started again."""
         self.has_faults = False
+        self.is_deleted = False
+        """From a deletion until it is undone, there may be no status."""
 
     # What the generator tells.
 
@@ -64,6 +66,14 @@ class Predictions(Story):
 
     def accepts_claims(self) -> None:
         self._current = defaultdict(set, {name: self._present(name) for name in self._current})
+
+    def undone(self, owner: str) -> None:
+        self.is_deleted = False
+        self.changes()
+        self.expect(self.owner == owner, f"the deletion was in {owner}, and is undone in {self.owner}")
+        for claim, numbers in self._current.items():
+            lost = [self._writes[number] for number in numbers - self._present(claim)]
+            self.expect(not lost, f"the deletion is undone, and {claim} lacks {ranges(lost)}")
 
     def lasting_fault(self) -> None:
         """It may prevent a start that the federation had reason to expect."""
@@ -106,7 +116,7 @@ class Predictions(Story):
             self.owner, self._has_started, self._was_ready = status["cluster"], False, False
         if (restore := status.get("lastRestore")) and restore["switchTime"] != _switch_time(before):
             self._check_stated_loss(restore)
-        if self._serves() or not self.has_federation:
+        if self._serves() or not self.has_federation or self.is_deleted:
             self._ready_time = unix_time()
         if status.get("state") == "Protected" and unix_time() > self._ready_time + GRACE_SECONDS + NOTICE_SECONDS:
             self.expect(False, "the status is Protected, and the application does not run")
@@ -123,11 +133,18 @@ class Predictions(Story):
     def _check_stated_loss(self, restore: Object) -> None:
         since = math.inf if restore["lossless"] else _seconds(restore["lostSince"], restore["replicaTime"])
         stated = "no write was lost" if restore["lossless"] else f"only writes after {restore['lostSince']} are lost"
+        switched, point = parse_time(restore["switchTime"]).timestamp(), restore["requestedTime"]
+        at = parse_time(point).timestamp() if point else None
+        claims = restore["lostClaims"]
         for claim, numbers in self._current.items():
             lost = [self._writes[number] for number in numbers - self._present(claim)]
             unstated = [write for write in lost if write.time < since]
             self.expect(not unstated, f"the status says that {stated}, and {claim} lacks {ranges(unstated)}")
-            self.expect(self.has_faults or not lost, f"without a fault, {claim} has lost {ranges(lost)}")
+            is_asked = at is not None and (claim in claims or not claims)
+            self.expect(self.has_faults or is_asked or not lost, f"without a fault, {claim} has lost {ranges(lost)}")
+            later = [self._writes[number] for number in self._present(claim)]
+            later = [write for write in later if is_asked and at < write.time < switched]
+            self.expect(not later, f"after going back, {claim} has the later writes {ranges(later)}")
         self.accepts_claims()
 
     def _check_stop(self) -> None:

@@ -19,14 +19,18 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from unittest import mock
 
+from yarl import URL
+
 from cluster.api.resources import PODS
 from cluster.api.storage.local_volumes import MOUNT_COPY
 from cluster.backups import restic
 from cluster.backups.copy_pods import SCRATCH
 from cluster.backups.kinds import CLAIMS
+from cluster.bucket_versions import protection
 from cluster.client.pod_exec import STDERR
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
+from cluster.fencing.bucket import Response
 from cluster.machinery.objects import Key, Object, annotations_of, name_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 
@@ -84,7 +88,10 @@ class Storage:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.repositories: dict[str, Repository] = {}
+        self.objects: dict[str, bytes] = {}
+        """The leases and revocations, by URL."""
         self.is_down = self.is_read_only = False
+        self.keeps_versions = True
         self.cut_off_nodes: set[str] = set()
         """The nodes that cannot reach a bucket."""
         self.silent_nodes: set[str] = set()
@@ -408,6 +415,19 @@ def simulated_restic(folder: Path) -> Iterator[Storage]:
         process = _PodProcess(storage, await storage.mounts(client, pod), client, pod)
         yield _Command(process, argv[4:], directories.get(asyncio.current_task(), ""))
 
-    with mock.patch.multiple(restic, pod_command=pod_command, DirectoryServer=Server):
+    async def send(method: str, url: str, *_: object) -> Response:
+        """Answer as a bucket does to keys with the manual's policy."""
+        status, content = 403, "<Code>AccessDenied</Code>"
+        if method == "GET" and "versioning" in URL(url).query:
+            enabled = "<Status>Enabled</Status>" * storage.keeps_versions
+            status, content = 200, f"<VersioningConfiguration>{enabled}</VersioningConfiguration>"
+        elif method == "GET":
+            status, content = 404, "<Code>NoSuchLifecycleConfiguration</Code>"
+        return Response(method, URL(url), status, {}, content.encode())
+
+    with (
+        mock.patch.multiple(restic, pod_command=pod_command, DirectoryServer=Server),
+        mock.patch.object(protection, "send", send),
+    ):
         yield storage
     shutil.rmtree(folder / "pods", ignore_errors=True)

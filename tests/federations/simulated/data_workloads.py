@@ -9,7 +9,7 @@ from cluster.api.quota import is_terminal
 from cluster.api.resources import DEPLOYMENTS, PODS, REPLICA_SETS, Resource, named
 from cluster.backups.kinds import CLAIMS
 from cluster.clock import unix_time
-from cluster.machinery.objects import Object, copy_object, key_of, labels_of, name_of
+from cluster.machinery.objects import Object, annotations_of, copy_object, key_of, labels_of, name_of
 from cluster.machinery.timestamps import parse_time
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.controllers import JOBS, STATEFUL_SETS
@@ -20,6 +20,8 @@ CRON_JOBS = named("cronjobs.batch")
 DATABASES = Resource("operator.test", "v1", "databases", "Database", True)
 """For `spec.instances`, its operator creates the Pods NAME-N and their claims data-NAME-N from `spec.pod` and
 `spec.storage`. The Database owns both."""
+PAUSED = "operator.test/paused"
+"""An annotation with which a Database has no Pods."""
 DATABASE_DEFINITION = {
     "apiVersion": "apiextensions.k8s.io/v1",
     "kind": "CustomResourceDefinition",
@@ -193,7 +195,7 @@ class Workloads(StoreUser):
 
     def _operate(self, database: Object) -> Object:
         spec, (namespace, name) = database["spec"], key_of(database)
-        names = [f"{name}-{number}" for number in range(spec["instances"])]
+        names = [f"{name}-{number}" for number in range(0 if PAUSED in annotations_of(database) else spec["instances"])]
         for pod in self._owned(PODS, database):
             if name_of(pod) not in names:
                 self.delete(PODS, pod)

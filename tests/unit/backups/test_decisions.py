@@ -10,11 +10,14 @@ from cluster.backups.claim_groups import WORKLOAD, claim_groups
 from cluster.backups.copy_pods import CopyPod
 from cluster.backups.errors import BackupError
 from cluster.backups.history.choice import Choice
-from cluster.backups.history.contents import ClaimSet
+from cluster.backups.history.contents import ClaimSet, Contents
+from cluster.backups.history.lines import Backup, Consistency, in_order
+from cluster.backups.history.retention import earlier_origins, expired_earlier
 from cluster.backups.hooks import annotation, pods_with_hooks, require_same_processes
 from cluster.backups.privileges import reaches_beyond_namespace
 from cluster.backups.repository import ClaimDirectory, Repository, declared_repository, parse_location
 from cluster.backups.schedules import must_wait_for, problem_of
+from cluster.bucket_versions.rewinding import Version, plan_rewind
 from cluster.machinery.labels import Selector
 
 REPOSITORY = Repository(ClaimDirectory("store"), "password")
@@ -190,3 +193,66 @@ def test_schedule_waits_only_for_restores_that_may_overlap(spec, waits):
     assert must_wait_for(restore, schedule, ["data-db-0"])
     schedule["spec"] = {"selector": {"matchLabels": {"app": "db"}}}
     assert must_wait_for(restore, schedule, ["data-db-0"]) is waits
+
+
+def line(origin, generation, days, identity, *ancestors, **fields):
+    """Return an origin's backups. Their numbers are their days."""
+    fields = {"origin": origin, "generation": generation, "schedule": "db", "claims": ("data",), **fields}
+    fields |= {"consistency": Consistency.LIVE, "contents": (Contents("data", identity, ancestors),)}
+    start = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
+    return [Backup(name=f"{origin}{day}", time=start + dt.timedelta(day), sequence=day, **fields) for day in days]
+
+
+A, B = line("a", 1, (1, 2), "a"), line("b", 2, (3, 4), "b", ("a", 2))
+C = line("c", 3, (5, 6), "c", ("b", 4), ("a", 2))
+ALONE = line("a", 0, (1, 2), "a")
+
+
+@pytest.mark.parametrize(
+    ("backups", "retention", "expired"),
+    [
+        pytest.param([*A, *B, *C], {"last": 1}, "a1 a2 b3 b4", id="switchovers"),
+        pytest.param([*A, *B, *C], {"daily": 3}, "a1 a2 b3", id="rules count all origins"),
+        pytest.param([*A, *line("b", 2, (3,), "b", ("a", 1))], {"last": 1}, "a1", id="writes that were not restored"),
+        pytest.param([*A, *line("a", 1, (7, 8), "a"), *B], {"last": 2}, "a1 a2 a7", id="cut off, and still running"),
+        pytest.param([*A, *C, *B], {"last": 1}, "", id="superseded"),
+        pytest.param([*A, *line("x", 2, (5,), "x", ("a", 2)), *B], {"last": 1}, "", id="forked"),
+        pytest.param([*A, *line("b", 2, (3,), "b", unrelated=True)], {"last": 1}, "", id="empty claim"),
+        pytest.param([*line("a", 1, (1,), "a", replaced=True), A[1], *B], {"last": 1}, "a2", id="replaced files"),
+        pytest.param([*line("a", 1, (1, 2), "a", schedule="other"), *B], {"last": 1}, "", id="another schedule"),
+        pytest.param([*ALONE, *line("b", 0, (30,), "b", ("a", 2))], {"last": 1}, "", id="rehearsal"),
+        pytest.param([*ALONE, *line("b", 0, (40,), "b", ("a", 2))], {"last": 1}, "a1 a2", id="rebuilt cluster"),
+        pytest.param([*ALONE, *line("b", 0, (40,), "b")], {"last": 1}, "", id="another application"),
+    ],
+)
+def test_retention_reaches_origins_that_have_ended(backups, retention, expired):
+    current, backups = backups[-1], in_order(backups)
+    found = expired_earlier(backups, current, retention, earlier_origins(backups, current))
+    assert [entry.name for entry in found] == expired.split()
+
+
+@pytest.mark.parametrize(("day", "expired"), [(8, set()), (1, {"interrupted"})])
+def test_an_earlier_origin_may_still_complete_a_recent_backup(day, expired):
+    started = dt.datetime(2026, 1, day, tzinfo=dt.UTC)
+    interrupted = Snapshot("interrupted", snapshots("interrupted", "", origin="west")[0].tags, started)
+    old, new = snapshots("old", "01-01T01", "generation=1", "sequence=1", origin="west"), ("generation=2", "sequence=2")
+    catalog = Catalog([*old, interrupted, *snapshots("new", "01-09T01", *new)])
+    current = list(catalog.backups)[-1]
+    assert catalog.expired(current, {"last": 2}) == []
+    assert {snapshot.id for snapshot in catalog.expired(current, {"last": 2}, whole_history=True)} == expired
+
+
+def test_a_rewind_orders_versions_of_one_second_and_counts_expired_ones():
+    first, later = (dt.datetime(2026, 1, day, tzinfo=dt.UTC) for day in (1, 3))
+    key, pack, index = f"keys/{'a' * 64}", f"data/bb/{'b' * 64}", f"index/{'c' * 64}"
+    versions = [
+        *(Version("config", name, later if name == "3" else first, name == "3", name) for name in "321"),
+        Version(key, "1", first, True, "key"),
+        Version(index, "1", first, False, "index"),
+        Version(index, "2", first, True, None),
+        Version(pack, "2", later, True, None),
+        Version(f"data/keys/{'a' * 64}", "1", later, True, "of a repository in a subdirectory"),
+    ]
+    plan = plan_rewind(versions, later, {})
+    assert ([step.versions for step in plan.steps], plan.expired) == ([[versions[1]]], 1)
+    assert plan_rewind(versions, later, {("config", "3"): "2"}).steps == []

@@ -1,7 +1,9 @@
 """Identities, the order of backups, and the choice among them."""
 
 import datetime as dt
+import itertools
 
+import msgspec
 import pytest
 
 from cluster.backups.backup import BackupRequest
@@ -18,11 +20,12 @@ from cluster.backups.history.contents import (
     was_emptied,
 )
 from cluster.backups.history.continuity import breaks_with
-from cluster.backups.history.lines import Backup, Consistency, current_line, in_order, numbered
+from cluster.backups.history.lines import Backup, Consistency, current_line, in_order, numbered, restorable
 from cluster.backups.history.retention import kept
 from cluster.backups.hooks import claims_without_hooks
 from cluster.backups.kinds import MAY_BE_EMPTIED
 from cluster.backups.repository import Repository, parse_location
+from cluster.controller_manager.backups.runs import history_summary
 from cluster.machinery.patches import merge_patch
 from provisioner.cli.backup.schedule_objects import apply_schedule
 
@@ -127,6 +130,50 @@ def test_default_is_a_backup_that_supersedes_all_others(later, chosen):
     else:
         with pytest.raises(BackupError, match=r"several backups .*: b \(origin .*; a \(origin east, claims data\)"):
             choose(catalog, Choice())
+
+
+def at(hour, minute=0):
+    return dt.datetime(2027, 1, 1, hour, minute, tzinfo=dt.UTC)
+
+
+def test_a_time_chooses_the_last_backup_that_had_ended():
+    catalog = written(
+        backup("a", 1, until=at(1, 10)), backup("b", 2, until=at(2, 10)), backup("c", 3, until=at(3), unrelated=True)
+    )
+    assert [choose(catalog, Choice(at=time)).name for time in (at(2, 9), at(2, 10), at(9))] == ["a", "b", "b"]
+    assert choose(catalog, Choice(before=at(2, 9))).name == "b"
+    with pytest.raises(BackupError, match=r"no backup is as old as .*01:09:00Z. The oldest one is a, .*01:10:00Z"):
+        choose(catalog, Choice(at=at(1, 9)))
+
+
+def test_a_time_crosses_origins_but_not_into_one_that_was_cut_off():
+    east, west = {"generation": 1}, {"generation": 2, "origin": "west"}
+    catalog = written(backup("a", 1, **east), backup("b", 2, **west), backup("c", 3, **east), backup("d", 4, **west))
+    assert [choose(catalog, Choice(at=at(hour))).name for hour in (1, 2, 3, 4)] == ["a", "b", "b", "d"]
+    assert choose(catalog, Choice(at=at(3), origin="east")).name == "c"
+    after_retention = [entry for entry in catalog if entry.name != "b"]
+    of_older_release = [msgspec.structs.replace(entry, superseded=False) for entry in catalog]
+    assert [entry.name for entry in restorable(after_retention)] == ["a", "d"]
+    assert [entry.name for entry in restorable(of_older_release)] == ["a", "b", "d"]
+
+
+def test_a_time_prefers_the_namespace_to_its_rehearsal_and_does_not_guess_the_application():
+    catalog = written(backup("a", 1), backup("b", 2, (copy_of(FIRST, 1),), origin="staging"))
+    assert [choose(catalog, Choice(at=at(3)), origin).name for origin in ("east", "staging", "new")] == ["a", "b", "b"]
+    with pytest.raises(BackupError, match="several backups"):
+        choose(written(backup("a", 1), backup("b", 2, (Contents("logs", "x"),), schedule="logs")), Choice(at=at(3)))
+
+
+@pytest.mark.parametrize("count", [1, 100, 101, 700])
+def test_status_lists_the_newest_backups_and_a_selection_of_the_others(count):
+    until = at(1) + dt.timedelta(microseconds=1)
+    backups = [backup(str(number), until=until, sequence=number + 1) for number in range(count)]
+    status = history_summary([*backups, backup("other", schedule="logs")], "db")
+    numbers = [int(entry["name"]) for entry in status["backups"]]
+    assert (status["backupCount"], len(numbers), numbers[0]) == (count, min(count, 100), 0)
+    assert (numbers, numbers[-50:]) == (sorted(set(numbers)), list(range(count))[-50:])
+    assert all(later - earlier <= count / 50 + 1 for earlier, later in itertools.pairwise(numbers))
+    assert status["backups"][0]["until"] == "2027-01-01T01:00:01Z"
 
 
 def test_namespace_that_was_restored_prefers_its_own_backups_until_the_original_continues():

@@ -13,6 +13,7 @@ from provisioner.bundle.agent_image import MODULES
 _IMPORTS = """
 import importlib, pkgutil, sys
 import federation.agent, federation.controllers.member_sync, federation.multicluster.proxy.__main__
+import cluster.controller_manager.backups.controller
 for package in (federation.agent, federation.controllers.member_sync):
     for module in pkgutil.walk_packages(package.__path__, package.__name__ + "."):
         importlib.import_module(module.name)

@@ -9,11 +9,12 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import click
 import psutil
 import pytest
 from click.testing import CliRunner
 
-from federation.cli import federate
+from federation.cli import federate, service_gateway
 from federation.cli.control_plane import format_problems, format_status
 from federation.errors import FederateError
 from federation.host.control_plane import check_alive
@@ -192,3 +193,26 @@ def test_check_prints_each_problem_with_its_next_step() -> None:
         "Critical: The failover is held.",
         "  Next step: federate confirm-lost east",
     ]
+
+
+@pytest.mark.parametrize(
+    ("words", "disable", "expected"),
+    [
+        ("", False, ("status", ())),
+        ("status", False, ("status", ())),
+        ("east west", False, ("enable", ("east", "west"))),
+        ("enable status", False, ("enable", ("status",))),
+        ("disable east", False, ("disable", ("east",))),
+        ("east", True, ("disable", ("east",))),
+    ],
+)
+def test_service_gateway_actions(words, disable, expected):
+    assert service_gateway._action(tuple(words.split()), disable=disable, has_settings=False) == expected
+
+
+@pytest.mark.parametrize(
+    ("words", "has_settings"), [("", True), ("enable", False), ("status east", False), ("disable east", True)]
+)
+def test_incomplete_or_contradictory_gateway_arguments_are_rejected(words, has_settings):
+    with pytest.raises(click.UsageError):
+        service_gateway._action(tuple(words.split()), disable=False, has_settings=has_settings)

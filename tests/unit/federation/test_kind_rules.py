@@ -3,17 +3,20 @@
 import datetime as dt
 from typing import Any
 
+import msgspec
 import pytest
 
 from federation.api.refs import Ref
 from federation.controllers.placement.reports import Report, is_ready
 from federation.controllers.status.kind_rules import accepted_condition
+from federation.failover.choice.stopping import is_stopped, stopped_copy, without_stop
 from federation.placement.dependencies import dependencies_of
 from federation.placement.kind_rules import (
     KindRule,
     RuleError,
     effective_rules,
     evaluate_dependencies,
+    is_healthy,
     kind_rule_of,
     read_as,
     write_into,
@@ -21,6 +24,7 @@ from federation.placement.kind_rules import (
 from federation.placement.members import READY, Member
 from federation.placement.plan import plan
 from federation.placement.plans import Assignment
+from federation.placement.record import RulePaths
 from federation.placement.rendering.render import render
 from federation.placement.status.aggregate import Reported, aggregate
 from federation.placement.workloads import demand_of, is_divided
@@ -137,6 +141,10 @@ def test_failing_expression_is_reported_and_changes_nothing_else(expression: str
         ({"replicas": ".metadata.generation"}, r"\.metadata\.generation cannot be used in a rule"),
         ({"memberOwned": [".status"]}, r"\.status cannot be used in a rule"),
         ({"target": {"group": "apps", "kind": "Deployment"}, "replicas": ".spec.x"}, "are built in"),
+        ({"target": {"group": "batch", "kind": "Job"}, "stop": {"path": ".spec.x", "value": 1}}, "is built in"),
+        ({"stop": {"annotation": "paused", "value": True}}, "must be a string$"),
+        ({"stop": {"path": ".spec.pause", "value": {}}}, "a boolean or an integer"),
+        ({"stop": {"path": ".metadata.name", "value": "x"}}, "cannot be used in a rule"),
     ],
 )
 def test_invalid_rules_report_a_reason(spec: dict[str, Any], why: str) -> None:
@@ -161,3 +169,29 @@ def test_rule_status_is_written_only_when_it_changes() -> None:
     assert broken is not None
     assert (broken["status"], broken["message"]) == ("False", "no expression")
     assert broken["lastTransitionTime"] == "2026-11-28T13:00:00Z"
+
+
+def test_a_rules_stop_replaces_scaling_to_zero() -> None:
+    paths = rule(replicas=".spec.size.wanted", stop={"path": ".spec.pause", "value": True}).paths
+    assert stopped_copy(FLEET, paths)["spec"] == {**FLEET["spec"], "pause": True}
+
+
+def test_cloudnative_pg_hibernates_unless_another_rule_exists() -> None:
+    kind = "postgresql.cnpg.io", "Cluster"
+    database = {
+        "apiVersion": f"{kind[0]}/v1",
+        "kind": kind[1],
+        "metadata": {"annotations": {}},
+        "spec": {"instances": 3},
+    }
+    built_in = effective_rules(())[kind]
+    paths = msgspec.convert(RulePaths.of(built_in.paths).as_json(), RulePaths).parsed()  # as an agent reads it
+
+    stopped = stopped_copy(database, paths)
+
+    assert (stopped["metadata"]["annotations"]["cnpg.io/hibernation"], stopped["spec"]) == ("on", {"instances": 3})
+    assert (is_stopped(database, paths), is_stopped(stopped, paths), without_stop(stopped)) == (False, True, database)
+    assert not is_divided(read_as(database, built_in))
+    assert [is_healthy(built_in, status, None) for status in (None, {"readyInstances": 1})] == [False, True]
+    own = rule(target={"group": kind[0], "kind": kind[1]})
+    assert effective_rules([own])[kind] is own

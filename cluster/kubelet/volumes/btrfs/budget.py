@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from cluster.kubelet.volumes.btrfs import subvolumes, trees
+from cluster.kubelet.volumes.btrfs import expendable, subvolumes, trees
 from cluster.kubelet.volumes.btrfs.receiver import CREDIT
 from cluster.kubelet.volumes.btrfs.store import Store
 from cluster.kubelet.volumes.volume import VolumeError
@@ -15,7 +15,10 @@ Room = Callable[[int], Awaitable[int]]
 
 
 class Budget:
-    def __init__(self, store: Store, volume: str, room: Room, limit: int) -> None:
+    def __init__(self, store: Store, volume: str, room: Room, limit: int, size: int, base: str) -> None:
+        """`size` is that of the volume, and `base` the copy that the stream needs."""
+        self._size, self._base = size, base
+        self._bound: int | None = None
         self._store, self._volume, self._room, self._limit = store, volume, room, limit
         self._in_copies = self._spent = self._synced = 0
         self._is_measured = False
@@ -28,10 +31,13 @@ class Budget:
     async def begin(self) -> None:
         copies = await asyncio.to_thread(self._store.copies, self._volume)
         self._in_copies = next((each.received_bytes for each in reversed(copies) if each.received_bytes), 0)
+        self._bound = await asyncio.to_thread(expendable.bound_of, self._store, self._volume, self._size)
 
     async def grant(self, spent: int) -> None:
         """Raise VolumeError unless a receiver that has written `spent` bytes may continue."""
         self._spent = spent
+        if self._bound is not None and self.used > self._bound:
+            await asyncio.to_thread(self._trim, self._bound)
         if self.used > self._limit and not self._is_measured:  # later streams replace what earlier ones wrote
             self._in_copies, self._is_measured = await asyncio.to_thread(self._measure_copies), True
         if self.used > self._limit:
@@ -42,7 +48,14 @@ class Budget:
             await asyncio.to_thread(subvolumes.sync, self._store.pool.path)
             room, self._synced = await self._room(self.used), spent
         if room < CREDIT:
+            await asyncio.to_thread(expendable.give_up_some, self._store, self._volume)  # for the next attempt
             raise VolumeError(f"not enough free storage for the copy in {self._store.pool.path.parent}")
+
+    def _trim(self, bound: int) -> None:
+        """Measuring is slow, so this makes room for several streams."""
+        self._in_copies = expendable.trim(self._store, self._volume, bound * 9 // 10 - self._spent, self._base)
+        is_over = self.used > bound * 9 // 10  # no copy that could be deleted is left
+        self._bound, self._is_measured = None if is_over else bound, True
 
     def _measure_copies(self) -> int:
         copies = self._store.copies(self._volume)

@@ -27,13 +27,13 @@ from cluster.kubelet.volumes.btrfs.pool import DIRECTORY, Pool
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, reserved_bytes
 from cluster.kubelet.volumes.mounts import read_mounts
 from cluster.kubelet.volumes.volume import VolumeError
-from cluster.process.atomic_file import sync_path
+from cluster.process.atomic_file import sync_path, write_atomically
 
 log = logging.getLogger(__name__)
 
 COPY_NAME = re.compile(r"[a-z0-9][a-z0-9-]{0,99}")
 FILES = "files"
-MAX_COPIES = 32
+MAX_COPIES = 64
 _RECORD, _FITTED = "record.json", "fitted"
 
 
@@ -53,6 +53,8 @@ class Record(msgspec.Struct, frozen=True):
     """Higher in a copy that the volume got later."""
     received_bytes: int = 0
     """What the volume's copies held when last measured, plus what streams have written since. 0 in a local copy."""
+    space_percent: int = 0
+    """Makes the copy expendable: it is deleted before all copies hold more than this share of the volume's size."""
 
 
 def link_to(volume: str) -> Path:
@@ -169,7 +171,7 @@ class Store:
                 return
             self.require_place(volume)
             order = 1 + max((each.order for each in self.copies(volume)), default=0)
-            _write(work, msgspec.structs.replace(record, order=order))
+            _write(work, msgspec.structs.replace(record, order=order, space_percent=0))
             copies = self._volume(volume) / "copies"
             work.rename(copies / record.name)
         sync_path(copies)
@@ -179,6 +181,13 @@ class Store:
         if existing is not None and existing.id != record.id:
             raise VolumeError(f"volume {volume} has another copy with the name {record.name}")
         return existing is not None
+
+    def make_expendable(self, volume: str, name: str, space_percent: int) -> None:
+        """With 0, the copy lasts again."""
+        with self._lock:
+            if (record := self.record(volume, name)).space_percent != space_percent:
+                changed = msgspec.structs.replace(record, space_percent=space_percent)
+                write_atomically(self.copy_files(volume, name).with_name(_RECORD), msgspec.json.encode(changed))
 
     def drop(self, volume: str, name: str) -> None:
         self._discard(self._volume(volume) / "copies" / name)
@@ -196,7 +205,7 @@ class Store:
         return (current / _RECORD).exists() and _read(current).id == self.record(volume, name).id
 
     def activate(self, volume: str, name: str, *, replace: bool) -> None:
-        """No Pod may use the volume."""
+        """No Pod may use the volume. Its other expendable copies are deleted, because nothing lists them any more."""
         files = self.files(volume)
         if not replace and any(files.iterdir()):
             raise HasFiles(f"volume {volume} already has files")
@@ -205,6 +214,10 @@ class Store:
             _write(work, self.record(volume, name))
             with self._lock:
                 subvolumes.exchange(work, files.parent)
+        self.make_expendable(volume, name, 0)
+        for copy in self.copies(volume):
+            if copy.space_percent:
+                self.drop(volume, copy.name)
         subvolumes.sync(self.pool.path)
 
     def sweep(self) -> None:

@@ -76,15 +76,17 @@ def _frames(store: Store, transfer: Transfer) -> Generator[bytes, None, None]:
     yield writer.frame(b"")
 
 
-async def receive(store: Store, transfer: Transfer, chunks: AsyncIterable[bytes], room: Room, limit: int) -> None:
-    """`limit` is for all copies of the volume together."""
+async def receive(
+    store: Store, transfer: Transfer, chunks: AsyncIterable[bytes], room: Room, limit: int, size: int = 0
+) -> None:
+    """`limit` is for all copies of the volume together. Its `size` decides when expendable copies are deleted."""
     async with contextlib.aclosing(_contents(transfer, chunks)) as contents:
         record = await asyncio.to_thread(_checked_record, store, transfer, await anext(contents, b""))
         if await asyncio.to_thread(store.has_copy, transfer.volume, record):
             return
         await asyncio.to_thread(store.require_place, transfer.volume)
         base = await asyncio.to_thread(_base_files, store, transfer)
-        budget = Budget(store, transfer.volume, room, limit)
+        budget = Budget(store, transfer.volume, room, limit, size, transfer.base)
         await budget.begin()
         work = await asyncio.to_thread(store.begin)
         store.transfers += 1

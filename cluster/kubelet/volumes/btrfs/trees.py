@@ -51,9 +51,16 @@ def held_bytes(subvolumes: Iterable[Path]) -> int:
 
     Unlike `du`, this counts shared data once, and counts the whole of an extent of which a file still uses a part.
     """
+    return max(running_totals(subvolumes), default=0)
+
+
+def running_totals(subvolumes: Iterable[Path]) -> Iterator[int]:
+    """Yield `held_bytes` of the first subvolume, of the first two, and so on."""
     extents: dict[int, int] = {}
-    metadata = [_add_extents(subvolume, extents) for subvolume in subvolumes]
-    return sum(extents.values()) + max(metadata, default=0)
+    metadata = 0
+    for subvolume in subvolumes:
+        metadata = max(metadata, _add_extents(subvolume, extents))
+        yield sum(extents.values()) + metadata
 
 
 def data_bytes(subvolumes: Iterable[Path], without: Path) -> int:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from cluster.clock import monotonic
-from cluster.kubelet.volumes.btrfs import sizing, subvolumes, transfers
+from cluster.kubelet.volumes.btrfs import expendable, sizing, subvolumes, transfers
 from cluster.kubelet.volumes.btrfs.pool import Pool
 from cluster.kubelet.volumes.btrfs.scrubbing import Scrubbing
 from cluster.kubelet.volumes.btrfs.space import Space
@@ -83,7 +83,7 @@ class BtrfsVolumes:
 
         size = await asyncio.to_thread(self._usage.size, volume)
         try:
-            await transfers.receive(self.store, transfer, chunks, room, sizing.MAX_GROWTH * size + _SLACK)
+            await transfers.receive(self.store, transfer, chunks, room, sizing.MAX_GROWTH * size + _SLACK, size)
         finally:
             self.space.streamed.pop(volume, None)
             self.changed.set()
@@ -119,10 +119,11 @@ class BtrfsVolumes:
     def _fit(self) -> bool:
         """Return whether space is still short."""
         self.space.fit()
-        return self.store.pool.open() and self.space.is_short()
+        return self.store.pool.open() and (self.space.is_short() or self.space.is_overdrawn())
 
     def _give_way(self) -> None:
-        self.space.give_way()
+        if not expendable.give_up_some(self.store) and self.space.is_short():
+            self.space.give_way()
         self.store.sweep()
 
     def _maintain(self) -> None:

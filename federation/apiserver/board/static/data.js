@@ -101,6 +101,7 @@ export function dataNow(data, now) {
     deadNodes: (data.deadNodes ?? []).map((node) => ({ claims: [], ...node })),
     backupTime: backupTimeOf(data),
     standby: [standby?.time && `copied to ${standby.cluster} ${ago(standby.time, now)}`, standby?.obstacle, standby?.message].filter(Boolean).join("; "),
+    points: [...(data.points ?? []), ...(standby?.time && standby.until ? [{ ...standby, source: "Copy" }] : [])].reverse(),
     prediction: choice ? prospect(choice, now) : "",
     why: main ? `${main.message}${main.until ? ` (until ${clock(main.until)})` : ""}` : "",
     otherReasons: others.map((hold) => hold.message).join("; "),

@@ -82,6 +82,9 @@ export function objectDetails(placement, healthOf, pods, data, { showCluster }) 
     placement.workload ? podTable(placement, pods, cluster) : null,
     table("Clusters", ["Cluster", "Health", placement.kind === "Job" ? "Done" : "Ready", "State", "Reason"], placement.copies.map((copy) =>
       clusterRow(copy.name, [replicas(copy), stateMark(copy.state), reasons(copy.message, copy.why)])), "Not placed in any cluster."),
+    table("Recovery points", ["At", "Age", "Source", "Transfer", "Restore time"], (data?.points ?? []).map((point) => [
+      foreign(point.until, 30), ago(point.time, now), foreign(point.cluster ? `copy in ${point.cluster}` : `backup ${point.name}`, 253),
+      bytes(point.bytes ?? 0), point.seconds ? `about ${point.seconds} s` : ""])),
     table("Leaving", ["Cluster", "Health", "Replicas", "State", "Reason"], placement.evicting.map((eviction) =>
       clusterRow(eviction.cluster, [eviction.replicas ?? "", stateMark(eviction.state), reasons(eviction.message, [eviction.reason, since(eviction.since, now)].filter(Boolean).join(" "))]))),
     table(placement.copies.length ? "Moved from" : "Deleted in", ["Cluster", "Health", "Propagation", "State", "Reason"], placement.tombstones.map((tombstone) =>

@@ -40,3 +40,11 @@ def test_member_without_nodes_has_no_capacity_and_no_region() -> None:
 
     assert (found["zones"], found["region"], found["resources"]["pods"]) == ([], "", 0)
     assert found["resources"]["allocatable"] == {"cpu": "0", "memory": "0"}
+
+
+def flux(controller, **more):
+    return {f"{controller}.toolkit.fluxcd.io/name": "shop", f"{controller}.toolkit.fluxcd.io/namespace": "flux", **more}
+
+
+TRACKING_ID, FEDERATED = "argocd.argoproj.io/tracking-id", {"federation.hanse.io/managed": "true"}
+INSTANCE = {"app.kubernetes.io/instance": "shop"}

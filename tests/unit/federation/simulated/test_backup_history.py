@@ -7,9 +7,10 @@ import pytest
 from cluster.api.resources import PODS
 from cluster.backups.catalog import delete_backup
 from cluster.backups.claims import record_copy
-from cluster.backups.kinds import BEFORE_STOP, CLAIMS, RETAINED, SCHEDULES
+from cluster.backups.kinds import BEFORE_STOP, CLAIMS, RETAINED, RETENTION_SCOPE, SCHEDULES
 from cluster.backups.schedules import problem_of
 from cluster.clock import utc_now
+from provisioner.actions.status.backups import read_backups
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.backup_sites import REPOSITORY, backup_sites, saved
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
@@ -263,3 +264,49 @@ async def test_a_new_claim_does_not_stop_the_application(tmp_path):
         await east.edit(STATEFUL_SETS, replicas=2)
         await asyncio.sleep(100)
         assert east.status["lastBackup"] == first
+
+
+async def test_backups_of_an_earlier_origin_expire_only_with_consent(tmp_path):
+    async with backup_sites(tmp_path, "east") as (bucket, east):
+
+        async def decide(scope):
+            patch = {"metadata": {"annotations": {RETENTION_SCOPE: scope}}}
+            await east.client.patch(SCHEDULES, NAME, patch, namespace=NAMESPACE)
+            await east.backups(2)
+            return east.reason("RetentionComplete"), east.status.get("wouldExpire"), earlier & saved(bucket).keys()
+
+        await east.start_database()
+        await east.schedule(origin="first", generation=1)
+        await east.backups()
+        earlier = set(saved(bucket))
+        await east.edit(SCHEDULES, origin="second", generation=2)
+        await east.until(lambda: len(east.status.get("wouldExpire", ())) == 2)
+
+        assert await decide(None) == ("NeedsConsent", sorted(earlier), earlier)
+        assert await decide("all") == ("InvalidScope", sorted(earlier), earlier)
+        assert await decide("origin") == ("OwnOrigin", sorted(earlier), earlier)
+        assert await decide("history") == ("Complete", None, set())
+        assert len(saved(bucket)) == 2
+
+
+async def test_status_reports_a_bucket_without_versions_and_its_emptying(tmp_path):
+    async with backup_sites(tmp_path, "east") as (bucket, east):
+        bucket.keeps_versions = False
+        await east.start_database()
+        await east.schedule()
+        await east.until(lambda: east.reason("VersionsProtected") == "NotVersioned")
+        assert "has no versioning" in (await read_backups(east.client)).destructible[f"{NAMESPACE}/{NAME}"]
+
+        bucket.keeps_versions = True
+        await east.edit(SCHEDULES, timeZone="UTC")
+        await east.until(lambda: east.reason("VersionsProtected") == "Protected")
+        await east.backups()
+        bucket.repositories.clear()
+        await east.backups(3)
+        found = await read_backups(east.client)
+        assert (east.reason("Ready"), east.reason("RepositoryIntact"), found.destructible) == (
+            "Completed",
+            "Emptied",
+            {},
+        )
+        assert "provision backup rewind" in found.problems[0]

@@ -1,7 +1,9 @@
 """Restores of real files touch only what they must, in clusters without a federation."""
 
 import asyncio
+import datetime as dt
 import json
+import shlex
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,6 +13,7 @@ from cluster.api.resources import CONFIG_MAPS, NAMESPACES, PODS, SECRETS
 from cluster.backups.backup import BackupRequest, back_up
 from cluster.backups.catalog import list_backups
 from cluster.backups.claims import VOLUMES, set_aside
+from cluster.backups.drills.isolation import preview_name
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import contents_of, is_lost, is_retained, lost_patch
 from cluster.backups.kinds import CLAIMS, SCHEDULES
@@ -22,8 +25,10 @@ from cluster.clock import utc_now
 from cluster.machinery.labels import Selector
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_restic
+from tests.federations.simulated.backup_commands import provision_backup
 from tests.federations.simulated.backup_sites import REPOSITORY, backup_sites, saved
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
+from tests.long_runs import long_run
 
 RELEASED = Path(__file__).parents[3] / "released" / "backups-0.2.0.json"
 RESTORE = RestoreRequest(namespace=NAMESPACE, source_namespace=NAMESPACE, repository=REPOSITORY)
@@ -202,3 +207,118 @@ async def test_repository_under_the_name_of_another_namespace_is_rejected(tmp_pa
         bucket.repositories[location.replace(RESTORE.source_namespace, "bank")] = repository
         with pytest.raises(BackupError, match="is of namespace shop"):
             await restore_application(east.client, replace(RESTORE, source_namespace="bank"), print)
+
+
+def write(site, claim, text):
+    (site.folder(site.claim(claim)) / FILE).write_text(text)
+
+
+async def test_one_claim_goes_back_to_a_time_and_the_printed_command_undoes_that(tmp_path):
+    async with backup_sites(tmp_path, "east") as (_, east):
+        await east.start_database()
+        await east.add_claim("uploads", "1")
+        await east.create(CONFIG_MAPS, "settings")
+        (first,) = (await east.schedule(schedule="@yearly"))["backups"]
+        await east.edit(SCHEDULES, suspend=True)
+        write(east, "uploads", "1 2")
+        await asyncio.sleep(1)
+        last = (await back_up(east.client, BackupRequest(namespace=NAMESPACE, repository=REPOSITORY), print)).backup
+        await east.client.delete(CONFIG_MAPS, "settings", namespace=NAMESPACE)
+        pod = east.member.get(PODS, f"{NAME}-0", NAMESPACE)["metadata"]["uid"]
+
+        output = await provision_backup(east, "restore", "--at", last.time.isoformat(), "--claim", "uploads")
+
+        assert f"Chose backup {first['name']}" in output
+        assert east.claims()["uploads"] == (1,)
+        assert east.member.get(PODS, f"{NAME}-0", NAMESPACE)["metadata"]["uid"] == pod
+        assert not east.member.get(CONFIG_MAPS, "settings", NAMESPACE)
+        await provision_backup(east, *shlex.split(output.partition("run: provision backup")[2]))
+        assert east.claims()["uploads"] == (1, 2)
+
+
+@long_run
+async def test_an_application_goes_back_to_a_time_only_with_consent(tmp_path):
+    async with backup_sites(tmp_path, "east") as (bucket, east):
+        await east.start_database()
+        await east.add_claim("uploads", "1")
+        name = (await east.schedule(schedule="@yearly"))["lastBackup"]["name"]
+        await east.edit(SCHEDULES, suspend=True)
+        await east.add_claim("later", "7")
+        write(east, "uploads", "1 2")
+        template = east.member.get(STATEFUL_SETS, NAME, NAMESPACE)["spec"]["template"]
+        template["spec"]["containers"][0]["image"] = "db:next"
+        await east.edit(STATEFUL_SETS, template=template)
+        await asyncio.sleep(30)
+        for words, code, why in (
+            (("--at", "1h"), 1, f"The oldest one is {name}"),
+            (("--claim", "typo"), 1, f"The backups have the claims {CLAIM}, uploads"),
+            (("--at", "soon"), 2, "is not a time"),
+            (("--at", "1s", "--backup", name), 2, "either --backup or --at"),
+            (("--preview", "8d"), 2, "at most 7 days"),
+            (("--preview", "1h", "--overwrite"), 2, "cannot be combined"),
+        ):
+            assert why in await provision_backup(east, "restore", *words, code=code)
+
+        output = await provision_backup(east, "restore", "--at", "1s", answer="n", code=1)
+
+        for part in ("keeps db:next", "claim later keeps", "stops StatefulSet db", f"claims: {CLAIM}, uploads"):
+            assert part in output
+        assert (east.claims()["uploads"], list(saved(bucket)), east.has_database) == ((1, 2), [name], True)
+        newer = east.volume
+
+        print(await provision_backup(east, "restore", "--at", "1s", answer="y"))
+
+        assert (east.claims()["uploads"], east.claims()["later"]) == ((1,), (7,))
+        assert newer[-1] not in east.volume
+        assert [newer[-1] in numbers for numbers in saved(bucket).values()] == [False, True]
+        await east.until(lambda: east.has_database)
+        await east.edit(SCHEDULES, suspend=False, schedule="@every 10s")
+        await east.backups(2)
+        assert east.reason("Continuous") == "Continuous"
+        await east.backups(2)
+        listed = [entry["name"] for entry in east.status["backups"]]
+        assert (name in listed, listed[-1]) == (False, east.status["lastBackup"]["name"])
+        assert east.status["backupCount"] == len(listed) == 2
+        await east.edit(SCHEDULES, suspend=True)
+
+        await provision_backup(
+            east, "restore", "--backup", east.status["lastBackup"]["name"], "--claim", CLAIM, "--yes"
+        )
+        await east.until(lambda: east.has_database)
+
+
+@long_run
+async def test_a_preview_shows_a_time_even_of_a_deleted_namespace(tmp_path):
+    async with backup_sites(tmp_path, "east") as (_, east):
+        await east.start_database()
+        await east.add_claim("uploads", "1")
+        await east.schedule(schedule="@yearly")
+        preview = preview_name(NAMESPACE)
+        for is_deleted in (False, True):
+            began = utc_now().replace(microsecond=0)
+            output = await provision_backup(east, "restore", "--at", "now", "--preview", "2h", "--json")
+
+            until = dt.datetime.fromisoformat(json.loads(output.splitlines()[-1])["preview"]["until"])
+            assert began <= until - dt.timedelta(hours=2) <= utc_now()
+            assert (east.folder(east.member.get(CLAIMS, "uploads", preview)) / FILE).read_text() == "1"
+            if not is_deleted:
+                assert not east.member.get(SECRETS, "repository", preview)
+                await provision_backup(east, "restore", "--at", "1h", "--preview", "2h", code=1)
+                assert east.member.get(PODS, f"{NAME}-0", preview)
+                await east.client.delete(NAMESPACES, NAMESPACE)
+                await east.until(lambda: not east.member.get(NAMESPACES, NAMESPACE))
+        await provision_backup(east, "restore", "--preview", "0")
+        await east.until(lambda: not east.member.get(NAMESPACES, preview))
+
+
+@long_run
+async def test_a_backup_of_an_older_release_ends_with_its_record(tmp_path):
+    async with backup_sites(tmp_path, "east") as (bucket, east):
+        await east.start_database()
+        taken = (await back_up(east.client, BackupRequest(namespace=NAMESPACE, repository=REPOSITORY), print)).backup
+        assert [entry.until for entry in await list_backups(east.client, NAMESPACE, REPOSITORY)] == [taken.until]
+        record = next(snapshot for snapshot in bucket.snapshots() if "record" in snapshot.tags)
+        record.tags = [tag for tag in record.tags if not tag.startswith("until=")]
+        record.time = "2031-02-03T06:05:06.123456189+02:00"  # as restic writes it
+        (listed,) = await list_backups(east.client, NAMESPACE, REPOSITORY)
+        assert listed.end == dt.datetime(2031, 2, 3, 4, 5, 7, tzinfo=dt.UTC)

@@ -1,20 +1,30 @@
 """Drills of a single cluster's backups, with the real backup controller and real files."""
 
 import asyncio
+import datetime as dt
+from unittest import mock
+
+import pytest
 
 from cluster.api.resources import NAMESPACES, PODS, SECRETS, named
+from cluster.backups.backup import BackupRequest, back_up
 from cluster.backups.claims import VOLUMES
-from cluster.backups.drills.isolation import CHECK, DRILL, namespace_name
+from cluster.backups.drills import preview as previews
+from cluster.backups.drills.isolation import CHECK, DRILL, KEPT_UNTIL, kept_until, namespace_name, preview_name
+from cluster.backups.drills.preview import end_preview, start_preview
+from cluster.backups.errors import BackupError
 from cluster.backups.finished_jobs import JOBS, is_finished_job
-from cluster.backups.kinds import CLAIMS, DRILLS, EXCLUDE, NETWORK_POLICIES, SCHEDULES
+from cluster.backups.kinds import BEFORE_STOP, CLAIMS, DRILLS, EXCLUDE, NETWORK_POLICIES, SCHEDULES
+from cluster.clock import utc_now
 from cluster.machinery.objects import name_of
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.finished_jobs import job
-from tests.federations.simulated.backup_sites import backup_sites
+from tests.federations.simulated.backup_sites import DECLARED, REPOSITORY, backup_sites, saved
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE, numbers_on
 from tests.long_runs import long_run
 
 TEMPORARY = namespace_name(NAMESPACE)
+PREVIEW, HOUR = preview_name(NAMESPACE), dt.timedelta(hours=1)
 CHECKED = {"schedule": "@every 1h", "check": {"image": "check"}}
 
 
@@ -127,3 +137,87 @@ async def test_a_drill_with_the_api_has_the_results_of_finished_jobs_and_runs_no
             copy["status"]["completionTime"] == east.member.get(JOBS, "prepare", NAMESPACE)["status"]["completionTime"]
         )
         assert {name_of(pod) for pod in east.member.objects(PODS, TEMPORARY)} == {f"{NAME}-0", f"{CHECK}-1"}
+
+
+async def preview(site, keep=HOUR, seconds=60, show=None, **point):
+    spec = {"backupSchedule": NAME, "repository": DECLARED, "timeoutSeconds": seconds}
+    show = show or (lambda _: asyncio.sleep(0))
+    return await start_preview(site.client, NAMESPACE, spec, REPOSITORY, keep=keep, report=print, show=show, **point)
+
+
+async def take_backup(site):
+    return (await back_up(site.client, BackupRequest(namespace=NAMESPACE, repository=REPOSITORY), print)).backup.name
+
+
+async def test_a_preview_has_the_named_backup_and_outlasts_a_drill_and_a_restart(tmp_path):
+    async with backup_sites(tmp_path, "east") as (bucket, east):
+        await east.start_database()
+        inherited = {"metadata": {"annotations": {KEPT_UNTIL: "2999-01-01T00:00:00Z"}}}
+        await east.client.patch(NAMESPACES, NAMESPACE, inherited)
+        name = await take_backup(east)
+
+        started = await preview(east, backup=name)
+
+        assert (started.namespace, started.problem) == (PREVIEW, "")
+        assert east.member.get(NETWORK_POLICIES, "drill", PREVIEW)
+        await east.schedule(schedule="@every 1h", drill={"schedule": "@every 1h"})
+        await east.until(lambda: status(east).get("lastRecovery") and not east.member.get(NAMESPACES, TEMPORARY))
+        await east.restart("controller")
+        assert numbers_on(east.folder(east.member.get(CLAIMS, CLAIM, PREVIEW))) == saved(bucket)[name]
+        assert kept_until(east.member.get(NAMESPACES, PREVIEW)) == started.until
+        sooner = utc_now() + dt.timedelta(seconds=15)
+        await east.client.patch(NAMESPACES, PREVIEW, {"metadata": {"annotations": {KEPT_UNTIL: sooner.isoformat()}}})
+        await east.until(lambda: not east.member.get(NAMESPACES, PREVIEW))
+        assert utc_now() >= sooner
+        await east.until(lambda: len(east.member.objects(VOLUMES)) == 1)
+
+
+@long_run
+@pytest.mark.parametrize("mark", [{}, {BEFORE_STOP: '[["spec", "replicas"], 1]'}])
+async def test_a_preview_starts_stopped_workloads_and_replaces_the_previous_one(tmp_path, mark):
+    async with backup_sites(tmp_path, "east") as (_, east):
+        await east.start_database()
+        await east.stop_database()
+        await east.client.patch(STATEFUL_SETS, NAME, {"metadata": {"annotations": mark}}, namespace=NAMESPACE)
+        name = await take_backup(east)
+        await preview(east, backup=name)
+        first = east.member.get(NAMESPACES, PREVIEW)["metadata"]["uid"]
+
+        started = await preview(east, 7 * 24 * HOUR, backup=name)
+
+        second = east.member.get(NAMESPACES, PREVIEW)["metadata"]
+        assert second["uid"] != first
+        assert started.until - dt.datetime.fromisoformat(second["creationTimestamp"]) <= 7 * 24 * HOUR
+        assert east.member.get(PODS, f"{NAME}-0", PREVIEW)
+        with pytest.raises(BackupError, match="at most 7 days"):
+            await preview(east, 8 * 24 * HOUR)
+        await end_preview(east.client, NAMESPACE)
+        await east.until(lambda: not east.member.get(NAMESPACES, PREVIEW))
+        await end_preview(east.client, NAMESPACE)
+
+
+@long_run
+async def test_a_preview_that_fails_stays_only_if_it_has_the_data(tmp_path):
+    async with backup_sites(tmp_path, "east") as (bucket, east):
+        await east.start_database()
+        name = await take_backup(east)
+        for point, why in (({"backup": "none"}, "no matching backup none"), ({"copy": "a", "objects": []}, "copy a")):
+            with pytest.raises(BackupError, match=why):
+                await preview(east, **point)
+            await east.until(lambda: not east.member.get(NAMESPACES, PREVIEW))
+
+        with pytest.raises(BackupError, match=r"was deleted while .* Hanse 0\.3\.0"):
+            await preview(east, backup=name, show=lambda _: end_preview(east.client, NAMESPACE))
+
+        with mock.patch("cluster.backups.drills.readiness.is_ready", return_value=False):
+            assert "StatefulSet db is not ready" in (await preview(east, seconds=20, backup=name)).problem
+        assert numbers_on(east.folder(east.member.get(CLAIMS, CLAIM, PREVIEW))) == saved(bucket)[name]
+
+        async def kill(_):
+            raise asyncio.CancelledError
+
+        with mock.patch.object(previews, "delete_namespace"), pytest.raises(asyncio.CancelledError):
+            await preview(east, backup=name, show=kill)
+        await asyncio.sleep(450)
+        assert east.member.get(NAMESPACES, PREVIEW)
+        await east.until(lambda: not east.member.get(NAMESPACES, PREVIEW))

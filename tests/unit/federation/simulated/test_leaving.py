@@ -5,11 +5,14 @@ from typing import NamedTuple
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES
+from cluster.api.storage.classes import NO_PROVISIONER, STORAGE_CLASSES
+from cluster.backups.kinds import CLAIMS
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from federation.api.resources import CLUSTER_PLACEMENTS, CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
 from federation.controllers.placement.effective_policy import REBALANCE
 from federation.membership.leave import leave
+from federation.membership.storage_classes import StorageClassError, provide_class
 from tests.federations.simulated.settling import settle
 from tests.federations.simulated.stack import real_member
 from tests.integration.federation.members import config_map, deployment, get
@@ -118,3 +121,28 @@ async def test_dead_member_is_removed_within_ten_seconds(stack, world: World) ->
         return not await named(world.federation, "dead")
 
     await until_passes(forgotten, "no Placement names it", timeout=10)
+
+
+async def test_copies_of_a_storage_class_leave_unless_a_claim_uses_them(stack) -> None:
+    east = (await stack.add_real_members("east"))["east"]
+    with pytest.raises(StorageClassError, match="no StorageClass ssd"):
+        await provide_class(east, "gp3", "ssd")
+    await east.create(STORAGE_CLASSES, {"metadata": {"name": "static"}, "provisioner": NO_PROVISIONER})
+    with pytest.raises(StorageClassError, match="creates no volumes"):
+        await provide_class(east, "gp3", "static")
+    await east.create(
+        STORAGE_CLASSES, {"metadata": {"name": "ssd"}, "provisioner": "csi.test", "parameters": {"a": "b"}}
+    )
+
+    assert [await provide_class(east, name, "ssd") for name in ("gp3", "gp3", "unused")] == ["ssd", "", "ssd"]
+    assert (await east.get(STORAGE_CLASSES, "gp3"))["parameters"] == {"a": "b"}
+    with pytest.raises(StorageClassError, match="is not a copy of ssd"):
+        await provide_class(east, "static", "ssd")
+
+    spec = {"storageClassName": "gp3", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    await east.create(CLAIMS, {"metadata": {"name": "data"}, "spec": spec}, namespace="default")
+    kept = []
+    await leave(stack.api, "east", keeps=kept.append)
+    assert "It keeps the StorageClass gp3, because claims use it." in kept
+    names = {each["metadata"]["name"] for each in (await east.list(STORAGE_CLASSES))["items"]}
+    assert names & {"gp3", "unused", "ssd"} == {"gp3", "ssd"}

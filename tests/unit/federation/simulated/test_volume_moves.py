@@ -22,7 +22,7 @@ from cluster.backups.selection import list_all
 from cluster.backups.workloads import mounted_claims
 from cluster.client.informer import Informer
 from cluster.machinery.objects import Key, is_ready, labels_of, name_of
-from provisioner.operations.volume_moves import switch
+from provisioner.operations.volume_moves import record, switch
 from provisioner.operations.volume_moves.hold import BINDINGS, POLICIES
 from provisioner.operations.volume_moves.mover import EndedError, Mover
 from provisioner.operations.volume_moves.planning import Request, plan_moves, read_namespace
@@ -240,6 +240,25 @@ async def test_a_failed_copy_starts_the_pods_again_on_their_old_files(app):
     app.storage.full_nodes.clear()
     await app.mover(*await unfinished_moves(app.client)).run()
     await app.check_has_ended()
+
+
+@pytest.mark.parametrize("verb", ["run", "cancel"])
+async def test_the_new_volume_is_retained_after_a_restore_of_etcd(app, monkeypatch, verb):
+    await app.install(UPLOADS, 1)
+    [move] = await app.plan("uploads", node=(node := await app.free_node()))
+    app.storage.full_nodes.add(node)
+    with pytest.raises(BackupError, match=r"no space left"):
+        await app.mover(move).run()
+    app.storage.full_nodes.clear()
+    [move] = await unfinished_moves(app.client)
+    monkeypatch.setattr(record, "BUMP", 1)  # any later revision then looks like a restore
+
+    with pytest.raises(EndedError, match="etcd was restored") if verb == "run" else contextlib.nullcontext():
+        await getattr(app.mover(move), verb)()
+
+    [kept] = filter(is_retained, await list_all(app.client, CLAIMS, app.namespace))
+    assert kept["spec"]["volumeName"] == move.volumes["uploads"]
+    await app.check_is_intact()
 
 
 @long_run

@@ -17,6 +17,7 @@ from cluster.clock import monotonic, utc_now
 from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
 from federation.failover.choice.places import MAX_WAIT
 from federation.failover.status.summary import data_summary
+from federation.host.deletions import discard, find_deletion
 from tests.federations.simulated.data_history import MOVED, POLICY, SCHEDULE, application, running_application
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
 from tests.federations.simulated.staged_application import put
@@ -125,10 +126,14 @@ async def test_the_standby_keeps_its_copy_of_an_emptied_volume(tmp_path):
 
 
 @long_run
-async def test_the_standby_of_a_deleted_schedule_is_removed(tmp_path):
+async def test_the_standby_of_a_deleted_schedule_is_removed_when_the_deletion_is_final(tmp_path):
     async with running_application(tmp_path, warm=True, pulls=False) as history:
         await warm_in(history, "west")
         await history.stack.tenant.delete(SCHEDULES, NAME, namespace=NAMESPACE)
+        await asyncio.sleep(20)
+        assert history.sites["west"].copies()
+        await history.restart()
+        await discard(history.stack.api, await find_deletion(history.stack.api, NAMESPACE))
         await until_true(lambda: not history.sites["west"].claims(), "the standby's claim is deleted")
         assert not history.sites["west"].member.get(SECRETS, f"{NAME}-standby", NAMESPACE)
 

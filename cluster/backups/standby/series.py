@@ -1,0 +1,40 @@
+"""Which of a standby's earlier copies stay as recovery points. Pure. See federation/decisions/0041-warm-standby.md."""
+
+import datetime as dt
+from collections.abc import Sequence
+
+from cluster.backups.standby.record import StandbyCopy
+
+MAX_POINTS = 56
+"""A volume has room for these, and for the copies that are in use."""
+_GAP, _DENSE = dt.timedelta(minutes=1), dt.timedelta(minutes=15)
+_QUARTERS = dt.timedelta(hours=2)
+_COARSE_POINTS, _ENDS = 12, 3
+
+
+def with_point(
+    series: Sequence[StandbyCopy], previous: StandbyCopy, current: StandbyCopy, span: dt.timedelta
+) -> list[StandbyCopy]:
+    """
+    Return the points to keep, oldest first, now that `current` has replaced the copy `previous`.
+
+    That copy becomes a point if the gap would otherwise exceed a minute, or if it undoes a restore.
+    """
+    is_due = not series or (current.until or current.time) - series[-1].time > _GAP or previous.origin != current.origin
+    is_new = previous.until is not None and all(point.name != previous.name for point in series)
+    points = [*series, previous] if is_due and is_new else list(series)
+    points = [point for point in points if current.time - point.time < span]
+    following = [*points[1:], current][: len(points)]
+    ends = [point.name for point, later in zip(points, following, strict=True) if point.origin != later.origin]
+    kept = {*ends[-_ENDS:], *(point.name for point in points if current.time - point.time <= _DENSE + _GAP)}
+    for step, reach in ((_DENSE, _QUARTERS), (span / _COARSE_POINTS, span)):
+        # The first point of a period stays the first, so each one is thinned only once.
+        first = {point.time.timestamp() // step.total_seconds(): point for point in reversed(points)}
+        kept |= {point.name for point in first.values() if current.time - point.time <= reach}
+    return [point for point in points if point.name in kept][-MAX_POINTS:]
+
+
+def difference(point: StandbyCopy, current: StandbyCopy) -> int:
+    """Estimate the bytes that a restore of the point sends: what has been written or deleted since."""
+    then, now = (sum(each.files.bytes for each in copy.contents.values() if each.files) for copy in (point, current))
+    return max(0, current.sent_bytes - point.sent_bytes) + max(0, then - now)

@@ -1,0 +1,126 @@
+"""Which deleted objects are kept, and in which form and order they are created again. Pure."""
+
+import base64
+import binascii
+import gzip
+import zlib
+from collections.abc import Iterable, Sequence
+
+import orjson
+
+from cluster.api.resources import Resource
+from cluster.backups.finished_jobs import is_finished_job
+from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.backups.objects import in_creation_order, is_generated, is_helm_record
+from cluster.machinery.objects import Object, annotations_of, copy_object, labels_of, name_of
+from federation.api import resources as own
+from federation.api.owners import owners_of
+from federation.failover.deletions.record import Application, Role
+from federation.failover.inventory.patterns import claims_of, is_opaque, may_have_data
+from federation.membership.retention.stateful_sets import DELETE, POLICY_FIELD, has_claims
+from federation.placement.not_propagated import is_propagated_kind
+from federation.placement.rollout.revisions import snapshot_source
+
+_PROPAGATING = (own.PROPAGATION_POLICIES, own.CLUSTER_PROPAGATION_POLICIES)
+POLICIES = (*_PROPAGATING, own.OVERRIDE_POLICIES, own.DNS_POLICIES, own.SCALING_SCHEDULES)
+_METADATA = ("name", "namespace", "labels", "annotations")
+_UNINSTALLED = ("uninstalling", "uninstalled")
+_MAX_RELEASE_BYTES = 64 * 2**20
+
+
+def is_policy(obj: Object) -> bool:
+    return any((kind.api_version, kind.kind) == (obj["apiVersion"], obj["kind"]) for kind in POLICIES)
+
+
+def is_kept(resource: Resource, obj: Object) -> bool:
+    """Return whether a user wrote the object, and it belongs to a namespace."""
+    if is_policy(obj) or resource.qualified == "namespaces":
+        return True
+    return resource.namespaced and is_propagated_kind(resource) and not (is_generated(obj) or snapshot_source(obj))
+
+
+def role_of(
+    obj: Object, applications: Sequence[Application], placement: Object | None, options: Object, *, is_ending: bool
+) -> Role | None:
+    """Return None for an object that is not kept. `is_ending` if its namespace is being deleted."""
+    schedules, kind = {application.schedule for application in applications}, (obj["apiVersion"], obj["kind"])
+    if kind == ("v1", "Namespace") or (kind == (SCHEDULES.api_version, SCHEDULES.kind) and name_of(obj) in schedules):
+        return Role.PROTECTION
+    if is_policy(obj) and ((obj["spec"].get("failover") or {}).get("data") or {}).get("backupSchedule") in schedules:
+        return Role.PROTECTION
+    if kind == ("v1", "Secret") and any(application.secret == name_of(obj) for application in applications):
+        return Role.PASSWORD
+    if is_ending:
+        return Role.DATA
+    if obj["kind"] == own.CLUSTER_PROPAGATION_POLICIES.kind or _is_cleaned_up(obj):
+        return None
+    is_orphaning = options.get("propagationPolicy") == "Orphan" or options.get("orphanDependents")
+    if is_policy(obj) or is_orphaning:
+        return Role.OTHER
+    # Most custom resources have no claims. Those that the policy selects may.
+    is_stray = is_opaque(obj) and placement is not None and "follows" not in placement["spec"]
+    return Role.DATA if obj["kind"] == CLAIMS.kind or (may_have_data(obj) and not is_stray) else Role.OTHER
+
+
+def _is_cleaned_up(obj: Object) -> bool:
+    return is_finished_job(obj) and ("ttlSecondsAfterFinished" in obj["spec"] or "helm.sh/hook" in annotations_of(obj))
+
+
+def destroyed_claims(obj: Object, applications: Iterable[Application]) -> tuple[str, ...]:
+    """Return the patterns of the claims that the members may delete with the object."""
+    if obj["kind"] == CLAIMS.kind:
+        return (name_of(obj),)
+    if has_claims(obj) and (obj["spec"].get(POLICY_FIELD) or {}).get("whenDeleted") == DELETE:
+        return tuple(pattern for pattern in claims_of(obj) if pattern.endswith("*"))
+    return tuple(claim for each in applications for claim in each.claims) if is_opaque(obj) else ()
+
+
+def in_restore_order(objects: Iterable[Object]) -> list[Object]:
+    """Workloads wait for their BackupSchedule, which therefore knows all their claims from its first backup on."""
+    ordered = in_creation_order(objects)
+    return sorted(ordered, key=lambda obj: (not is_policy(obj), obj["kind"] == SCHEDULES.kind))
+
+
+def to_create(obj: Object) -> Object:
+    """Return the object without what the API server has assigned to it. Its owners and managers follow later."""
+    copy = {field: value for field, value in copy_object(obj).items() if field != "status"}
+    copy["metadata"] = {field: value for field, value in copy["metadata"].items() if field in _METADATA}
+    match obj["apiVersion"], obj["kind"]:
+        case "v1", "Namespace":
+            copy.pop("spec", None)
+        case "batch/v1", "Job" if not obj["spec"].get("manualSelector"):
+            copy["spec"].pop("selector", None)
+            for labeled in (copy, copy["spec"]["template"]):
+                for label in ("controller-uid", "batch.kubernetes.io/controller-uid"):
+                    labels_of(labeled).pop(label, None)
+        case "v1", "Secret" if obj.get("type") == "kubernetes.io/service-account-token":
+            copy.pop("data", None)
+            annotations_of(copy).pop("kubernetes.io/service-account.uid", None)
+        case _:
+            pass
+    return _installed(copy) if is_helm_record(copy) and labels_of(copy).get("status") in _UNINSTALLED else copy
+
+
+def later_metadata(obj: Object, owner_uids: dict[tuple[str, str], str]) -> Object:
+    """Return the field managers, which `kubectl apply` and Helm rely on, and the owners that have a UID."""
+    owners = [
+        {**owner, "uid": uid} for owner in owners_of(obj) if (uid := owner_uids.get((owner["kind"], owner["name"])))
+    ]
+    managers = [entry for entry in obj["metadata"].get("managedFields") or () if not entry.get("subresource")]
+    return {"ownerReferences": owners or None, "managedFields": managers or [{}]}
+
+
+def _installed(record: Object) -> Object:
+    """`helm uninstall` marks its record before it deletes it, and `helm upgrade` rejects such a release."""
+    is_secret = record["kind"] == "Secret"
+    try:
+        text = base64.b64decode(record["data"]["release"]) if is_secret else record["data"]["release"]
+        release = orjson.loads(zlib.decompressobj(wbits=31).decompress(base64.b64decode(text), _MAX_RELEASE_BYTES))
+        release["info"] |= {"status": "deployed", "description": "Restored after its deletion"}
+        release["info"].pop("deleted", None)
+    except (binascii.Error, ValueError, TypeError, KeyError, zlib.error):
+        return record  # Helm cannot read it either
+    encoded = base64.b64encode(gzip.compress(orjson.dumps(release), mtime=0))
+    record["data"]["release"] = (base64.b64encode(encoded) if is_secret else encoded).decode()
+    labels_of(record)["status"] = "deployed"
+    return record

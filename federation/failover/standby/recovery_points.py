@@ -1,0 +1,92 @@
+"""Keeps a standby's earlier copies, and brings one to the cluster that restores it. Raises BackupError or ApiError."""
+
+import contextlib
+import datetime as dt
+from collections.abc import Collection, Mapping, Sequence
+
+import msgspec
+
+from cluster.backups.errors import BackupError
+from cluster.backups.instant.copies import Unavailable
+from cluster.backups.instant.relay import Relay
+from cluster.backups.standby.provision import Wanted, provide
+from cluster.backups.standby.record import StandbyCopy
+from cluster.backups.standby.series import difference, with_point
+from cluster.backups.standby.storage import StandbyStorage
+from cluster.backups.waiting import for_each
+from cluster.machinery.objects import Object, name_of
+from cluster.machinery.timestamps import format_time
+from federation.failover.records.state import Kind, Point
+from federation.placement.policies import WarmStandby
+
+
+def as_point(copy: StandbyCopy, current: StandbyCopy, cluster: str) -> Point:
+    return Point(Kind.COPY, copy.name, format_time(copy.time), until_of(copy), difference(copy, current), cluster)
+
+
+def until_of(copy: StandbyCopy) -> str:
+    """Return the first whole second after the copy, if that is known."""
+    return format_time(copy.until + dt.timedelta(seconds=1)) if copy.until else ""
+
+
+async def record_copy(
+    storage: StandbyStorage,
+    copy: StandbyCopy,
+    previous: StandbyCopy | None,
+    series: Sequence[StandbyCopy],
+    settings: WarmStandby | None,
+) -> list[StandbyCopy]:
+    """Complete an update, and return the recovery points. A copy becomes expendable only once it is not the newest."""
+    wanted = []
+    if previous is not None and settings is not None and settings.recovery_hours:
+        wanted = with_point(series, previous, copy, dt.timedelta(hours=settings.recovery_hours))
+    if wanted == list(series):
+        await storage.write(copy)
+        return wanted
+    if previous is not None and settings is not None and previous in wanted:
+        await storage.write(copy)
+        holders = await storage.holders_of(dict.fromkeys(previous.claims.keys() - copy.earlier.keys(), previous))
+        try:
+            for name, holder in holders.items():
+                await storage.copies.make_expendable(name_of(holder), previous.copy_of(name), settings.recovery_percent)
+        except Unavailable:  # an earlier release could not limit their space
+            wanted = []
+    with contextlib.suppress(BackupError):  # a node that is down may still have them
+        wanted = await storage.existing(wanted)
+    await storage.write(copy, wanted)
+    return wanted
+
+
+async def stage(
+    standby: StandbyStorage, point: StandbyCopy, target: StandbyStorage, staying: Mapping[str, Object], image: str
+) -> StandbyCopy:
+    """
+    Give new claims in the target the point's files, and return their record. Only a difference is sent if possible.
+
+    `staying` are claims of the target that the application's Pods will use too, or that have the point now.
+    """
+    holders = await standby.holders_of(dict.fromkeys(point.claims, point))
+    names = dict(zip(holders, await for_each(map(name_of, holders.values()), standby.copies.names), strict=True))
+    if gone := [name for name in point.claims if point.copy_of(name) not in names.get(name, ())]:
+        raise BackupError(f"the standby no longer has that copy of claim {gone[0]}")
+    wanted = Wanted(
+        claims={name: _resized(claim, holders[name]) for name, claim in point.claims.items()},
+        copies={name: _best_last(names[name], point.copy_of(name)) for name in names},
+        pods=point.pods,
+        holders=staying,
+        diverged=point.claims.keys() & staying.keys(),
+        image=image,
+    )
+    claims, relay = await provide(target, wanted, may_move=False), Relay(standby.copies, target.copies)
+    await for_each(claims, lambda name: relay.send(name_of(holders[name]), name_of(claims[name]), point.copy_of(name)))
+    volumes = {name: claim["spec"]["volumeName"] for name, claim in claims.items()}
+    return msgspec.structs.replace(point, volumes=volumes, sent_bytes=relay.sent)
+
+
+def _resized(claim: Object, holder: Object) -> Object:
+    """The claim may have been expanded since."""
+    return {**claim, "spec": {**claim["spec"], "resources": holder["spec"]["resources"]}}
+
+
+def _best_last(names: Collection[str], best: str) -> list[str]:
+    return sorted(names, key=lambda name: name == best)

@@ -1,0 +1,49 @@
+"""What `federate data` says about an application's recovery points, and about going back to one. Pure."""
+
+from collections.abc import Iterator, Sequence
+
+from cluster.machinery.objects import Object
+from cluster.wording import pluralize
+from federation.failover.choice.points import (
+    BYTES_PER_SECOND,
+    START_SECONDS,
+    all_points,
+    describe_point,
+    image_warnings,
+)
+from federation.failover.records.state import DataState, Kind, Point
+
+
+def point_fields(point: Point) -> Object:
+    return {
+        "source": point.source.value,
+        "name": point.name or None,
+        "cluster": point.cluster or None,
+        "time": point.time,
+        "until": point.until,
+        "bytes": point.bytes,
+        "estimatedSeconds": point.seconds,
+    }
+
+
+def list_notes(state: DataState) -> Iterator[str]:
+    if not any(point.source == Kind.BACKUP for point in state.points) and state.backup:
+        yield f"The cluster has not listed its backups yet. The last one is {state.backup.name}."
+    if state.unlisted_backups:
+        yield f"`provision backup list` shows {pluralize(state.unlisted_backups, 'more backup')}."
+    if all_points(state):
+        yield (
+            f"Restore times are estimates. Where no drill has measured them, they assume {START_SECONDS} s for the "
+            f"start and {BYTES_PER_SECOND // 10**6} MB/s."
+        )
+
+
+def restore_plan(state: DataState, point: Point | None, backup: str, claims: Sequence[str]) -> Iterator[str]:
+    """`point` is None for a backup that is not listed."""
+    what = f"{describe_point(point)}, in about {point.seconds} s" if point else f"backup {backup}"
+    yield f"The application stops, and {', '.join(claims) or 'all its claims'} will get the files of {what}."
+    if aside := [name for name in sorted(state.claim_nodes) if name in claims or not claims]:
+        yield f"Set aside in {state.cluster} as NAME-before-ID, with the later writes: {', '.join(aside)}."
+    if claims:
+        yield "The other claims keep their files, which are newer."
+    yield from (f"Warning: {warning}." for warning in (image_warnings(state, point.time) if point else ()))

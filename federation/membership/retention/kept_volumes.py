@@ -1,0 +1,113 @@
+"""
+Keeps the volumes of a member's claims through a deletion that can be undone. Every method raises ApiError.
+
+A kept volume has the reclaim policy Retain, and still refers to the UID of its deleted claim, so no other claim gets
+it. Its own policy is in an annotation. Applying that policy again does exactly what the deletion would have done.
+"""
+
+import contextlib
+from collections.abc import Collection
+
+from cluster.api.resources import SECRETS
+from cluster.api.storage.claims import is_bound_to
+from cluster.backups.claims import VOLUMES, volume_of
+from cluster.backups.kinds import CLAIMS, SESSION
+from cluster.backups.selection import list_all
+from cluster.backups.standby.record import STANDBY
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
+from cluster.machinery.status_errors import AlreadyExists, NotFound
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.membership.retention.kept_objects import KEPT_FOR, packed, unpacked
+from federation.membership.retention.marks import is_managed, is_retained, retain_patch, reuse_patch
+
+RECLAIM_POLICY = "federation.hanse.io/reclaim-policy"
+"""Annotation of a kept volume: the policy that it had."""
+STAYS = "federation.hanse.io/stays-retained"
+"""Annotation of a kept volume whose claim the deletion would have retained. It never expires."""
+_POLICY_FIELD = "persistentVolumeReclaimPolicy"
+
+
+class Keeper:
+    """Call it before the deletion of the copy of the template with this UID. Every method can be repeated."""
+
+    def __init__(self, member: ApiClient, uid: str) -> None:
+        self._member, self._uid = member, uid
+
+    async def keep_claim(self, claim: Object, *, stays: bool = False) -> None:
+        is_ephemeral = any(owner["kind"] == "Pod" for owner in claim["metadata"].get("ownerReferences") or ())
+        volume = await volume_of(self._member, claim)
+        if volume is None or not is_bound_to(volume, claim) or is_ephemeral or SESSION in labels_of(claim):
+            return
+        await self.keep_object({**claim, "apiVersion": CLAIMS.api_version, "kind": CLAIMS.kind})
+        patch = retain_patch(volume, f"claim {key_of(claim)} was deleted")
+        metadata = patch["metadata"]
+        metadata["labels"] = {KEPT_FOR: self._uid, **({} if is_managed(volume) else metadata["labels"])}
+        policy = annotations_of(volume).get(RECLAIM_POLICY) or volume["spec"].get(_POLICY_FIELD) or "Retain"
+        metadata["annotations"] |= {RECLAIM_POLICY: policy, **({STAYS: "true"} if stays else {})}
+        await self._member.patch(VOLUMES, name_of(volume), {**patch, "spec": {_POLICY_FIELD: "Retain"}})
+
+    async def keep_object(self, obj: Object) -> None:
+        secret = packed(obj["metadata"]["uid"], obj, {KEPT_FOR: self._uid})
+        try:
+            await self._member.create(SECRETS, secret)
+        except AlreadyExists:
+            await self._member.patch(SECRETS, name_of(secret), secret, namespace=SYSTEM_NAMESPACE)
+
+    async def keep_namespace(self, namespace: str, *, is_left: bool) -> None:
+        """If the namespace `is_left` in the member, the federation's data is taken out, away from its next tenant."""
+        for record in await list_all(self._member, SECRETS, namespace, STANDBY):
+            await self.keep_object(record)
+            await self._delete(record)
+        for claim in await list_all(self._member, CLAIMS, namespace):
+            if not is_left:
+                await self.keep_claim(claim)
+            elif is_retained(claim) or STANDBY in labels_of(claim):
+                await self.keep_claim(claim, stays=is_retained(claim) and not _is_deleted(claim))
+                await self._delete(claim)
+
+    async def _delete(self, obj: Object) -> None:
+        (namespace, name), options = key_of(obj), {"preconditions": {"uid": obj["metadata"]["uid"]}}
+        with contextlib.suppress(NotFound):
+            kind = CLAIMS if obj["kind"] == CLAIMS.kind else SECRETS
+            await self._member.delete(kind, name, namespace=namespace, options=options)
+
+
+def _is_deleted(obj: Object) -> bool:
+    return bool(obj["metadata"].get("deletionTimestamp"))
+
+
+def _selector(uids: Collection[str]) -> str:
+    return f"{KEPT_FOR} in ({','.join(uids)})" if 0 < len(uids) <= 50 else KEPT_FOR
+
+
+async def _kept_secrets(member: ApiClient, uids: Collection[str]) -> list[Object]:
+    listed = await list_all(member, SECRETS, SYSTEM_NAMESPACE, _selector(uids))
+    return [secret for secret in listed if labels_of(secret)[KEPT_FOR] in uids]
+
+
+async def kept_objects(member: ApiClient, uids: Collection[str]) -> list[Object]:
+    """Return the claims and Secrets that the member has kept for the templates with these UIDs."""
+    return list(filter(None, map(unpacked, await _kept_secrets(member, uids))))
+
+
+def release_patch(volume: Object) -> Object:
+    """Return the merge patch that gives a volume its own reclaim policy again, which deletes it if it has no claim."""
+    patch = reuse_patch(volume)
+    patch["metadata"]["labels"][KEPT_FOR] = None
+    patch["metadata"]["annotations"] |= {RECLAIM_POLICY: None, STAYS: None}
+    return {**patch, "spec": {_POLICY_FIELD: annotations_of(volume).get(RECLAIM_POLICY) or "Retain"}}
+
+
+async def stop_keeping(member: ApiClient, uids: Collection[str], *, reclaims: bool) -> None:
+    """End what was kept for these templates. A volume that is not reclaimed stays as an ordinary retained one."""
+    for volume in await list_all(member, VOLUMES, selector=_selector(uids)):
+        if labels_of(volume)[KEPT_FOR] in uids:
+            unlabel: Object = {"metadata": {"uid": volume["metadata"]["uid"], "labels": {KEPT_FOR: None}}}
+            patch = release_patch(volume) if reclaims and STAYS not in annotations_of(volume) else unlabel
+            patch["metadata"]["resourceVersion"] = volume["metadata"]["resourceVersion"]
+            with contextlib.suppress(NotFound):
+                await member.patch(VOLUMES, name_of(volume), patch)
+    for secret in await _kept_secrets(member, uids):
+        with contextlib.suppress(NotFound):
+            await member.delete(SECRETS, name_of(secret), namespace=SYSTEM_NAMESPACE)

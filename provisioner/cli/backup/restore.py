@@ -1,0 +1,242 @@
+"""`provision backup restore`."""
+
+import datetime as dt
+import shlex
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+import click
+import msgspec
+
+from cluster.backups.backup import WARNING
+from cluster.backups.drills.isolation import preview_name
+from cluster.backups.drills.preview import Preview, check_duration, end_preview, start_preview
+from cluster.backups.errors import BackupError
+from cluster.backups.going_back import find_workloads, plan_restore
+from cluster.backups.history.choice import Choice
+from cluster.backups.history.contents import ClaimSet
+from cluster.backups.history.lines import Backup
+from cluster.backups.kinds import SCHEDULES
+from cluster.backups.restore import ExistingData, RestoreRequest, restore_application
+from cluster.backups.selection import list_all
+from cluster.backups.times import parse_age, parse_time
+from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
+from cluster.machinery.names import dns_subdomain
+from cluster.machinery.objects import Object, name_of
+from cluster.machinery.status_errors import NotFound
+from cluster.machinery.timestamps import format_time
+from cluster.wording import printable
+from provisioner.cli.backup.target import TARGET, Target, targeting, valid_name
+from provisioner.cli.frame import YES, confirm
+
+_PREVIEW_SECONDS, _SLOWEST_BYTES_PER_SECOND = 1800, 5 * 2**20
+_NOT_WITH_PREVIEW = {
+    "--claim": "claims",
+    "--into": "into",
+    "--storage-class": "classes",
+    "--overwrite": "overwrite",
+    "--privileged": "privileged",
+}
+
+
+def _classes(_context: click.Context, _parameter: click.Parameter, pairs: tuple[str, ...]) -> dict[str, str]:
+    classes = dict(pair.partition("=")[::2] for pair in pairs)
+    if not all(classes.values()):
+        raise click.BadParameter("expected OLD=NEW")
+    return classes
+
+
+def _time(_context: click.Context, _parameter: click.Parameter, text: str | None) -> dt.datetime | None:
+    try:
+        return None if text is None else parse_time(text, utc_now())
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from error
+
+
+def _duration(_context: click.Context, _parameter: click.Parameter, text: str | None) -> dt.timedelta | None:
+    try:
+        keep = None if text is None else dt.timedelta(0) if text == "0" else parse_age(text)
+        if keep:
+            check_duration(keep)
+    except (ValueError, BackupError) as error:
+        raise click.BadParameter(str(error)) from error
+    return keep
+
+
+def _claims(_context: click.Context, _parameter: click.Parameter, names: tuple[str, ...]) -> ClaimSet:
+    if problems := [problem for name in names for problem in dns_subdomain(name)]:
+        raise click.BadParameter(problems[0])
+    return ClaimSet(tuple(sorted(set(names))))
+
+
+@click.command()
+@TARGET
+@click.option(
+    "--backup", "chosen", default="", metavar="BACKUP", help="The backup to restore, instead of the last good one."
+)
+@click.option(
+    "--at",
+    metavar="TIME",
+    callback=_time,
+    help="Restore the last good backup that has nothing from after this time or age, such as 14:05 or 10m.",
+)
+@click.option(
+    "--claim",
+    "claims",
+    multiple=True,
+    metavar="NAME",
+    callback=_claims,
+    help="Restore only this claim, and no other object. Can be repeated.",
+)
+@click.option(
+    "--preview",
+    "keep",
+    metavar="DURATION",
+    callback=_duration,
+    help="Instead, run the backup in an isolated namespace for this long, such as 2h. 0 ends the preview.",
+)
+@click.option("--schedule", default="", metavar="NAME", help="Use only the backups of this BackupSchedule.")
+@click.option("--origin", default="", help="Use only the backups with this origin.")
+@click.option("--into", metavar="NAMESPACE", callback=valid_name, help="Restore into another namespace.")
+@click.option(
+    "--storage-class", "classes", multiple=True, metavar="OLD=NEW", callback=_classes, help="Use another StorageClass."
+)
+@click.option("--overwrite", is_flag=True, help="Stop the workloads, back up their files, and replace the files.")
+@click.option(
+    "--privileged",
+    is_flag=True,
+    help="Allow cluster-scoped objects, namespace labels, roles beyond `admin` and Pods beyond `baseline`.",
+)
+@YES
+def restore(chosen: str, at: dt.datetime | None, keep: dt.timedelta | None, **given: Any) -> None:
+    """
+    Restore the files of a backup, and then its objects.
+
+    Objects that already exist are not changed, except for claims that have lost their files.
+    A restored BackupSchedule is suspended. --at and --claim imply --overwrite, after a confirmation.
+    """
+    if chosen and at:
+        raise click.UsageError("Specify either --backup or --at.")
+    if keep is not None and (others := [option for option, key in _NOT_WITH_PREVIEW.items() if given[key]]):
+        raise click.UsageError(f"--preview cannot be combined with {others[0]}.")
+    with targeting("the restore failed" if keep is None else "the preview failed", given) as target:
+        claims = given["claims"]
+        request = RestoreRequest(
+            namespace=given["into"] or target.namespace,
+            source_namespace=target.namespace,
+            repository=target.repository,
+            choice=Choice(
+                backup=chosen,
+                schedule=given["schedule"],
+                origin=given["origin"],
+                at=at,
+                claims=claims,
+                only_files=bool(claims),
+            ),
+            storage_classes=given["classes"],
+            existing_data=ExistingData.BACK_UP if given["overwrite"] else ExistingData.FAIL,
+            image=target.image,
+        )
+        if keep:
+            _preview(target, request, keep)
+        elif keep is not None:
+            target.run(lambda client: end_preview(client, target.namespace))
+            target.print_result(f"Namespace {target.namespace} has no preview now.", preview=None)
+        else:
+            _restore(target, _confirmed(target, request, sure=given["sure"]) if at or claims else request, given)
+
+
+def _local(time: dt.datetime) -> str:
+    return f"{time.astimezone():%Y-%m-%d %H:%M:%S %Z}"
+
+
+def _describe(backup: Backup) -> str:
+    return f"backup {backup.name}, which has the data of {_local(backup.end)}"
+
+
+def _confirmed(target: Target, request: RestoreRequest, *, sure: bool) -> RestoreRequest:
+    """Return the request for the backup that was shown, even if a newer one appears meanwhile."""
+    plan = target.run(lambda client: plan_restore(client, request))
+    target.report(f"Chose {_describe(plan.backup)}")
+    for warning in plan.warnings:
+        target.report(WARNING + warning)
+    if plan.replaced:
+        stops = f"stops {', '.join(plan.stopped)}, and " if plan.stopped else ""
+        target.report(f"This {stops}replaces the files of these claims: {', '.join(plan.replaced)}")
+        location = request.repository.of(request.namespace).location
+        target.report(f"Their current files are first saved in {location}, as a backup named replaced-…")
+        question = printable(f"This takes namespace {request.namespace} back to backup {plan.backup.name}.")
+        confirm(target.progress, question, sure=sure, as_json=target.as_json)
+        request = replace(request, existing_data=ExistingData.BACK_UP)
+    return replace(request, choice=replace(request.choice, backup=plan.backup.name))
+
+
+def _restore(target: Target, request: RestoreRequest, given: dict[str, Any]) -> None:
+    privileged, claims = given["privileged"], ", ".join(request.choice.claims.names)
+    restored = target.run(lambda client: restore_application(client, request, target.report, privileged=privileged))
+    existing, previous = [] if claims else restored.objects.existing, restored.previous_data
+    undo = previous and shlex.join(_undo_words(request.namespace, previous, given))
+    target.print_result(
+        f"Restored {claims and f'{claims} from '}backup {restored.backup.name} into namespace {request.namespace}.",
+        *([f"These objects already existed: {', '.join(existing)}."] if existing else []),
+        *([f"To get the replaced files back, run: {undo}"] if undo else []),
+        namespace=request.namespace,
+        backup=msgspec.to_builtins(restored.backup),
+        created=restored.objects.created,
+        existing=existing,
+        previous_data=previous,
+        undo=undo,
+    )
+
+
+def _undo_words(namespace: str, previous: str, given: dict[str, Any]) -> Iterator[str]:
+    yield from ("provision", "backup", "restore", *filter(None, [given["name"]]), "--namespace", namespace)
+    for option in ("repository", "cacert", "kubeconfig", "as", "image"):
+        if value := given["user" if option == "as" else option]:
+            yield from (f"--{option}", str(value))
+    yield from ("--backup", previous, "--overwrite", *(["--privileged"] if given["privileged"] else []))
+
+
+def _preview(target: Target, request: RestoreRequest, keep: dt.timedelta) -> None:
+    # A choice that fails must not end the previous preview.
+    backup, shown = target.run(lambda client: find_workloads(client, request)).backup, set[str]()
+    target.report(f"Starting {_describe(backup)}, in namespace {preview_name(target.namespace)}")
+
+    async def show(obstacle: str) -> None:
+        if obstacle and obstacle not in shown:
+            shown.add(obstacle)
+            target.report(f"Waiting, because {obstacle}")
+
+    async def start(client: ApiClient) -> Preview:
+        try:
+            schedules = await list_all(client, SCHEDULES, target.namespace)
+        except NotFound:
+            schedules = []
+            target.report(f"{WARNING}the cluster has no backup controller, so the preview stays until you end it")
+        spec = {
+            "backupSchedule": backup.schedule,
+            "repository": {"secretName": _repository_secret(schedules, backup.schedule)},
+            "image": target.image,
+            "timeoutSeconds": _PREVIEW_SECONDS + backup.bytes // _SLOWEST_BYTES_PER_SECOND,
+        }
+        namespace, repository = target.namespace, target.repository
+        return await start_preview(
+            client, namespace, spec, repository, keep=keep, backup=backup.name, report=target.report, show=show
+        )
+
+    preview = target.run(start)
+    target.print_result(
+        f"Namespace {preview.namespace} has backup {backup.name} until {_local(preview.until)}.",
+        *([f"Its claims have the files, but {preview.problem}"] if preview.problem else []),
+        f"See `kubectl get pods --namespace {preview.namespace}`. To end it earlier, use --preview 0.",
+        backup=msgspec.to_builtins(backup),
+        preview={"namespace": preview.namespace, "until": format_time(preview.until), "problem": preview.problem},
+    )
+
+
+def _repository_secret(schedules: list[Object], schedule: str) -> str:
+    """Return the Secret with the repository's keys, which a preview does not get."""
+    names = {name_of(each): each["spec"]["repository"]["secretName"] for each in schedules}
+    return str(names.get(schedule) or next(iter(names.values()), ""))

@@ -1,0 +1,211 @@
+"""Going back in time. tests/federations/simulated/data_disasters.py draws such restores at random."""
+
+import asyncio
+import datetime as dt
+
+import pytest
+
+from cluster.api.resources import NAMESPACES
+from cluster.backups.kinds import CLAIMS
+from cluster.clock import unix_time, utc_now
+from cluster.machinery.objects import Key, name_of
+from cluster.machinery.timestamps import format_time, parse_time
+from federation.api.resources import DATA_OPERATIONS
+from federation.errors import WrongInputError
+from federation.failover.choice.points import all_points
+from federation.failover.status.points import restore_plan
+from federation.host.data import chosen_point, read_state
+from tests.fakes.member.controllers import STATEFUL_SETS
+from tests.federations.simulated.data_applications import claim, deployment, protected, stateful_set
+from tests.federations.simulated.data_scenarios import scenario
+from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE, numbers_on
+
+WORKLOADS = stateful_set(NAME), claim("files"), deployment("web", claims=["files"], apart=[NAME])
+TWO_NODES = {"pulls": False, "every_claim": True, "nodes": {"east": 2, "west": 2}}
+WARM = {**TWO_NODES, "warm": True, "manifests": protected(*WORKLOADS, warmStandby={}, schedule="@every 1h")}
+
+
+def ago(seconds):
+    return format_time(utc_now() - dt.timedelta(seconds=seconds))
+
+
+async def state_of(app):
+    return await read_state(app.api, Key(NAMESPACE, NAME))
+
+
+def is_warm(status):
+    return status["state"] == "Protected" and status["standby"]["time"]
+
+
+def snapshot(site):
+    return {name: site.numbers(name) for name in (CLAIM, "files")}
+
+
+def check_point(app, site, before, at, began, claims=(CLAIM, "files"), gap=61):
+    """The claims have the writes until shortly before `at`, and none from then until the restore `began`."""
+    writes, limit = app.history.writes, parse_time(at).timestamp()
+    for name in claims:
+        old = [number for number in site.numbers(name) if writes[number].time < began]
+        assert old == list(before[name][: len(old)])
+        assert limit - gap <= writes[old[-1]].time <= limit
+
+
+async def undo(app, operation):
+    *_, option, value = operation["status"]["restored"]["undo"].split(" --claim")[0].split()
+    return await app.operate("Restore", claims=operation["spec"].get("claims"), **{option[2:]: value})
+
+
+@scenario(**WARM)
+async def test_it_goes_back_twice_and_then_undoes_both(app, status):
+    east, kubelets = app.east, app.history.kubelets
+    await asyncio.sleep(170)
+    before, began, at, earlier = snapshot(east), unix_time(), ago(40), ago(100)
+    kubelets.transfers.clear()
+
+    first = await app.operate("Restore", at=at)
+
+    check_point(app, east, before, at, began)
+    assert all(base for _, base, _ in kubelets.transfers)
+    assert not first["status"].get("finalBackup")
+    kept = [numbers for name, numbers in east.claims().items() if name.startswith(f"{CLAIM}-before-")]
+    assert [numbers[: len(before[CLAIM])] for numbers in kept] == [before[CLAIM]]
+
+    await app.until(is_warm)
+    assert sorted(app.west.claims()) == [f"{CLAIM}-standby", "files-standby"]
+    await app.operate("Restore", at=earlier)
+    check_point(app, east, before, earlier, began)
+
+    await asyncio.sleep(20)
+    await undo(app, first)
+    assert east.volume[: len(kept[0])] == kept[0]
+    await app.until(is_warm)
+    assert not [name for name in east.claims() if "standby" in name]
+    assert all(base for _, base, _ in kubelets.transfers)
+
+
+@scenario(**WARM)
+async def test_one_claim_goes_back_and_the_application_then_survives_its_site(app, status):
+    east = app.east
+    await asyncio.sleep(100)
+    before, began, at, identity = snapshot(east), unix_time(), ago(30), east.claim()["metadata"]["uid"]
+
+    operation = await app.operate("Restore", at=at, claims=["files"])
+
+    check_point(app, east, before, at, began, ["files"])
+    assert east.claim()["metadata"]["uid"] == identity
+    assert "and the other claims are whole" in operation["status"]["message"]
+    status = await app.until(is_warm)
+    await app.history.lose_power()
+    await app.runs_in(app.west, status)
+    check_point(app, app.west, before, at, began, ["files"])
+    assert app.west.volume[: len(before[CLAIM])] == before[CLAIM]
+
+
+@scenario(**WARM)
+async def test_it_goes_back_in_the_standby_while_its_site_is_lost(app, status):
+    await asyncio.sleep(100)
+    before, began, at = snapshot(app.east), unix_time(), ago(30)
+    await app.history.lose_power()
+    await asyncio.sleep(12)
+
+    await app.operate("Restore", at=at)
+
+    check_point(app, app.west, before, at, began)
+    copies = [*app.west.copies(), *app.west.claims().values()]
+    assert any(len(numbers) >= len(before[CLAIM]) - 7 for numbers in copies)
+
+
+@scenario(**WARM)
+async def test_deleted_files_come_back(app, status):
+    await asyncio.sleep(100)
+    before, began, at = snapshot(app.east), unix_time(), ago(0)
+    for name in before:
+        (app.east.folder(app.east.claim(name)) / FILE).unlink()
+    await asyncio.sleep(30)
+
+    await app.operate("Restore", at=at)
+
+    check_point(app, app.east, before, at, began)
+    await app.until(is_warm)
+
+
+@pytest.mark.parametrize("event", ["cancel", "restart"])
+def test_an_interruption_while_the_claims_are_replaced_loses_nothing(tmp_path, event):
+    @scenario(**WARM)
+    async def live(app, status):
+        await asyncio.sleep(80)
+        before, began, at = snapshot(app.east), unix_time(), ago(20)
+        command = asyncio.ensure_future(app.operate("Restore", at=at))
+        while not any("-before-" in name_of(each) for each in app.east.member.objects(CLAIMS, NAMESPACE)):
+            assert not command.done()
+            await asyncio.sleep(0.001)
+        if event == "restart":
+            await app.history.restart()
+            await command
+            check_point(app, app.east, before, at, began)
+            return
+        (operation,) = (await app.api.list(DATA_OPERATIONS))["items"]
+        await app.api.patch(DATA_OPERATIONS, name_of(operation), {"spec": {"cancel": "Rollback"}}, namespace=NAMESPACE)
+        await asyncio.gather(command, return_exceptions=True)
+        await asyncio.sleep(5)
+        site = app.history.sites[(await app.until(lambda now: not (now["operation"] or now["down"])))["cluster"]]
+        assert {name: site.numbers(name)[: len(before[name])] for name in before} == before
+
+    live(tmp_path)
+
+
+@scenario(**TWO_NODES, manifests=protected(*WORKLOADS, schedule="@every 1m"))
+async def test_without_a_standby_one_claim_goes_back_to_a_backup(app, status):
+    east = app.east
+    await asyncio.sleep(100)
+    image = {"spec": {"template": {"spec": {"containers": [{"name": NAME, "image": "registry.test/db:2"}]}}}}
+    await app.tenant.patch(STATEFUL_SETS, NAME, image, namespace=NAMESPACE)
+    await asyncio.sleep(40)
+    before, began, at, state = snapshot(east), unix_time(), ago(45), await state_of(app)
+    plan = "\n".join(restore_plan(state, chosen_point(state, at, ""), "", [CLAIM]))
+    assert f"with the later writes: {CLAIM}." in plan
+    assert "had the image registry.test/db:1 then, and has registry.test/db:2 now" in plan
+
+    operation = await app.operate("Restore", at=at, claims=[CLAIM])
+
+    check_point(app, east, before, at, began, [CLAIM], gap=75)
+    assert east.numbers("files")[: len(before["files"])] == before["files"]
+    await app.protected()
+    await undo(app, operation)
+    assert east.volume[: len(before[CLAIM])] == before[CLAIM]
+
+
+@scenario(**WARM)
+async def test_impossible_requests_stop_nothing(app, status):
+    await asyncio.sleep(70)
+    started = len(app.east.started)
+    for spec, why in (
+        ({"at": ago(3600)}, "the earliest possible time is"),
+        ({"at": ago(5), "claims": ["other"]}, "has no claim other"),
+        ({"at": ago(5), "claims": [CLAIM], "to": "west"}, "only beside the others"),
+        ({"claims": [CLAIM]}, "claims need a Restore with backup or at"),
+    ):
+        with pytest.raises(WrongInputError, match=why):
+            await app.operate("Restore", **spec)
+    await app.west.change(link=False)
+    with pytest.raises(WrongInputError, match=r"the copy in west from .* cannot be read"):
+        await app.operate("Restore", at=ago(1))
+    assert (len(app.east.started), (await app.status())["origin"]) == (started, status["origin"])
+
+
+@scenario(**WARM)
+async def test_a_preview_has_the_earlier_data_and_ends_by_itself(app, status):
+    west = app.west
+    await asyncio.sleep(100)
+    before, at = app.east.volume, ago(30)
+    assert {point.source for point in all_points(await state_of(app))} == {"Copy", "Backup"}
+
+    operation = await app.operate("Preview", at=at, keepSeconds=60)
+
+    namespace = operation["status"]["preview"]["namespace"]
+    numbers = numbers_on(west.folder(west.member.get(CLAIMS, CLAIM, namespace)))
+    assert numbers == before[: len(numbers)]
+    assert 0 <= parse_time(at).timestamp() - app.history.writes[numbers[-1]].time <= 61
+    now = await app.status()
+    assert (now["state"], now["origin"], now["standby"]["ageSeconds"] < 10) == ("Protected", status["origin"], True)
+    await app.until(lambda _: not west.member.get(NAMESPACES, namespace), 90)

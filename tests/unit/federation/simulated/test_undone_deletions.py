@@ -1,0 +1,266 @@
+"""Deletions of a protected application, which the federation keeps, restores and lets expire."""
+
+import asyncio
+import base64
+import gzip
+import json
+
+import pytest
+
+from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, PODS, SECRETS
+from cluster.apiserver.admission.plugin import Plugin
+from cluster.backups.claims import VOLUMES
+from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.client.rest import get_or_none
+from cluster.clock import utc_now
+from cluster.machinery.objects import annotations_of, name_of
+from cluster.machinery.status_errors import Conflict, Forbidden
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.resources import PROPAGATION_POLICIES
+from federation.apiserver.admission.kept_deletions import KeptDeletions
+from federation.errors import FederateError
+from federation.host.deletions import discard, find_deletion, list_deletions, restore
+from federation.host.retained import choose_all, delete_retained
+from federation.placement.tenancy.author_rights import AUTHORIZED
+from federation.problems.find import Observed, find_problems
+from tests.fakes.member.controllers import JOBS, STATEFUL_SETS
+from tests.federations.simulated import data_applications as manifests
+from tests.federations.simulated.data_history import NAMES
+from tests.federations.simulated.data_scenarios import scenario
+from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
+from tests.federations.simulated.staged_application import put
+from tests.waiting import until
+
+
+def protected(*workloads, **data):
+    default = (manifests.stateful_set(NAME), manifests.claim("files"), manifests.deployment("web", claims=["files"]))
+    application = manifests.protected(*(workloads or default), schedule="@every 30s", **data)
+    options = {"names": NAMES[:2], "pulls": False, "is_checked": False, "every_claim": True}
+    return scenario(manifests=application, warm="warmStandby" in data, nodes={"east": 1, "west": 1}, **options)
+
+
+async def delete_namespace(app, *sites):
+    await app.api.delete(NAMESPACES, NAMESPACE)
+    for _ in range(120):
+        await asyncio.sleep(1)
+        if not await get_or_none(app.api, NAMESPACES, NAMESPACE) and not any(site.claims() for site in sites):
+            return
+    raise AssertionError([site.claims().keys() for site in sites])
+
+
+async def undo(app, **options):
+    lines = []
+    try:
+        async with asyncio.timeout(300):
+            return await restore(app.api, await find_deletion(app.api, NAMESPACE), lines.append, **options)
+    except TimeoutError:
+        raise AssertionError(lines) from None
+
+
+async def assert_continues(app, site):
+    """It runs, is Protected again, and has every write."""
+    count = len(app.history.writes)
+    await app.until(lambda status: status["state"] == "Protected" and len(app.history.writes) > count)
+    for write in app.history.writes:
+        assert write.number in site.numbers(write.claim), write
+
+
+async def problems(app):
+    return [each.kind for each in find_problems(Observed([], [], [], [], await list_deletions(app.api)), utc_now())]
+
+
+async def kept_secrets(app):
+    listed = (await app.api.list(SECRETS, namespace=SYSTEM_NAMESPACE))["items"]
+    listed += [secret for site in app.history.sites.values() for secret in site.member.objects(SECRETS)]
+    return [name_of(secret) for secret in listed if name_of(secret).startswith("deleted-")]
+
+
+@protected(
+    manifests.stateful_set(NAME),
+    manifests.claim("files"),
+    manifests.deployment("web", claims=["files"]),
+    manifests.job("setup"),
+    warmStandby={},
+)
+async def test_a_deleted_namespace_comes_back_with_every_write_despite_restarts(app, before):
+    await app.until(lambda status: (status["standby"] or {}).get("time"))
+    policy = await app.api.get(PROPAGATION_POLICIES, NAME, namespace=NAMESPACE)
+    web = await app.api.get(DEPLOYMENTS, "web", namespace=NAMESPACE)
+    volumes = [{name_of(each) for each in site.member.objects(VOLUMES)} for site in (app.east, app.west)]
+    await app.history.stack.stop_manager()
+    await app.api.delete(NAMESPACES, NAMESPACE)
+    await app.history.stack.start_manager()
+    await delete_namespace(app, app.east, app.west)
+    assert await problems(app) == ["DeletionKept"]
+    assert choose_all(await app.retained(app.east)) == []
+    with pytest.raises(Forbidden):
+        await app.tenant.list(SECRETS, namespace=SYSTEM_NAMESPACE)
+
+    command = asyncio.create_task(undo(app))
+    for _ in range(5):
+        await asyncio.sleep(2.3)
+        await app.history.restart()
+
+    assert await command == ()
+    await assert_continues(app, app.east)
+    await app.until(lambda status: (status["standby"] or {}).get("time") and not status["warnings"])
+    for site, names in zip((app.east, app.west), volumes, strict=True):
+        policies = {
+            name_of(each): each["spec"]["persistentVolumeReclaimPolicy"] for each in site.member.objects(VOLUMES)
+        }
+        assert policies == dict.fromkeys(names, "Delete")
+        assert await app.retained(site) == []
+    restored = await app.api.get(PROPAGATION_POLICIES, NAME, namespace=NAMESPACE)
+    assert annotations_of(restored)[AUTHORIZED] == annotations_of(policy)[AUTHORIZED]
+    managers = (await app.api.get(DEPLOYMENTS, "web", namespace=NAMESPACE))["metadata"]["managedFields"]
+    assert web["metadata"]["managedFields"][0] in managers
+    assert [pod["metadata"]["labels"]["app"] for pod in app.east.started].count("setup") == 1
+    assert (await app.api.get(JOBS, "setup", namespace=NAMESPACE))["status"]["succeeded"] == 1
+    assert await kept_secrets(app) == []
+
+
+@protected(keepDeletedSeconds=100)
+async def test_a_new_tenant_inherits_nothing_and_expiry_spares_what_was_retained(app, before):
+    """The member's own object keeps the namespace there, and would have kept the StatefulSet's claim with it."""
+    app.east.member.put(CONFIG_MAPS, {"metadata": {"name": "own", "namespace": NAMESPACE}})
+    database = app.east.claim()["spec"]["volumeName"]
+    await delete_namespace(app, app.east)
+    await put(app.api, NAMESPACES, "", NAMESPACE)
+    await put(app.api, STATEFUL_SETS, NAMESPACE, NAME, spec=manifests.stateful_set(NAME)[1]["spec"])
+    first = len(app.history.writes)
+    await until(lambda: len(app.history.writes) > first, "the new tenant writes")
+
+    assert all(number >= first for site in (app.east, app.west) for each in site.claims().values() for number in each)
+    with pytest.raises(FederateError, match="created again"):
+        await undo(app)
+    assert not await get_or_none(app.api, SECRETS, "repository", NAMESPACE)
+
+    await asyncio.sleep(55)
+    assert await problems(app) == ["DeletionExpires", "DeletionKept"]
+    await app.history.restart()
+    await asyncio.sleep(70)
+    assert (await problems(app), await kept_secrets(app)) == ([], [])
+    (stayed,) = [each for each in await app.retained(app.east) if each.resource.kind == VOLUMES.kind]
+    assert stayed.metadata["name"] == database
+    assert sum(min(numbers, default=first) < first for numbers in app.east.volumes()) == 1
+    await delete_retained(app.history.commands.members["east"], [stayed])
+    await until(lambda: not app.east.member.get(VOLUMES, database), "the volume is reclaimed")
+
+
+@protected(warmStandby={})
+async def test_the_standbys_copy_outlasts_the_deletion_and_then_the_site(app, before):
+    await app.until(lambda status: (status["standby"] or {}).get("time"))
+    await asyncio.sleep(15)
+    copied = max(app.west.copies(), key=len)
+    await delete_namespace(app, app.east, app.west)
+    await app.east.change(power=False)
+    await asyncio.sleep(20)
+
+    notes = await undo(app, cluster="west")
+
+    assert "warm standby's copy" in notes[0]
+    assert app.west.volume[: len(copied)] == copied
+    await app.east.change(power=True)
+    await asyncio.sleep(40)
+    assert len([each for each in await app.retained(app.east) if each.resource.kind == VOLUMES.kind]) == 2
+    assert choose_all(await app.retained(app.east)) == []
+    assert await kept_secrets(app) == []
+
+
+@protected(manifests.claim(CLAIM), manifests.deployment("web", claims=[CLAIM]))
+async def test_the_only_claim_comes_back_whether_or_not_its_pod_has_ended(app, before):
+    for has_ended in (False, True):
+        await app.tenant.delete(CLAIMS, CLAIM, namespace=NAMESPACE)
+        await asyncio.sleep(5)
+        for pod in app.east.member.objects(PODS, NAMESPACE) if has_ended else ():
+            app.east.nodes.delete(PODS, pod)
+        await asyncio.sleep(40)
+
+        assert await undo(app) == ()
+
+        await assert_continues(app, app.east)
+        assert (await app.status())["origin"] == before["origin"]
+
+
+def helm_record(status):
+    release = base64.b64encode(gzip.compress(json.dumps({"info": {"status": status}}).encode()))
+    metadata = {"name": "sh.helm.release.v1.db.v1", "labels": {"owner": "helm", "status": status}}
+    return {"metadata": metadata, "type": "helm.sh/release.v1", "data": {"release": base64.b64encode(release).decode()}}
+
+
+@protected()
+async def test_a_password_and_a_policy_that_were_deleted_long_before_come_back_too(app, before):
+    password = (await app.api.get(SECRETS, "repository", namespace=NAMESPACE))["data"]
+    await app.tenant.delete(SECRETS, "repository", namespace=NAMESPACE)
+    await app.tenant.delete(PROPAGATION_POLICIES, NAME, namespace=NAMESPACE)
+    await app.history.stack.stop_manager()
+    for site in (app.east, app.west):
+        await site.change(power=False)
+    await asyncio.sleep(700)
+    for site in (app.east, app.west):
+        await site.change(power=True)
+    await app.history.stack.start_manager()
+    await asyncio.sleep(15)
+    record = await app.tenant.create(SECRETS, helm_record("uninstalled"), namespace=NAMESPACE)
+    deleted = ((CLAIMS, "files"), (SCHEDULES, NAME), (STATEFUL_SETS, NAME), (DEPLOYMENTS, "web"))
+    for kind, name in (*deleted, (SECRETS, name_of(record))):
+        await app.tenant.delete(kind, name, namespace=NAMESPACE)
+    await asyncio.sleep(20)
+    with pytest.raises(FederateError, match="several deletions"):
+        await undo(app)
+
+    assert await restore(app.api, (await list_deletions(app.api))[-1], lambda _: None) == ()
+
+    await assert_continues(app, app.east)
+    assert (await app.api.get(SECRETS, "repository", namespace=NAMESPACE))["data"] == password
+    release = (await app.api.get(SECRETS, name_of(record), namespace=NAMESPACE))["data"]["release"]
+    assert json.loads(gzip.decompress(base64.b64decode(base64.b64decode(release))))["info"]["status"] == "deployed"
+
+
+@protected(warmStandby={})
+async def test_discarding_frees_the_volumes_even_of_a_member_that_was_away(app, before):
+    await app.until(lambda status: (status["standby"] or {}).get("time"))
+    await app.west.change(link=False)
+    await asyncio.sleep(15)
+    await delete_namespace(app, app.east)
+
+    await discard(app.api, await find_deletion(app.api, NAMESPACE))
+
+    await until(lambda: not app.east.volumes(), "east has no volume")
+    assert (await list_deletions(app.api), await kept_secrets(app)) == ([], [])
+    await app.history.restart()
+    await app.west.change(link=True)
+    await until(lambda: not app.west.volumes(), "west has no volume")
+    await asyncio.sleep(200)
+    listed = (await app.api.list(SECRETS, namespace=SYSTEM_NAMESPACE))["items"]
+    assert [name_of(secret) for secret in listed if name_of(secret).startswith("delet")] == []
+
+
+@protected()
+async def test_only_a_new_policy_keeps_deletions_and_a_rejected_deletion_is_forgotten(app, before):
+    async def without_field(priority):
+        patch = {"spec": {"priority": priority, "failover": {"data": {"keepDeletedSeconds": None}}}}
+        policy = await app.tenant.patch(PROPAGATION_POLICIES, NAME, patch, namespace=NAMESPACE)
+        return policy["spec"]["failover"]["data"].get("keepDeletedSeconds")
+
+    assert await without_field(1) == 7 * 86400
+    with pytest.raises(Conflict):
+        await app.tenant.delete(CLAIMS, "files", namespace=NAMESPACE, options={"preconditions": {"uid": "other"}})
+    await app.tenant.delete(CLAIMS, "files", namespace=NAMESPACE, options={"dryRun": ["All"]})
+    await asyncio.sleep(125)
+    assert await list_deletions(app.api) == []
+
+    with pytest.MonkeyPatch.context() as earlier_release:
+        earlier_release.setattr(KeptDeletions, "mutate", Plugin.mutate)
+        await app.history.stack.stop()
+        await app.history.stack.start_apiserver()
+        await without_field(2)
+    await app.history.stack.stop()
+    await app.history.stack.start_apiserver()
+    await app.history.stack.start_manager()
+    assert await without_field(3) is None
+
+    assert "keepDeletedSeconds" in (await app.held_by("DeletionNotKept"))["message"]
+    await delete_namespace(app, app.east)
+    await until(lambda: not app.east.volumes(), "the volumes are reclaimed")
+    assert await kept_secrets(app) == []
