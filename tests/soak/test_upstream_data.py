@@ -20,7 +20,7 @@ import yaml
 from cluster.backups.kinds import GROUP, SCHEDULES, SESSION, definitions
 from cluster.backups.pod_start import UPSTREAM_IMAGE
 from cluster.settings import RESTIC_IMAGE
-from federation.membership.abilities import serves_backups
+from federation.membership.abilities import abilities_of
 from provisioner.state import ClusterHome
 from tests.fakes.oci_images import layer_archive
 from tests.machines.conftest import BIN, Kubectl, KubectlUser, Operator, operator as operator, run
@@ -197,7 +197,7 @@ def test_databases_in_an_upstream_member_are_protected(world: World) -> None:
     wait_until(lambda: not world.primary.try_kubectl("get", "backupschedules").code, "the federation installs the CRD")
 
     def can_all_back_up() -> bool:
-        return all(serves_backups(cluster) for cluster in world.federation.get("clusters")["items"])
+        return all(abilities_of(cluster).backups for cluster in world.federation.get("clusters")["items"])
 
     wait_until(can_all_back_up, "all members report the kinds")
     credentials = {"metadata": {"name": "repository"}, "stringData": {**ENVIRONMENT, "RESTIC_PASSWORD": "not-a-secret"}}

@@ -2,7 +2,11 @@
 
 from typing import Any
 
+import pytest
+
+from federation.membership.abilities import abilities_of
 from federation.membership.facts import Nodes, Pods, facts_of
+from federation.membership.gitops import gitops_warnings
 
 
 def node(name: str, *, ready: bool = True, zone: str = "a", cpu: str = "4", **spec: Any) -> dict[str, Any]:
@@ -42,9 +46,44 @@ def test_member_without_nodes_has_no_capacity_and_no_region() -> None:
     assert found["resources"]["allocatable"] == {"cpu": "0", "memory": "0"}
 
 
+def test_abilities_follow_from_the_reported_facts():
+    def abilities(mode="Push", **status):
+        found = abilities_of({"metadata": {"name": "east"}, "spec": {"syncMode": mode}, "status": status})
+        return found.backups, found.warm_standby, found.fencing, len(found.limits)
+
+    apis = [{"groupVersion": "backup.hanse.io/v1alpha1", "kinds": ["BackupSchedule"]}]
+    assert abilities(apis=apis) == (True, True, True, 0)
+    assert abilities(apis=apis, upstream=True) == (True, False, False, 3)
+    assert abilities("Pull", apis=apis, upstream=True) == (True, False, False, 2)
+    assert abilities() == abilities(apis=[{"groupVersion": "v1", "kinds": ["Pod"]}]) == (False, False, False, 1)
+
+
 def flux(controller, **more):
     return {f"{controller}.toolkit.fluxcd.io/name": "shop", f"{controller}.toolkit.fluxcd.io/namespace": "flux", **more}
 
 
 TRACKING_ID, FEDERATED = "argocd.argoproj.io/tracking-id", {"federation.hanse.io/managed": "true"}
 INSTANCE = {"app.kubernetes.io/instance": "shop"}
+
+
+@pytest.mark.parametrize(
+    ("metadata", "tool"),
+    [
+        ({"labels": flux("kustomize")}, "Flux's Kustomization flux/shop"),
+        ({"labels": flux("helm")}, "Flux's HelmRelease flux/shop"),
+        ({"labels": flux("kustomize"), "annotations": {"kustomize.toolkit.fluxcd.io/ssa": "Ignore"}}, ""),
+        ({"labels": flux("kustomize"), "ownerReferences": [{"kind": "Database"}]}, ""),
+        ({"labels": flux("helm", **FEDERATED)}, ""),
+        (
+            {"labels": flux("helm", **FEDERATED), "managedFields": [{"manager": "helm-controller"}]},
+            "Flux's HelmRelease flux/shop",
+        ),
+        ({"annotations": {TRACKING_ID: "shop:apps/Deployment:shop/web"}}, "Argo CD's Application shop"),
+        ({"annotations": {TRACKING_ID: "shop:/Service:shop/web"}}, ""),
+        ({"labels": INSTANCE, "managedFields": [{"manager": "argocd-controller"}]}, "Argo CD's Application shop"),
+        ({"labels": INSTANCE, "managedFields": [{"manager": "helm"}]}, ""),
+    ],
+)
+def test_a_tool_that_applies_directly_to_the_member_is_named(metadata, tool):
+    warnings = gitops_warnings([{"kind": "Deployment", "metadata": {"name": "web", **metadata}}], "east")
+    assert [line.partition(" applies Deployment web directly")[0] for line in warnings] == [tool] * bool(tool)
