@@ -56,7 +56,7 @@ def cluster(operator):
     try:
         done = operator.provision("cluster", NAME, "--nodes=1")
         assert done.code == 0, done.err + done.out
-        operator.kubectl("create", "-f", "-", stdin=CLASS)
+        operator.kubectl("apply", "-f", "-", stdin=CLASS)
         yield operator
     finally:
         operator.provision("destroy", NAME, "--purge")

@@ -9,14 +9,32 @@ from cluster.machinery.objects import Object, newest
 STORAGE_CLASSES = resources.named("storageclasses.storage.k8s.io")
 LOCAL_PROVISIONER = "local.hanse.io"
 """Hanse's provisioner, whose volumes are directories on Nodes. A CSIDriver of this name informs the scheduler."""
+INSTANT_CLASS = "instant"
+"""The built-in StorageClass whose volumes have instant copies."""
 LOCAL_IMAGE = "disk.img"
 """The name of the disk image file in the directory of a disk-backed local volume."""
 LOCAL_SUBVOLUME = "subvolume"
 """The name of the link to the files in the directory of a local volume on Btrfs."""
 LOCAL_REMOVED = ".removed"
 """A file beside a node's volumes, with the names of the latest that were deleted from this disk."""
+BOOTSTRAPPED = {"kubernetes.io/bootstrapping": "storage-defaults"}
+"""Labels of built-in objects, which are not copied to other clusters."""
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 """The provisioner of classes whose volumes are created manually."""
+
+
+def local_class(name: str, **parameters: str) -> Object:
+    """Return a built-in class of Hanse's provisioner."""
+    return {
+        "apiVersion": STORAGE_CLASSES.api_version,
+        "kind": STORAGE_CLASSES.kind,
+        "metadata": {"name": name, "labels": dict(BOOTSTRAPPED)},
+        "provisioner": LOCAL_PROVISIONER,
+        **({"parameters": parameters} if parameters else {}),
+        "volumeBindingMode": "WaitForFirstConsumer",
+        "reclaimPolicy": "Delete",
+        "allowVolumeExpansion": True,
+    }
 
 
 def binds_late(storage_class: Object | None) -> bool:

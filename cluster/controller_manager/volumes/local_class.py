@@ -1,5 +1,5 @@
 """
-Create the default StorageClass `local` and its CSIDriver object.
+Create the default StorageClass `local`, the class with instant copies, and their CSIDriver object.
 
 They are created only once per cluster, so that a user's changes or deletions persist.
 """
@@ -9,7 +9,14 @@ from collections.abc import Iterable
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.api.storage import annotations
-from cluster.api.storage.classes import LOCAL_PROVISIONER, STORAGE_CLASSES, is_default_class
+from cluster.api.storage.classes import (
+    BOOTSTRAPPED,
+    INSTANT_CLASS,
+    LOCAL_PROVISIONER,
+    STORAGE_CLASSES,
+    is_default_class,
+    local_class,
+)
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, NotFound
@@ -18,28 +25,15 @@ DRIVERS = resources.named("csidrivers.storage.k8s.io")
 MARK = "hanse-local-volumes"
 """The ConfigMap in kube-system that records that the objects were created."""
 NAMESPACE = "kube-system"
-BOOTSTRAPPED = {"kubernetes.io/bootstrapping": "storage-defaults"}
-"""Labels of built-in objects, which are not copied to other clusters."""
 
 
 def _desired_objects(*, default: bool) -> Iterable[tuple[Resource, Object]]:
     """Yield the objects to create. The CSIDriver is last, because it enables capacity checks that need the class."""
-    yield (
-        STORAGE_CLASSES,
-        {
-            "apiVersion": STORAGE_CLASSES.api_version,
-            "kind": STORAGE_CLASSES.kind,
-            "metadata": {
-                "name": "local",
-                "labels": BOOTSTRAPPED,
-                "annotations": {annotations.DEFAULT_CLASS: "true" if default else "false"},
-            },
-            "provisioner": LOCAL_PROVISIONER,
-            "volumeBindingMode": "WaitForFirstConsumer",
-            "reclaimPolicy": "Delete",
-            "allowVolumeExpansion": True,
-        },
-    )
+    local = local_class("local")
+    local["metadata"]["annotations"] = {annotations.DEFAULT_CLASS: "true" if default else "false"}
+    yield STORAGE_CLASSES, local
+    # A node whose kernel lacks Btrfs publishes no capacity for this class.
+    yield STORAGE_CLASSES, local_class(INSTANT_CLASS, backing="btrfs")
     yield (
         DRIVERS,
         {
@@ -61,9 +55,8 @@ async def ensure_local_class(client: ApiClient) -> None:
         return
     default = not any(is_default_class(c) and c["metadata"]["name"] != "local" for c in present)
     mark = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": MARK, "namespace": NAMESPACE}}
-    message = {
-        "made": "The StorageClass local and the CSIDriver local.hanse.io. Delete this ConfigMap to recreate them."
-    }
+    made = f"The StorageClasses local and {INSTANT_CLASS}, and the CSIDriver {LOCAL_PROVISIONER}."
+    message = {"made": f"{made} Delete this ConfigMap to recreate them."}
     for resource, obj in (*_desired_objects(default=default), (resources.CONFIG_MAPS, {**mark, "data": message})):
         try:
             await client.create(resource, obj)

@@ -43,6 +43,10 @@ async def story(api: MemoryApi) -> None:
     await settle(api)
 
 
+def capacities(api, storage_class):
+    return [each for each in api.list(CAPACITIES) if each["storageClassName"] == storage_class]
+
+
 def run_story(lives: Sequence[Faults]) -> tuple[Object, int]:
     """Run the scenario. Return the final state and the first controller instance's write count."""
 
@@ -104,7 +108,7 @@ def test_volume_is_created_on_the_selected_node() -> None:
         [term] = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"]
         assert term["matchExpressions"][0]["values"] == ["host-n1"], "the label, not the Node's name"
         assert volume["spec"]["local"]["path"].endswith(volume["metadata"]["name"])
-        [reported] = api.list(CAPACITIES)
+        [reported] = capacities(api, "local")
         assert reported["capacity"] == "99Gi"
         assert reported["nodeTopology"] == {"matchLabels": {"kubernetes.io/hostname": "host-n1"}}
 
@@ -159,7 +163,7 @@ def test_image_backed_class_creates_images(mode: str) -> None:
         await add_node(api, "n1")
         async with managed(api, CONTROLLERS):
             await settle(api)
-            [storage_class] = api.list(STORAGE_CLASSES)
+            storage_class = api.get(STORAGE_CLASSES, "", "local")
             exact = {**storage_class, "metadata": {"name": "exact"}, "parameters": {"backing": "image"}}
             await api.create(STORAGE_CLASSES, exact)
             await ask(api, "data", "n1", storageClassName="exact", volumeMode=mode)
@@ -203,7 +207,7 @@ def test_hollow_node_provisions_without_a_kubelet() -> None:
         await add_node(api, "n1", port=0)
         async with managed(api, CONTROLLERS):
             await settle(api)
-            [reported] = api.list(CAPACITIES)
+            [reported] = capacities(api, "local")
             assert reported["capacity"] == "90Gi"
             await ask(api, "data", "n1")
             await settle(api)
@@ -323,7 +327,10 @@ def test_user_changes_to_the_class_are_not_reverted() -> None:
         assert storage_class["metadata"]["annotations"][annotations.DEFAULT_CLASS] == "false", (
             "there was a default already"
         )
+        instant = api.get(STORAGE_CLASSES, "", "instant")
+        assert (instant["parameters"], "annotations" in instant["metadata"]) == ({"backing": "btrfs"}, False)
         await api.delete(STORAGE_CLASSES, "", "local")
+        await api.delete(STORAGE_CLASSES, "", "instant")
         await api.delete(DRIVERS, "", LOCAL_PROVISIONER)
         async with managed(api, CONTROLLERS):
             await asyncio.sleep(10)
@@ -350,7 +357,7 @@ def test_overcommitted_disk_reports_zero_capacity() -> None:
         api.disks.free = -(2**30)
         async with managed(api, CONTROLLERS):
             await settle(api)
-        assert [reported["capacity"] for reported in api.list(CAPACITIES)] == ["0"]
+        assert [reported["capacity"] for reported in capacities(api, "local")] == ["0"]
 
     virtual_time.run(play())
 
