@@ -18,6 +18,10 @@ DUPLICATED, DIVIDED = "Duplicated", "Divided"
 WEIGHTED, CAPACITY, AGGREGATED = "Weighted", "Capacity", "Aggregated"
 GRACEFULLY, DIRECTLY, NEVER = "Gracefully", "Directly", "Never"
 _NAMED, _LABELLED, _ALL = 2, 1, 0
+_ANY_KIND = -3
+"""Added to the specificity of a selector of all kinds, so that every other selector wins."""
+EVERYTHING: Object = {"apiVersion": "*", "kind": "*"}
+"""The entry of a propagation policy's `resourceSelectors` that selects namespaced objects of all kinds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,13 +33,20 @@ class ObjectSelector:
     namespace: str = ""
     name: str = ""
     labels: Selector | None = None
+    is_any_kind: bool = False
 
     def specificity(self, template: Object) -> int | None:
         """Return how specifically it selects the object (name, then labels, then kind), or None if it does not."""
         # Ignore the version. An object is served in several, and users do not control which one is read.
+        metadata = template.get("metadata") or {}
+        if self.is_any_kind:
+            specificity = self._of_metadata(metadata) if metadata.get("namespace") else None
+            return None if specificity is None else specificity + _ANY_KIND
         if self.kind != template.get("kind") or _group(self.api_version) != _group(template.get("apiVersion") or ""):
             return None
-        metadata = template.get("metadata") or {}
+        return self._of_metadata(metadata)
+
+    def _of_metadata(self, metadata: Object) -> int | None:
         if self.namespace and self.namespace != metadata.get("namespace"):
             return None
         if self.name:
@@ -220,7 +231,7 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
     affinities: tuple[Affinity, ...] = (EVERYWHERE,)
     division, rollout, replication = Division(), NO_STAGES, None
     try:
-        selectors = _selectors(spec, metadata.get("namespace") or "")
+        selectors = _selectors(spec, metadata.get("namespace") or "", any_kind=True)
         groups = placement.get("clusterAffinities") or [placement.get("clusterAffinity")]
         affinities = tuple(affinity_of(group) for group in groups)
         division = _division(placement.get("replicaScheduling") or {})
@@ -388,7 +399,11 @@ def _title(policy: Object) -> str:
     return f"{policy.get('kind') or 'policy'} {namespace + '/' if namespace else ''}{metadata['name']}"
 
 
-def _selectors(spec: Object, namespace: str) -> tuple[ObjectSelector, ...]:
+def is_any_kind(selector: Object) -> bool:
+    return all(selector.get(field) == value for field, value in EVERYTHING.items())
+
+
+def _selectors(spec: Object, namespace: str, *, any_kind: bool = False) -> tuple[ObjectSelector, ...]:
     selectors = []
     for entry in spec.get("resourceSelectors") or ():
         labels = entry.get("labelSelector")
@@ -400,6 +415,7 @@ def _selectors(spec: Object, namespace: str) -> tuple[ObjectSelector, ...]:
                 "" if namespace else entry.get("namespace") or "",
                 entry.get("name") or "",
                 selector_of(labels) if labels else None,
+                any_kind and is_any_kind(entry),
             )
         )
     return tuple(selectors)

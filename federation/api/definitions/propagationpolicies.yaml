@@ -28,7 +28,8 @@ spec:
             type: object
             required: [resourceSelectors]
             x-kubernetes-validations:
-            - rule: "!has(self.failover) || !has(self.failover.data) || self.resourceSelectors.exists(s, s.kind == 'BackupSchedule')"
+            - rule: "!has(self.failover) || !has(self.failover.data) || self.resourceSelectors.exists(s, s.kind == 'BackupSchedule'
+                || (s.kind == '*' && s.apiVersion == '*'))"
               fieldPath: .resourceSelectors
               message: a policy with failover.data must select its BackupSchedule
             - rule: "!has(self.failover) || !has(self.failover.data) || !has(self.placement) || !(has(self.placement.spreadConstraints)
@@ -46,7 +47,8 @@ spec:
                   required: [apiVersion, kind]
                   properties:
                     apiVersion: {type: string, maxLength: 253, description: 'apps/v1, v1'}
-                    kind: {type: string, maxLength: 253}
+                    kind: {type: string, maxLength: 253, description: 'With `*` here and in apiVersion, the policy selects namespaced
+                      objects of all kinds.'}
                     namespace: {type: string, maxLength: 253, description: Used only by cluster-scoped policies.}
                     name: {type: string, maxLength: 253, description: Object name. Empty selects all objects of the kind.}
                     labelSelector:

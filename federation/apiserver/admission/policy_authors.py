@@ -22,6 +22,7 @@ from federation.api.refs import group_of
 from federation.apiserver.admission.annotations import annotation_of, set_annotation
 from federation.membership import agents
 from federation.placement.not_propagated import is_propagated_kind
+from federation.placement.policies import is_any_kind
 from federation.placement.tenancy.author_rights import (
     AUTHORIZED,
     EVERY_KIND,
@@ -144,6 +145,8 @@ class PolicyAuthors(Plugin):
             if await self._allows(wanted) or await self._allows(replace(wanted, verb="update")):
                 break
         else:
+            if target.group == "*":
+                return "update all resources"
             return f"update {plural}" if known else "update all resources of its API group, as an unknown kind requires"
         if target.group == RBAC and request.resource.qualified in _OVERRIDES:
             for verb, roles in _ESCALATIONS.get(target.kind, ()):
@@ -194,5 +197,6 @@ def _targets(request: AdmissionRequest, policy: Object) -> Iterator[_Target]:
     for selector in selectors if isinstance(selectors, list) else ():
         if isinstance(selector, dict):
             namespace = request.namespace or str(selector.get("namespace") or "")
-            group = group_of(str(selector.get("apiVersion") or ""))
+            is_any = kind not in _OVERRIDES and is_any_kind(selector)
+            group = "*" if is_any else group_of(str(selector.get("apiVersion") or ""))
             yield _Target(group, str(selector.get("kind") or ""), namespace, str(selector.get("name") or ""))

@@ -105,7 +105,8 @@ class RelatedObjects:
             yield from (ref_of(obj) for obj in self._templates.list(policy.namespace))
         for selector in policy.selectors:
             namespace = policy.namespace or selector.namespace
-            for template in self._templates.list_kind(group_of(selector.api_version), selector.kind, namespace):
+            of_kind = self._templates.list_kind(group_of(selector.api_version), selector.kind, namespace)
+            for template in self._templates.list(namespace) if selector.is_any_kind else of_kind:
                 if selector.specificity(template) is not None:
                     yield ref_of(template)
 

@@ -42,7 +42,7 @@ class AuthorRights:
         """Return whether a policy with these rights may affect an object that it selects."""
         group, kind = group_of(template.get("apiVersion") or ""), template.get("kind") or ""
         if self.kinds is not None:
-            return not self.kinds.isdisjoint((EVERY_KIND, f"*.{group}", kind_name(group, kind)))
+            return not self.kinds.isdisjoint((EVERY_KIND, "*.*", f"*.{group}", kind_name(group, kind)))
         if not namespaced:
             return True
         # The author is unknown. The policy keeps its effect, but cannot grant permissions or change a newer quota.
