@@ -14,12 +14,14 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from cluster.machinery.json_values import json_equal
-from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import AlreadyExists, ApiError, Invalid, NotFound
+from cluster.machinery.objects import Object, annotations_of
+from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, Invalid, NotFound
 from federation.api.refs import Ref, ref_of
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PROPAGATION_POLICIES
+from federation.controllers.member_sync.copies import ADOPTED, FIELD_MANAGER, HANDED_OVER
 from federation.controllers.member_sync.member_api import MemberApi
 from federation.controllers.member_sync.rendering import change_between, with_tracking_annotations
+from federation.membership.retention.marks import is_managed
 from federation.migration.pinned_policies import (
     MIGRATION,
     application_name,
@@ -45,6 +47,7 @@ POLICY_SECONDS = 20.0
 """Timeout for a policy to take effect, and for a rollback to release the objects."""
 PROBES = "default"
 """Namespace of the probe ConfigMap for a ClusterPropagationPolicy."""
+_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _UNSUPPORTED = 415
 _ORPHAN = {"propagationPolicy": "Orphan"}
 
@@ -130,7 +133,7 @@ class Promoter:
         policies, before = await self._policies(application, namespace, objects)
         for promoted in objects:
             await self._require_new(promoted, before)
-            if differing_field := await self._difference(promoted):
+            if differing_field := await self.difference(promoted):
                 raise Refused(f"{promoted.ref} of {self.cluster} cannot be adopted: {differing_field} would change")
         return Promotion(self.cluster, namespace, objects, await self._namespace(namespace), policies, before)
 
@@ -231,7 +234,7 @@ class Promoter:
         live = await self.member.get(resources.NAMESPACES, name)
         return template_of({"apiVersion": "v1", "kind": "Namespace", **live})
 
-    async def _difference(self, promoted: Promoted) -> str:
+    async def difference(self, promoted: Promoted) -> str:
         """Return the first field that adoption would change, using the same dry run as adoption itself."""
         replicas = replicas_of(promoted.template) if is_divided(promoted.template) else None
         rendered = render({**promoted.template}, Assignment(self.cluster, replicas))
@@ -259,13 +262,14 @@ class Promoter:
             await self._create_policies(promotion)
             for promoted in promotion.objects:
                 await self._create(promoted)
-                created.append(promoted)
+                created += [] if is_managed(promoted.live) else [promoted]
             refs = [obj.ref for obj in promotion.objects]
             await until(self.federation, refs, self._adoption_status, seconds)
         except (Unfinished, ApiError, TimeoutError) as error:
             left = await self._roll_back(promotion, created)
             raise Refused(f"{str(error) or 'timed out'}; {left}") from error
         for promoted in promotion.objects:
+            await self._hand_over(promoted)
             await self._report_adopted(promoted)
 
     def _adoption_status(self, placed: Placed) -> str:
@@ -285,6 +289,8 @@ class Promoter:
 
         A temporary probe ConfigMap shows when they do. Its selector is removed afterwards.
         """
+        if not promotion.policies:
+            return
         *others, last = promotion.policies
         probe = probe_of(promotion.namespace or PROBES, last["metadata"]["labels"][MIGRATION])
         name, namespace = probe["metadata"]["name"], probe["metadata"]["namespace"]
@@ -295,13 +301,9 @@ class Promoter:
         key = f"{promotion.namespace}/{last['metadata']['name']}".lstrip("/")
 
         def lacks(placed: Placed) -> str:
-            record = placed.record
-            is_placed = record is not None and [assignment.cluster for assignment in record.clusters] == [self.cluster]
-            return (
-                ""
-                if is_placed and record is not None and record.policy == key
-                else "the new policy has not taken effect"
-            )
+            is_placed = self.cluster in placed.assigned and placed.assigned <= set(clusters_of(last))
+            has_policy = placed.record is not None and placed.record.policy == key
+            return "" if is_placed and has_policy else "the new policy has not taken effect"
 
         with contextlib.suppress(AlreadyExists):  # left over from an earlier attempt
             await self.federation.create(resources.CONFIG_MAPS, probe)
@@ -312,6 +314,7 @@ class Promoter:
         await _put(self.federation, last)
 
     async def _create(self, promoted: Promoted) -> None:
+        """The template gets the object's field managers, so that their next apply changes and removes fields."""
         try:
             await self.federation.create(promoted.resource, promoted.template)
         except ApiError as error:
@@ -320,6 +323,26 @@ class Promoter:
             self.report(f"{promoted.ref} already exists in the federation from an earlier attempt.")
         else:
             self.report(f"{promoted.ref} was created in the federation.")
+        if applied := annotations_of(promoted.live).get(_LAST_APPLIED):
+            await self._patch_template(promoted, {"annotations": {_LAST_APPLIED: applied}})
+        if managers := _former_managers(promoted.live):
+            await self._patch_template(promoted, {"managedFields": managers})
+
+    async def _patch_template(self, promoted: Promoted, metadata: Object) -> None:
+        ref = promoted.ref
+        await self.federation.patch(promoted.resource, ref.name, {"metadata": metadata}, namespace=ref.namespace)
+
+    async def _hand_over(self, promoted: Promoted) -> None:
+        """A field that another manager still owned would stay in the member after it was removed from the template."""
+        ref = promoted.ref
+        while former := _former_managers(
+            live := await self.member.get(promoted.resource, ref.name, namespace=ref.namespace)
+        ):
+            kept = [entry for entry in live["metadata"]["managedFields"] if entry not in former]
+            patch = {"metadata": {"managedFields": kept, "resourceVersion": live["metadata"]["resourceVersion"]}}
+            with contextlib.suppress(Conflict):
+                await self.member.patch(promoted.resource, ref.name, patch, namespace=ref.namespace)
+                return
 
     async def _report_adopted(self, promoted: Promoted) -> None:
         metadata = promoted.live["metadata"]
@@ -356,6 +379,20 @@ class Promoter:
             return f"the rollback did not finish: {error}. Nothing was deleted in {self.cluster}; run it again"
         kept = promotion.namespace_template is not None
         return "all changes were rolled back" + (f", except for Namespace {promotion.namespace}" if kept else "")
+
+
+def _former_managers(live: Object) -> list[Object]:
+    entries = live["metadata"].get("managedFields") or ()
+    return [
+        entry
+        for entry in entries
+        if not entry.get("subresource") and entry.get("manager") not in (FIELD_MANAGER, HANDED_OVER)
+    ]
+
+
+def awaits_handover(live: Object) -> bool:
+    """Return whether a promotion was interrupted after the object's adoption."""
+    return annotations_of(live).get(ADOPTED) == "true" and bool(_former_managers(live))
 
 
 def _is(policy: Object, namespace: str, name: str) -> bool:
