@@ -60,6 +60,9 @@ COMMANDS = {
         "Carry exported Services between members over mutual TLS.",
         _APPLICATIONS,
     ),
+    "protect": LazyCommand(
+        "federation.cli.protect:protect", "Protect a namespace with backups, a standby and drills.", _RESTORE
+    ),
     "confirm-lost": LazyCommand(
         "federation.cli.confirm_lost:confirm_lost",
         "Confirm that unreachable members are down, so that they fail over.",

@@ -109,6 +109,7 @@ _SIMULATED_DATA = {
     "simulated-data": _named("unit/federation/simulated/", "released_moves fencing warm_standby standby_claims"),
     "simulated-points": _named("unit/federation/simulated/", "recovery_points"),
     "simulated-deletions": _named("unit/federation/simulated/", "undone_deletions"),
+    "simulated-protection": _named("unit/federation/simulated/", "protect"),
     "simulated-upgrades": _named("unit/federation/simulated/", "released_operations"),
     "simulated-applications": _named("unit/federation/simulated/", "real_applications"),
     "simulated-outages": ("unit/fencing/test_outages.py",),
@@ -117,7 +118,7 @@ _SIMULATED_DATA = {
 _ONLY_IN_POOL = _named(
     "unit/federation/simulated/",
     "released_operations moves_of_several_workloads volume_moves standby_claims real_applications recovery_points "
-    "undone_deletions",
+    "undone_deletions protect",
 )
 """Simulations whose quick tests, if they have any, do not fit into the budget of `make test`."""
 _LONG_INTEGRATION = ("integration/test_strict_buckets.py", "integration/federation/test_stolen_host.py")
@@ -213,6 +214,9 @@ POOL = {
     "federation-histories": replace(_soak("platform_histories", covers=("federation/",)), options=("-n2",)),
     "data-histories": replace(_soak("data_histories", covers=_DATA), options=("-n2",)),
     "data-disasters": replace(_soak("data_disasters", covers=_DATA), options=("-n2",)),
+    "protected-histories": replace(
+        _soak("protected_histories", covers=(*_DATA, "federation/host/protection/")), options=("-n2",)
+    ),
     "data-operations": _soak("data_operations", "replicas_and_objectives", "gitops_and_operators", covers=_DATA),
     "data-mishaps": _soak("data_mishaps", covers=_DATA, on_hosts=True),
     "versioned-buckets": _soak("versioned_buckets", covers=(*_VERSIONS, *_FENCING, "provisioner/cli/backup/")),

@@ -163,7 +163,7 @@ class Disasters(BucketEvents, Deletions):
         await self._operate(f"restore --at {at} {claims}", type="Restore", at=at, claims=claims)
 
     async def _operate(self, title: str, **spec: object) -> None:
-        command = operate(self._stack.tenant, Key(NAMESPACE, NAME), spec, lambda _: None)
+        command = operate(self._stack.tenant, Key(NAMESPACE, self._history.schedule), spec, lambda _: None)
         await asyncio.wait([self._run(f"federate data {title}", command)], timeout=self._chance.choice((10, 90, 90)))
 
     # Faults.
@@ -325,6 +325,7 @@ def run_disaster(seed: int, script: Sequence[str] = (), shape: Shape | None = No
 
     async def live_through(home: Path) -> list[str]:
         async with starting_application(home, seed, is_checked=False, every_claim=True, **settings) as history:
+            await shape.start(history)
             properties = Predictions(history.sites, history.bucket, history.writes, shape)
             properties.tell(f"seed {seed}, {shape}")
             generator = Disasters(history, properties, chance, shape)

@@ -20,7 +20,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object, copy_object
 from federation.api.refs import Ref, placement_key
-from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
+from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES, placement_name
 from federation.controllers.placement.effective_policy import REBALANCE
 from federation.failover.records.requests import DATA_IN
 from federation.failover.status.summary import data_summary
@@ -86,6 +86,7 @@ class DataHistory:
         self.watching = contextlib.AsyncExitStack()
         self.agent = contextlib.AsyncExitStack()
         """Closing it stops the agent of `north`."""
+        self.schedule = NAME
         self.kubelets: Kubelets | None = None
         self.manifests: list[tuple[Resource, Object]] = []
         self._story: list[str] = []
@@ -132,7 +133,8 @@ class DataHistory:
     async def watch_placement(self) -> None:
         """Start a new watch. One that resumes at a version of a lost store would miss changes."""
         await self.watching.aclose()
-        placements = Informer(self.stack.api, PLACEMENTS, field_selector=f"metadata.name={HOME.name}", last_backoff=0.5)
+        name = placement_name(SCHEDULES.group, SCHEDULES.kind, self.schedule)
+        placements = Informer(self.stack.api, PLACEMENTS, field_selector=f"metadata.name={name}", last_backoff=0.5)
         placements.add_handler(self._placement_changed, lambda _, new: self._placement_changed(new))
         await self.watching.enter_async_context(background(placements.run()))
 
@@ -154,14 +156,14 @@ class DataHistory:
         role = {"apiGroup": BINDINGS.group, "kind": "ClusterRole", "name": "edit"}
         await put(self.stack.api, NAMESPACES, "", NAMESPACE)
         if any(kind == DATABASES for kind, _ in self.manifests):
-            await self._install_operator()
+            await self.install_operator()
         await put(
             self.stack.api, BINDINGS, NAMESPACE, TENANT, roleRef=role, subjects=[{"kind": "User", "name": TENANT}]
         )
         await asyncio.sleep(5)
         await self.apply_manifests()
 
-    async def _install_operator(self) -> None:
+    async def install_operator(self) -> None:
         for site in self.sites.values():
             if not site.member.get(DEFINITIONS, DATABASES.qualified):
                 site.member.put(DEFINITIONS, copy_object(DATABASE_DEFINITION))

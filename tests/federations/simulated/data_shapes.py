@@ -48,7 +48,7 @@ class Shape:
     """Whether there is a second standby. It has no node, and a pool of one."""
 
     def __str__(self) -> str:
-        default = Shape()
+        default = type(self)()
         changed = (each.name for each in fields(self) if getattr(self, each.name) != getattr(default, each.name))
         return f"Shape({', '.join(f'{name}={getattr(self, name)!r}' for name in changed)})"
 
@@ -64,6 +64,9 @@ class Shape:
         replicated = NAME * self.is_replicated
         own = manifests.protected(*self._workloads(), replicated=replicated, schedule=self.schedule, **data)
         return [*[manifests.DATABASE_RULE] * self.has_kind_rule, *own]
+
+    async def start(self, history: object) -> None:
+        """Run the commands that follow the first apply of the manifests."""
 
     def _workloads(self) -> list[Manifest]:
         apart, volumes = [NAME] * self.is_spread, ["data", *["log"] * self.has_log]

@@ -7,13 +7,21 @@ import os
 import shutil
 import subprocess
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
 
+from cluster.backups.kinds import MANIFEST
+from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
+from cluster.machinery.objects import name_of
 from cluster.testing import control_plane
+from federation.api.resources import CLUSTERS
+from federation.host.protection.command import Protector
+from federation.host.protection.options import Options
+from federation.host.protection.plan import Federation
+from tests.federations.simulated.data_protection import BUCKET, NoConversion
 from tests.helm_programs import PINS, helm_program
 from tests.integration.federation.members import controllers, join_members
 from tests.integration.federation.processes import Endpoint, federation_apiserver
@@ -88,10 +96,11 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         planes = {name: stack.enter_context(control_plane(hollow_nodes=1, job_seconds=0)) for name in EVERYWHERE}
         federation = stack.enter_context(federation_apiserver(home))
         stack.enter_context(controllers(federation))
+        members = {name: Endpoint(home, plane.url, plane.kubeconfig) for name, plane in planes.items()}
+        for member in members.values():
+            member.did("create", f"--filename={MANIFEST}", "--validate=false")
         asyncio.run(_join(federation, {name: plane.kubeconfig for name, plane in planes.items()}))
-        yield Site(
-            federation, {name: Endpoint(home, plane.url, plane.kubeconfig) for name, plane in planes.items()}, programs
-        )
+        yield Site(federation, members, programs)
 
 
 async def _join(endpoint: Endpoint, members: dict[str, Path]) -> None:
@@ -168,6 +177,50 @@ def test_chart_life_cycle(site: Site, version: str, chart: str, tmp_path: Path) 
     assert release.clusters_with("secret", f"sh.helm.release.v1.{release.name}.v1") == set()
     release.run("uninstall", release.name, "--wait")
     eventually(lambda: not release.images(), "the Deployments to be deleted in the members")
+
+
+async def _protect(site: Site, namespace: str) -> list[str]:
+    """Write the objects without waiting, because nothing here can take a backup."""
+    async with contextlib.AsyncExitStack() as stack:
+        endpoints = {**site.members, "": site.federation}
+        clients = {name: ApiClient.from_kubeconfig(endpoint.kubeconfig) for name, endpoint in endpoints.items()}
+        for client in clients.values():
+            await stack.enter_async_context(client)
+        api, lines = clients.pop(""), []
+        clusters = {name_of(cluster): cluster for cluster in await list_all(api, CLUSTERS)}
+        protector = Protector(
+            federation=Federation(api, clusters, clients), converter=NoConversion(), report=lines.append
+        )
+        await protector.protect(Options(namespace=namespace, bucket=BUCKET, privileged=True), 0)
+        return lines
+
+
+@long_run
+@pytest.mark.parametrize("version", PINS)
+def test_helm_continues_a_release_that_protect_has_taken_from_a_member(site: Site, version: str) -> None:
+    name, east, chart = f"notes{version[0]}", site.members["east"], CHARTS.parent / "notes"
+    release = Release(site, site.programs[version], name, chart)
+    in_member = replace(release, site=replace(site, federation=east))
+    in_member.run("install", name, str(chart), "--create-namespace", "--wait", "--set=motto=first,readsNodes=true")
+    pods = ("get", "pods", f"--namespace={name}", "--selector=app=notes", "-ojsonpath={.items[*].metadata.uid}")
+    variables = ("get", "deployment/notes", f"--namespace={name}", "-ojsonpath={..containers[0].env[*].value}")
+    before = east.did(*pods)
+
+    lines = asyncio.run(_protect(site, name))
+
+    assert f"  Move the history of the Helm release {name} to the federation." in lines
+    assert (east.did(*pods), in_member.helm_output("list", "--short")) == (before, "")
+    eventually(lambda: release.clusters_with("clusterrole", "nodes") == EVERYWHERE, "the ClusterRole in the standby")
+    release.run("upgrade", name, str(chart), "--wait", "--reset-values", "--set=readsNodes=true")
+    eventually(lambda: east.did(*variables) == "", "the variable to be removed")
+    release.run("upgrade", name, str(chart), "--wait", "--set=motto=second,readsNodes=true")
+    eventually(lambda: east.did(*variables) == "second", "the new value")
+    release.run("rollback", name, "1", "--wait")
+    eventually(lambda: east.did(*variables) == "first", "the old value")
+    assert site.members["west"].did("get", "deployments,cronjobs,jobs,pvc", f"--namespace={name}", "-oname") == ""
+    release.run("uninstall", name, "--wait")
+    eventually(lambda: not release.images(), "the Deployment to be deleted in the member")
+    eventually(lambda: not release.clusters_with("clusterrole", "nodes"), "the ClusterRole to be deleted")
 
 
 def test_rollout_status_wait_and_delete_complete(site: Site) -> None:

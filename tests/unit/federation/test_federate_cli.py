@@ -216,3 +216,22 @@ def test_service_gateway_actions(words, disable, expected):
 def test_incomplete_or_contradictory_gateway_arguments_are_rejected(words, has_settings):
     with pytest.raises(click.UsageError):
         service_gateway._action(tuple(words.split()), disable=False, has_settings=has_settings)
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("-o yaml", "--output needs --dry-run"),
+        ("--remove --standby west", "--remove takes no settings"),
+        ("--check true", "--check needs --check-from"),
+        ("--max-loss soon", "expected a duration"),
+        ("--max-loss 1s", "the minimum is 5s"),
+        ("--notify webhook=https://127.0.0.1/token", "cannot read the file"),
+        ("--bucket /backups", "only from a bucket"),
+        ("--bucket s3:http://127.0.0.1/backups", "needs AWS_ACCESS_KEY_ID"),
+    ],
+)
+def test_protect_rejects_invalid_options(options, message):
+    result = CliRunner().invoke(federate, ["protect", "shop", *options.split()], env={"AWS_ACCESS_KEY_ID": None})
+
+    assert (result.exit_code, message in result.output, "token" in result.output) == (2, True, False), result.output

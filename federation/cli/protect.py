@@ -1,0 +1,178 @@
+"""`federate protect`: one command that gives a namespace backups, a standby, fencing and drills."""
+
+import asyncio
+import os
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+import yaml
+
+from cluster.backups.repository import CA, PASSWORD
+from cluster.backups.times import parse_age
+from cluster.machinery.objects import Object
+from federation.cli.frame import FEDERATION, JSON, YES, confirm, print_json, report_errors
+from federation.host import home as homes
+from federation.host.fleet import fleet
+from federation.host.protection.bucket import bucket_at
+from federation.host.protection.command import Protector
+from federation.host.protection.conversion import VolumeMoves
+from federation.host.protection.options import Options
+from federation.host.protection.plan import Federation
+
+_MIN_LOSS_SECONDS = 5
+
+
+def _text(path: str | Path) -> str:
+    try:
+        return Path(path).expanduser().read_text()
+    except (OSError, UnicodeError) as error:
+        # The value may be the URL itself, which has a token.
+        why = error.strerror if isinstance(error, OSError) else "it is not text"
+        raise click.BadParameter(f"cannot read the file: {why}") from error
+
+
+def _seconds(_context: click.Context, _parameter: click.Parameter, text: str | None) -> int:
+    if text is None:
+        return 0
+    try:
+        seconds = int(text) if text.isdecimal() else int(parse_age(text).total_seconds())
+    except ValueError as error:
+        raise click.BadParameter("expected a duration such as 30s or 15m") from error
+    if seconds < _MIN_LOSS_SECONDS:
+        raise click.BadParameter(f"a copy takes a while, so the minimum is {_MIN_LOSS_SECONDS}s")
+    return seconds
+
+
+def _receivers(_context: click.Context, _parameter: click.Parameter, texts: Sequence[str]) -> dict[str, str]:
+    pairs = [text.partition("=")[::2] for text in texts]
+    if not all(name and path for name, path in pairs):
+        raise click.BadParameter("expected TYPE=FILE, such as webhook=webhook.url")
+    return {name: _text(path).strip() for name, path in pairs}
+
+
+@click.command()
+@click.argument("namespace")
+@click.option(
+    "--bucket",
+    metavar="s3:URL",
+    help="Bucket for the backups, with $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY. The first becomes the default.",
+)
+@click.option("--cacert", metavar="FILE", help="CA certificate of the bucket's server.")
+@click.option(
+    "--notify",
+    "receivers",
+    multiple=True,
+    metavar="TYPE=FILE",
+    callback=_receivers,
+    help="Add a receiver to the federation, such as webhook=FILE with a URL in the file; may be repeated.",
+)
+@click.option("--cluster", default="", help="Member that runs the application (default: where it already runs).")
+@click.option(
+    "--standby", "standbys", multiple=True, help="Member that takes over (default: one other); may be repeated."
+)
+@click.option(
+    "--max-loss",
+    "loss_seconds",
+    metavar="DURATION",
+    callback=_seconds,
+    help="Writes that a failover may lose (default: 1m with a warm standby, otherwise 15m).",
+)
+@click.option(
+    "--consistency",
+    type=click.Choice(["hooks", "stopped"], case_sensitive=False),
+    help="How to back up claims that have no instant copies (default: file by file while the Pods run).",
+)
+@click.option("--drill/--no-drill", "drills", default=None, help="Prove the recovery every week (default: yes).")
+@click.option("--check", default="", metavar="COMMAND", help="Shell command that must succeed in each drill.")
+@click.option(
+    "--check-from", default="", metavar="KIND/NAME", help="Workload whose image and variables the check gets."
+)
+@click.option("--check-image", default="", metavar="IMAGE", help="Image for the check.")
+@click.option("--convert", is_flag=True, help="Give the claims instant copies. This restarts their Pods.")
+@click.option("--privileged", is_flag=True, help="Also take over the cluster-scoped objects of Helm releases.")
+@click.option("--remove", is_flag=True, help="Remove the protection. The application, its claims and backups stay.")
+@click.option("--dry-run", is_flag=True, help="Print the plan without making changes.")
+@click.option("-o", "--output", type=click.Choice(["yaml"]), help="With --dry-run, print the policy and the schedule.")
+@click.option(
+    "--timeout",
+    "seconds",
+    type=click.IntRange(0),
+    default=3600,
+    show_default=True,
+    help="Seconds to wait for the first copy and drill. 0 does not wait.",
+)
+@YES
+@FEDERATION
+@JSON
+def protect(
+    namespace: str,
+    bucket: str | None,
+    cacert: str | None,
+    consistency: str | None,
+    remove: bool,
+    dry_run: bool,
+    output: str | None,
+    seconds: int,
+    sure: bool,
+    federation: str | None,
+    as_json: bool,
+    **settings: Any,
+) -> None:
+    """
+    Protect a namespace with backups, a standby and drills.
+
+    It covers all that the namespace has now and later. Objects and Helm releases that exist only in one member are
+    taken over by the federation, and their Pods keep running.
+
+    The command shows its plan first, and ends when the first drill has passed. Repeat it to follow that again or to
+    change an option. Options that are not given keep their values.
+    """
+    has_image = settings["check_from"] or settings["check_image"]
+    mistakes = {
+        "--output needs --dry-run, and excludes --json and --remove": output and (not dry_run or as_json or remove),
+        "--remove takes no settings": remove and (bucket or consistency or any(settings.values())),
+        "--check excludes --no-drill": settings["check"] and settings["drills"] is False,
+        "--cacert needs --bucket": cacert and not bucket,
+        "--check needs --check-from or --check-image": settings["check"] and not has_image,
+        "--check-from and --check-image need --check": has_image and not settings["check"],
+    }
+    if mistake := next((message for message, applies in mistakes.items() if applies), ""):
+        raise click.UsageError(mistake)
+    variables = {**os.environ, CA: _text(cacert) if cacert else ""}
+    is_interactive = not (sure or as_json) and sys.stdin.isatty() and sys.stdout.isatty()
+
+    def report(line: str) -> None:
+        click.echo(line, err=as_json or bool(output))
+
+    async def run() -> Object:
+        options = Options(
+            namespace=namespace,
+            bucket=None if bucket is None else bucket_at(bucket, variables),
+            password=os.environ.get(PASSWORD, ""),
+            consistency=(consistency or "").capitalize(),
+            **settings,
+        )
+        async with fleet(homes.select_home(federation)) as found:
+            members = {name: member.client for name, member in found.members.items()}
+            protector = Protector(
+                federation=Federation(found.federation, found.clusters, members),
+                converter=VolumeMoves(members, report),
+                report=report,
+                confirm=confirm if is_interactive else lambda _: None,
+                accepts=lambda question: is_interactive and click.confirm(question, err=True),
+            )
+            if remove:
+                return await protector.remove(namespace, dry_run=dry_run)
+            return await (protector.preview(options) if dry_run else protector.protect(options, seconds))
+
+    with report_errors(as_json):
+        result = asyncio.run(run())
+        if as_json:
+            print_json({**result, "dryRun": dry_run})
+        elif output:
+            secret = result["objects"][-1]["spec"]["repository"]["secretName"]
+            click.echo(f"# These objects need the Secret {secret}. `federate protect {namespace}` creates it.")
+            click.echo(yaml.safe_dump_all(result["objects"], sort_keys=False), nl=False)

@@ -1,0 +1,165 @@
+"""Finds out how each claim can be copied, which StorageClasses the standbys lack, and what a conversion would do."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Protocol
+
+from cluster.api.resources import named
+from cluster.api.storage.claims import class_of_claim
+from cluster.api.storage.classes import INSTANT_CLASS, LOCAL_PROVISIONER, STORAGE_CLASSES, local_class
+from cluster.api.storage.local_volumes import Backing, requested_backing
+from cluster.backups.errors import BackupError
+from cluster.backups.instant.availability import availability_of
+from cluster.backups.instant.copies import InstantCopies
+from cluster.backups.kinds import CLAIMS
+from cluster.backups.moving import REPLACES
+from cluster.backups.pod_start import is_exclusive
+from cluster.backups.selection import Application, list_all
+from cluster.client.rest import ApiClient, get_or_none
+from cluster.machinery.objects import Object, annotations_of, name_of
+from federation.errors import FederateError
+from federation.failover.inventory.patterns import is_excluded
+from federation.host.protection.contents import names_class
+from federation.host.protection.options import rejected
+from federation.host.protection.sites import is_current_claim
+from federation.membership.retention.marks import is_managed
+from federation.membership.storage_classes import StorageClassError, provide_class
+
+_CAPACITIES = named("csistoragecapacities.storage.k8s.io")
+
+
+class Converter(Protocol):
+    """Moves claims to the class with instant copies. Both methods raise FederateError."""
+
+    async def downtime(self, cluster: str, namespace: str, claim: str) -> str: ...
+
+    async def convert(self, cluster: str, namespace: str, claims: Sequence[str]) -> None: ...
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClaimPlan:
+    name: str
+    storage_class: str
+    omitted: str = ""
+    """Why no backup has it."""
+    is_local_copy: bool = False
+    """Whether its kubelet takes instant copies, which a warm standby needs."""
+    problem: str = ""
+    """Why it can be copied at one instant neither by its kubelet nor by its driver."""
+    downtime: str = ""
+    """What its conversion would cost. Empty if it needs none or cannot have one."""
+    not_convertible: str = ""
+    names_class: bool = False
+
+
+async def plan_claims(member: ApiClient, application: Application) -> list[ClaimPlan]:
+    """Raises WrongInputError or ApiError."""
+    namespace = name_of(application.namespace)
+    claims = {name_of(claim): claim for claim in application.claims if is_current_claim(claim)}
+    omitted = {name: "it is labeled as excluded" for name, claim in claims.items() if is_excluded(claim)}
+    for name, claim in claims.items():
+        if moving := annotations_of(claim).get(REPLACES):
+            advice = f"Finish that with `provision nodes move-volume NAME {namespace}/{moving}`."
+            raise rejected(f"claim {moving} is moving to another volume", advice)
+        if name not in omitted and claim["spec"].get("volumeMode") == "Block":
+            why = f"claim {name} is a block device, and only files can be copied"
+            raise rejected(why, "Label it backup.hanse.io/exclude=true to protect the rest.")
+    bound = {name: claim for name, claim in claims.items() if name not in omitted and claim["spec"].get("volumeName")}
+    try:
+        found = await availability_of(member, namespace, bound, application.pods)
+        classes = {name: class_of_claim(claim) for name, claim in claims.items() if name not in {*bound, *omitted}}
+        copies = InstantCopies(member, namespace)
+        future = {name: await copies.why_class_unavailable(each) for name, each in classes.items() if each}
+    except BackupError as error:
+        raise rejected(error.why, "Repeat the command when the claims' nodes are ready.") from error
+    problems = found.problems | future
+    return [
+        ClaimPlan(
+            name=name,
+            storage_class=class_of_claim(claim),
+            omitted=omitted.get(name, ""),
+            is_local_copy=name in found.local or future.get(name) == "",
+            problem=problems.get(name, ""),
+            names_class=names_class(claim),
+        )
+        for name, claim in sorted(claims.items())
+    ]
+
+
+async def with_conversions(
+    plans: Sequence[ClaimPlan],
+    clients: tuple[ApiClient, ApiClient],
+    cluster: str,
+    application: Application,
+    converter: Converter,
+) -> list[ClaimPlan]:
+    """`clients` are those of the federation and of the member. Raises ApiError."""
+    (federation, member), namespace = clients, name_of(application.namespace)
+    claims = {name_of(claim): claim for claim in application.claims}
+
+    async def converted(plan: ClaimPlan) -> ClaimPlan:
+        claim = claims[plan.name]
+        template = await get_or_none(federation, CLAIMS, plan.name, namespace=namespace) if is_managed(claim) else None
+        target = await get_or_none(member, STORAGE_CLASSES, INSTANT_CLASS)
+        obstacles = {
+            "its access mode allows no instant copies": is_exclusive(claim),
+            "it has no volume yet": not claim["spec"].get("volumeName"),
+            "its template in the federation names the class, which cannot change": template
+            and class_of_claim(template),
+            f"{cluster} needs a StorageClass {INSTANT_CLASS} with backing: btrfs": not _has_btrfs(target),
+            await why_no_instant_space(member, cluster): True,
+        }
+        if why := next((why for why, applies in obstacles.items() if applies), ""):
+            return replace(plan, not_convertible=why)
+        try:
+            return replace(plan, downtime=await converter.downtime(cluster, namespace, plan.name))
+        except FederateError as error:
+            return replace(plan, not_convertible=error.why)
+
+    return [plan if plan.omitted or plan.is_local_copy else await converted(plan) for plan in plans]
+
+
+async def why_no_instant_space(member: ApiClient, cluster: str) -> str:
+    listed = [each for each in await list_all(member, _CAPACITIES) if each["storageClassName"] == INSTANT_CLASS]
+    has_none = bool(listed) and all(each.get("capacity", "0") == "0" for each in listed)
+    return f"no node of {cluster} has both Btrfs in its kernel and free space" * has_none
+
+
+@dataclass(frozen=True, slots=True)
+class MissingClass:
+    """A StorageClass that a standby gets."""
+
+    cluster: str
+    name: str
+    like: str
+    """The standby's own class that it copies. Empty for one with instant copies."""
+
+    async def create(self, standby: ApiClient) -> None:
+        if self.like:
+            await provide_class(standby, self.name, self.like)
+        else:
+            await standby.create(STORAGE_CLASSES, local_class(self.name, backing=Backing.BTRFS))
+
+
+async def missing_classes(
+    member: ApiClient, standbys: Mapping[str, ApiClient], names: set[str], with_btrfs: set[str]
+) -> list[MissingClass]:
+    """`with_btrfs` has the standbys that have Hanse's volumes. Raises WrongInputError or ApiError."""
+    missing = []
+    for name in sorted(names - {""}):
+        is_instant = _has_btrfs(await get_or_none(member, STORAGE_CLASSES, name))
+        for cluster, standby in standbys.items():
+            if await get_or_none(standby, STORAGE_CLASSES, name):
+                continue
+            try:
+                like = "" if is_instant and cluster in with_btrfs else await provide_class(standby, name, dry_run=True)
+            except StorageClassError as error:
+                why = f"{cluster} lacks the StorageClass {name}, and {error}"
+                raise rejected(why, f"Create a StorageClass {name} in {cluster}.") from error
+            missing.append(MissingClass(cluster, name, like))
+    return missing
+
+
+def _has_btrfs(storage_class: Object | None) -> bool:
+    is_local = storage_class is not None and storage_class["provisioner"] == LOCAL_PROVISIONER
+    return is_local and requested_backing(storage_class or {}) == Backing.BTRFS

@@ -1,0 +1,106 @@
+"""Says what a plan does and what it cannot do. Pure."""
+
+from collections.abc import Iterator
+
+from cluster.api.storage.classes import INSTANT_CLASS
+from cluster.machinery.objects import Object
+from federation.host.protection.claims import ClaimPlan
+from federation.host.protection.objects import COPY_SECONDS, WEEKLY, data_of
+from federation.host.protection.plan import Plan
+
+_CONSISTENCY = {"Hooks": "between its Pods' hooks", "Stopped": "while its Pods are stopped"}
+
+
+def describe(plan: Plan) -> Object:
+    """Return the plan as `--json` prints it."""
+    return {
+        "namespace": plan.options.namespace,
+        "cluster": plan.primary,
+        "standbys": list(plan.standbys),
+        "steps": list(_steps(plan)),
+        "claims": [_claim(plan, claim) for claim in plan.claims],
+        "limits": list(_limits(plan)),
+    }
+
+
+def lines(description: Object) -> Iterator[str]:
+    standbys = " and then ".join(description["standbys"])
+    yield f"Namespace {description['namespace']} runs in {description['cluster']}, and fails over to {standbys}."
+    claims = [f"{claim['name']}: {claim['message']}" for claim in description["claims"]]
+    for title, entries in (("Plan", description["steps"]), ("Claims", claims), ("Limits", description["limits"])):
+        yield from [f"{title}:", *(f"  {entry}" for entry in entries)] if entries else ()
+
+
+def _when(schedule: str) -> str:
+    return f"every {schedule.removeprefix('@every ')}" if schedule.startswith("@every ") else f'at "{schedule}"'
+
+
+def _steps(plan: Plan) -> Iterator[str]:
+    spec, data = plan.schedule["spec"], data_of(plan.policy)
+    if plan.options.convert and plan.convertible:
+        yield f"Convert {', '.join(plan.convertible)} to the StorageClass {INSTANT_CLASS}."
+    yield from plan.takeover.steps
+    for missing in plan.classes:
+        kind = f"as a copy of {missing.like}" if missing.like else "with instant copies"
+        yield f"Create the StorageClass {missing.name} in {missing.cluster}, {kind}."
+    yield from plan.repository.steps
+    yield f"Back up {_when(spec['schedule'])} to {plan.repository.url}/{plan.options.namespace}."
+    if secrets := spec.get("secrets"):
+        yield f"Restore these Secrets with the data, and leave them to the member: {', '.join(secrets)}."
+    if plan.is_warm and "warmStandby" in data:
+        yield "Keep a warm standby, with recovery points."
+    if data.get("fencing"):
+        yield "Stop the application in a site that is cut off, before another one starts it."
+    if drill := spec.get("drill"):
+        proof = "runs your check" if "check" in drill else "waits for ready Pods"
+        when = "weekly" if drill["schedule"] == WEEKLY else _when(drill["schedule"])
+        yield f"Drill now, and afterwards {when}: the standby starts a copy of the application, and {proof}."
+    if plan.receivers:
+        loss = data["objectives"]["lossSeconds"]
+        yield f"Notify {', '.join(plan.receivers)} of problems, such as a possible loss of over {loss} s of writes."
+
+
+def _claim(plan: Plan, claim: ClaimPlan) -> Object:
+    is_converted = bool(plan.options.convert and claim.downtime)
+    is_warm = plan.is_warm and not claim.omitted
+    return {
+        "name": claim.name,
+        "storageClass": claim.storage_class,
+        "copy": "None" if claim.omitted else "WarmStandby" if is_warm else "Backup",
+        "conversionDowntime": claim.downtime or None,
+        "message": "; ".join(filter(None, (_copying(plan, claim, is_converted), *_conversion(claim, is_converted)))),
+    }
+
+
+def _copying(plan: Plan, claim: ClaimPlan, is_converted: bool) -> str:
+    if claim.omitted:
+        return f"not copied, because {claim.omitted}"
+    spec = plan.schedule["spec"]
+    if plan.is_warm:
+        seconds = data_of(plan.policy).get("warmStandby", {}).get("intervalSeconds", COPY_SECONDS)
+        return f"copied to the standby every {seconds} s"
+    backed_up = f"only backed up, {_when(spec['schedule'])}"
+    if (consistency := spec.get("consistency")) in _CONSISTENCY:
+        return f"{backed_up}, {_CONSISTENCY[consistency]}"
+    if (claim.problem and not is_converted) or consistency == "Live":
+        return f"{backed_up}, file by file, so a database may not start from it (see --consistency)"
+    return f"{backed_up}, at one instant"
+
+
+def _conversion(claim: ClaimPlan, is_converted: bool) -> Iterator[str]:
+    if claim.not_convertible:
+        yield f"it lacks instant copies, and cannot be converted: {claim.not_convertible}"
+    elif claim.downtime:
+        how = "it is converted first" if is_converted else "--convert gives it instant copies"
+        yield f"{how}; downtime: {claim.downtime}"
+        yield f"then set the class {INSTANT_CLASS} in its manifest" * claim.names_class
+
+
+def _limits(plan: Plan) -> Iterator[str]:
+    yield from (*plan.takeover.limits, *plan.limits, *plan.repository.limits)
+    if plan.is_warm and not plan.claims:
+        yield f"There is no claim yet. A warm standby needs a class with instant copies, such as {INSTANT_CLASS}."
+    if not plan.is_warm and any(claim.downtime or claim.not_convertible for claim in plan.claims):
+        yield "A warm standby and recovery points need instant copies of all claims. A failover restores a backup."
+    if not plan.receivers:
+        yield "No receiver gets the federation's messages. Add one with --notify."

@@ -1,0 +1,33 @@
+"""What the user asks of `federate protect`."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from cluster.backups.repository import Bucket
+from federation.errors import WrongInputError
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Options:
+    """An empty option keeps the value of an earlier run, or else has its default."""
+
+    namespace: str
+    cluster: str = ""
+    standbys: Sequence[str] = ()
+    bucket: Bucket | None = None
+    password: str = field(default="", repr=False)
+    """Used only for a repository that already exists."""
+    receivers: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The URL for each key of the notifications' Secret."""
+    loss_seconds: int = 0
+    consistency: str = ""
+    drills: bool | None = None
+    check: str = ""
+    check_from: str = ""
+    check_image: str = ""
+    convert: bool = False
+    privileged: bool = False
+
+
+def rejected(why: str, next_step: str) -> WrongInputError:
+    return WrongInputError("nothing was changed", why=why, next_step=next_step)

@@ -1,0 +1,301 @@
+"""Reads the federation and its members, and plans the protection of a namespace. Changes nothing."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from cluster.api.resources import NAMESPACES, SECRETS
+from cluster.api.storage.claims import class_of_claim
+from cluster.backups.errors import BackupError
+from cluster.backups.kinds import SCHEDULES, WORKLOADS
+from cluster.backups.selection import Application, list_all, read_application
+from cluster.backups.workloads import pod_of
+from cluster.client.rest import ApiClient, get_or_none
+from cluster.machinery.names import dns_label
+from cluster.machinery.objects import Object, labels_of, name_of
+from cluster.machinery.status_errors import Invalid
+from federation.api.refs import ref_of, ref_of_template
+from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
+from federation.errors import UnreachableError
+from federation.failover.choice.planning import running_clusters
+from federation.failover.inventory.patterns import is_service_workload, may_have_data
+from federation.host.protection import claims, objects, sites
+from federation.host.protection.bucket import RepositoryPlan, plan_receivers, plan_repository
+from federation.host.protection.claims import ClaimPlan, Converter, MissingClass
+from federation.host.protection.contents import operated_objects, sort_contents
+from federation.host.protection.options import Options, rejected
+from federation.host.protection.takeover import Takeover, pin_name, plan_takeover
+from federation.membership.abilities import abilities_of
+from federation.migration.pinned_policies import is_pin, title_of
+from federation.migration.promote import Promoter
+from federation.migration.templates import template_of
+from federation.placement.members import member_of
+from federation.placement.not_propagated import LOCAL, is_propagated
+from federation.placement.policies import propagation_policy_of
+from federation.placement.record import record_of
+
+
+@dataclass(frozen=True, slots=True)
+class Federation:
+    client: ApiClient
+    clusters: Mapping[str, Object]
+    members: Mapping[str, ApiClient]
+    """Those for which there is a client."""
+
+    @property
+    def ready(self) -> dict[str, ApiClient]:
+        return {name: client for name, client in self.members.items() if member_of(self.clusters[name]).ready}
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Stored:
+    """What the federation has in the namespace."""
+
+    namespace: Object | None
+    policy: Object | None
+    schedule: Object | None
+    other_policies: Sequence[Object]
+    placements: Sequence[Object]
+    workloads: Sequence[Object]
+
+    @property
+    def data(self) -> Object:
+        """The state of the schedule's data."""
+        return next((each["spec"]["data"] for each in self.placements if "data" in each["spec"]), {})
+
+    @property
+    def clusters_with_claims(self) -> set[str]:
+        with_data = {ref_of(workload) for workload in self.workloads if may_have_data(workload)}
+        placed = (each for each in self.placements if ref_of_template(each) in with_data)
+        return set[str]().union(*(running_clusters(record_of(each)) for each in placed))
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Plan:
+    options: Options
+    primary: str
+    standbys: Sequence[str]
+    stored: Stored = field(repr=False)
+    namespace: Object | None
+    """None if the federation has it."""
+    policy: Object
+    schedule: Object
+    repository: RepositoryPlan
+    notifications: Object | None = field(repr=False)
+    receivers: Sequence[str]
+    takeover: Takeover
+    claims: Sequence[ClaimPlan]
+    classes: Sequence[MissingClass]
+    is_warm: bool
+    """Whether a standby can keep a copy of all claims, after the conversions that were asked for."""
+    limits: Sequence[str]
+
+    @property
+    def convertible(self) -> list[str]:
+        return [claim.name for claim in self.claims if claim.downtime]
+
+
+async def read_stored(client: ApiClient, namespace: str) -> Stored:
+    """Raises WrongInputError if something else protects the namespace, or ApiError."""
+    if problems := dns_label(namespace):
+        raise rejected(f"{namespace!r} is not the name of a namespace: {problems[0]}", "Correct it.")
+    policies = await list_all(client, PROPAGATION_POLICIES, namespace)
+    own = next((policy for policy in policies if name_of(policy) == namespace), None)
+    schedule = await get_or_none(client, SCHEDULES, namespace, namespace=namespace)
+    others = [policy for policy in policies if name_of(policy) not in (namespace, pin_name(namespace))]
+    placements = await list_all(client, PLACEMENTS, namespace)
+    foreign = [name_of(policy) for policy in policies if objects.data_of(policy) and not objects.is_own(policy)]
+    foreign += [
+        each["spec"].get("policy", "")
+        for each in placements
+        if "data" in each["spec"] and each["spec"].get("policy") != f"{namespace}/{namespace}"
+    ]
+    if foreign:
+        why = f"the policy {foreign[0]} already fails over data in namespace {namespace}"
+        raise rejected(why, "Change that policy instead. `federate status` shows whether it protects the application.")
+    for kind, obj in ((PROPAGATION_POLICIES, own), (SCHEDULES, schedule)):
+        if obj is not None and not objects.is_own(obj):
+            why = f"{kind.kind} {namespace}/{namespace} exists, and this command has not written it"
+            raise rejected(why, f"Rename it, or label it {objects.PROTECTION}=true to let this command change it.")
+    return Stored(
+        namespace=await get_or_none(client, NAMESPACES, namespace),
+        policy=own,
+        schedule=schedule,
+        other_policies=[*others, *await list_all(client, CLUSTER_PROPAGATION_POLICIES)],
+        placements=placements,
+        workloads=[obj for kind in WORKLOADS for obj in await list_all(client, kind, namespace)],
+    )
+
+
+async def make_plan(federation: Federation, options: Options, converter: Converter) -> Plan:
+    """Raises FederateError or ApiError."""
+    client, name = federation.client, options.namespace
+    stored = await read_stored(client, name)
+    _require_federated(name, stored)
+    primary, standbys, keeps_clusters = await _choose_clusters(federation, options, stored)
+    member, clusters = federation.members[primary], [primary, *standbys]
+    reachable = {each: federation.members[each] for each in standbys if each in federation.ready}
+    application = await _read_application(member, name)
+    secrets = {(SECRETS.kind, name_of(secret)) for secret in await list_all(client, SECRETS, name)}
+    contents = sort_contents(application.objects, secrets)
+    priority = _priority(stored)
+    pin_priority = None if stored.data.get("cluster") else priority + 1
+    promoter = Promoter(client, primary, member)
+    takeover = await plan_takeover(promoter, options, application, contents, clusters, pin_priority)
+
+    abilities = {each: abilities_of(federation.clusters[each]) for each in clusters}
+    warm = {each for each in standbys if abilities[each].warm_standby}
+    planned = await claims.plan_claims(member, application)
+    limits = [limit for each in abilities.values() for limit in each.limits]
+    is_warm = abilities[primary].warm_standby and bool(warm)
+    if is_warm:
+        planned = await claims.with_conversions(planned, (client, member), primary, application, converter)
+    copied = [claim for claim in planned if not claim.omitted]
+    is_warm = is_warm and all(claim.is_local_copy or (options.convert and claim.downtime) for claim in copied)
+    if is_warm and (why := await _why_cold(federation, warm & reachable.keys(), {c.storage_class for c in copied})):
+        is_warm, limits = False, [*limits, f"No standby can be warm, because {why}."]
+
+    workloads = [*stored.workloads, *(obj for obj in contents.promoted if obj["kind"] in _WORKLOAD_KINDS)]
+    templates = (each for obj in workloads for each in obj["spec"].get("volumeClaimTemplates") or ())
+    class_names = {claim.storage_class for claim in copied} | set(map(class_of_claim, templates))
+    policy = objects.policy_object(
+        options,
+        stored.policy,
+        () if keeps_clusters else clusters,
+        priority,
+        is_warm=is_warm,
+        can_fence=all(each.fencing for each in abilities.values()),
+    )
+    await _require_accepted(client, policy)
+    repository = await plan_repository(client, [member, *reachable.values()], options, stored.schedule)
+    check = objects.check_container(options, workloads)
+    operated, settings = operated_objects([*application.objects, *application.pods]), options
+    if operated and options.drills is not False:
+        limits.append(
+            f"A drill does not start {', '.join(operated)}. If the other workloads need that, add --no-drill."
+        )
+        if options.drills is None and not (stored.schedule or check or any(map(is_service_workload, workloads))):
+            limits[-1] = f"There is no drill, because it would not start {', '.join(operated)}. --check adds one."
+            settings = replace(options, drills=False)
+    notifications, receivers = await plan_receivers(client, options)
+    return Plan(
+        options=options,
+        primary=primary,
+        standbys=standbys,
+        stored=stored,
+        namespace=None if stored.namespace else template_of(application.namespace),
+        policy=policy,
+        schedule=objects.schedule_object(
+            settings, stored.schedule, repository.url, check,
+            is_warm=is_warm, claims=contents.claims, secrets=contents.secrets,
+        ),
+        repository=repository,
+        notifications=notifications,
+        receivers=receivers,
+        takeover=takeover,
+        claims=planned,
+        classes=await claims.missing_classes(member, reachable, class_names, warm),
+        is_warm=is_warm,
+        limits=[*limits, *contents.limits, *_host_paths(workloads), *_outranking(stored, priority)],
+    )  # fmt: skip
+
+
+_WORKLOAD_KINDS = frozenset(kind.kind for kind in WORKLOADS)
+
+
+def _require_federated(name: str, stored: Stored) -> None:
+    namespace = stored.namespace or {"metadata": {"name": name}}
+    if name != "default" and not is_propagated({"apiVersion": "v1", "kind": "Namespace", **namespace}):
+        advice = f"Remove its label {LOCAL}." if LOCAL in labels_of(namespace) else "Use another namespace."
+        raise rejected(f"the federation does not propagate namespace {name}", advice)
+    if namespace["metadata"].get("deletionTimestamp"):
+        raise rejected(f"namespace {name} is being deleted", "Wait until it is gone.")
+    if operation := stored.data.get("operation"):
+        raise rejected(f"DataOperation {name}/{operation['name']} has not finished", "Wait until it has.")
+
+
+async def _choose_clusters(federation: Federation, options: Options, stored: Stored) -> tuple[str, Sequence[str], bool]:
+    """Return the cluster with the data, the standbys, and whether the stored policy already names them."""
+    for name in filter(None, (options.cluster, *options.standbys)):
+        if name not in federation.clusters:
+            raise rejected(f"the federation has no member named {name}", "List the members with `federate status`.")
+    presence = await sites.read_presence(federation.ready, options.namespace)
+    current = stored.data.get("cluster")
+    passed_over = sites.ineligible(federation.clusters, stored.namespace)
+    primary = sites.choose_primary(
+        options, presence, {current} if current else stored.clusters_with_claims, passed_over
+    )
+    if primary not in presence:
+        why = f"{primary} is not Ready"
+        raise UnreachableError("nothing was changed", why=why, next_step="Check `federate status`.")
+    if not (abilities := abilities_of(federation.clusters[primary])).backups:
+        raise rejected(abilities.limits[0].rstrip("."), "Then repeat this command.")
+    if stored.policy and objects.data_of(stored.policy) and not options.standbys:
+        groups = propagation_policy_of(stored.policy).affinities
+        members = list(map(member_of, federation.clusters.values()))
+        selected = list(dict.fromkeys(each.name for group in groups for each in members if group.matches(each)))
+        if primary in selected and len(selected) > 1 and (current or selected[0] == primary):
+            return primary, [name for name in selected if name != primary], True
+    return primary, sites.choose_standbys(options, primary, federation.clusters, presence, passed_over), False
+
+
+async def _read_application(member: ApiClient, name: str) -> Application:
+    """A namespace that the member lacks is empty."""
+    identity = {"apiVersion": "v1", "kind": "Namespace"}
+    if (namespace := await get_or_none(member, NAMESPACES, name)) is None:
+        return Application({**identity, "metadata": {"name": name}}, [], [], [])
+    try:
+        found = await read_application(member, name, with_excluded=True)
+    except BackupError as error:
+        raise rejected(error.why, "Repeat the command when it is available.") from error
+    if found.warnings:
+        raise rejected(f"some objects are {found.warnings[0]}", "Give the federation these permissions.")
+    return Application({**identity, **namespace}, found.objects, found.cluster_objects, found.pods)
+
+
+def _priority(stored: Stored) -> int:
+    """A policy that the user has put above the protection stays there. One of a later promotion does not."""
+    lower = [policy for policy in stored.other_policies if stored.policy is None or is_pin(policy)]
+    own = stored.policy["spec"].get("priority", 0) if stored.policy else 1
+    return int(max([own, *(policy["spec"].get("priority", 0) + 1 for policy in lower)]))
+
+
+def _outranking(stored: Stored, priority: int) -> list[str]:
+    used = {placement["spec"].get("policy") for placement in stored.placements}
+    lines = []
+    for policy in stored.other_policies:
+        if (parsed := propagation_policy_of(policy)).key not in used:
+            continue
+        if parsed.priority >= priority:
+            lines.append(f"{title_of(policy)} takes precedence, so its objects do not follow the data.")
+        elif not is_pin(policy):
+            lines.append(f"{title_of(policy)} no longer places the objects of this namespace.")
+    return lines
+
+
+def _host_paths(workloads: Sequence[Object]) -> list[str]:
+    return [
+        f"{workload['kind']} {name_of(workload)} mounts {volume['hostPath']['path']} of its node, which is not copied."
+        for workload in workloads
+        for volume in (pod_of(workload) or {})["spec"].get("volumes") or ()
+        if "hostPath" in volume
+    ]
+
+
+async def _why_cold(federation: Federation, standbys: Collection[str], classes: Collection[str]) -> str:
+    """Return why none of the standbys has room for instant copies."""
+    reasons = []
+    for name in sorted(standbys) if classes else ():
+        has_no_node = member_of(federation.clusters[name]).capacity.nodes == 0
+        why = await claims.why_no_instant_space(federation.members[name], name)
+        reasons.append(f"{name} has no node" if has_no_node else why)
+    return "; ".join(reasons) if all(reasons) else ""
+
+
+async def _require_accepted(client: ApiClient, policy: Object) -> None:
+    trial = {**policy, "metadata": {"generateName": "trial-", "namespace": "default"}}
+    try:
+        await client.create(PROPAGATION_POLICIES, trial, params={"dryRun": "All"})
+    except Invalid as error:
+        is_old = "must select its BackupSchedule" in str(error)
+        why = "the federation runs a release that cannot protect a whole namespace" if is_old else str(error)
+        raise rejected(why, "Run `federate upgrade`." if is_old else "Correct the policy.") from error

@@ -1,0 +1,163 @@
+"""Follows the first backup, the first copy and the first drill of a protected namespace."""
+
+import hashlib
+import secrets
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+
+from cluster.backups.drills.schedule import failure_of
+from cluster.backups.kinds import DRILLS, SCHEDULES
+from cluster.backups.selection import list_all
+from cluster.client.rest import get_or_none
+from cluster.clock import monotonic, utc_now
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import ApiError
+from cluster.waiting import Wait
+from federation.api.resources import PLACEMENTS, placement_name
+from federation.errors import FederateError
+from federation.failover.inventory.patterns import is_opaque
+from federation.failover.records.reasons import Reason
+from federation.failover.status.lines import hold_line
+from federation.failover.status.summary import PROTECTED, data_summary
+from federation.host.protection.plan import Federation, Plan
+
+POLL_SECONDS = 1
+_PATIENCE = {Reason.BACKUPS_EXIST: 0, Reason.SEVERAL_COPIES: 10, Reason.BACKUP_FAILED: 180}
+"""The seconds after which these reasons count as lasting until the user acts."""
+_SERVERS = frozenset({"Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController"})
+_WAITING, _QUIET_SECONDS = "Waiting", 10
+"""Several checks are pending for a moment after each change, and their messages would read like problems."""
+
+
+@dataclass(slots=True)
+class Progress:
+    federation: Federation
+    plan: Plan
+    report: Callable[[str], None]
+    wait: Wait
+    summary: Object = field(default_factory=dict)
+    """The application's entry of `federate status --json`."""
+    _since: dict[str, float] = field(default_factory=dict)
+    _told: str = ""
+
+    @property
+    def _name(self) -> str:
+        return self.plan.options.namespace
+
+    async def follow(self) -> bool:
+        """Return False if there is no application to copy yet. Raises FederateError."""
+        await self._until(self._why_nowhere)
+        if not (digest := await self._digest()):
+            return False
+        await self._until(self._why_not_copied)
+        if "drill" in self.plan.schedule["spec"]:
+            request = await self._request_drill(digest)
+            for standby in self.plan.standbys:
+                await self._drill(standby, request)
+        await self._until(self._why_not_protected)
+        return True
+
+    async def _until(self, obstacle: Callable[[], Awaitable[str]]) -> None:
+        last, since = "", monotonic()
+        while True:
+            try:
+                await self._read()
+                message = await obstacle()
+            except (ApiError, TimeoutError) as error:
+                message = f"Cannot read the progress: {error or 'the request timed out'}"
+            if not message:
+                return
+            if message != last:
+                last, since = message, monotonic()
+            if message != self._told and (not message.startswith(_WAITING) or monotonic() > since + _QUIET_SECONDS):
+                self._told = message
+                self.report(f"{self.wait.elapsed:4.0f} s  {message}")
+            if not await self.wait.pause():
+                raise self._unfinished(f"the time is over, and the last state was: {message}")
+
+    def _unfinished(self, why: str) -> FederateError:
+        next_step = "The federation keeps trying. Repeat this command to follow it, or check `federate status`."
+        return FederateError(f"namespace {self._name} is not protected yet", why=why, next_step=next_step)
+
+    async def _read(self) -> None:
+        name = placement_name(SCHEDULES.group, SCHEDULES.kind, self._name)
+        placement = await get_or_none(self.federation.client, PLACEMENTS, name, self._name)
+        self.summary = data_summary(placement, utc_now()) if placement and "data" in placement["spec"] else {}
+        holds = {hold["reason"]: hold for hold in self.summary.get("holds", ()) if hold["reason"] in _PATIENCE}
+        self._since = {reason: self._since.get(reason, monotonic()) for reason in holds}
+        for reason, since in self._since.items():
+            if monotonic() - since >= _PATIENCE[Reason(reason)]:
+                raise self._unfinished(hold_line(holds[reason]))
+
+    def _first_hold(self, *ignored: Reason) -> str:
+        return next((hold_line(hold) for hold in self.summary["holds"] if hold["reason"] not in ignored), "")
+
+    async def _why_nowhere(self) -> str:
+        if self.summary.get("cluster"):
+            return ""
+        return f"{_WAITING}: {self._first_hold() if self.summary else 'the federation has not read the new objects'}"
+
+    async def _why_not_copied(self) -> str:
+        if why := await self._why_nowhere():
+            return why
+        reasons = {hold["reason"] for hold in self.summary["holds"]} - {Reason.DRILL_FAILED}
+        if Reason.NO_BACKUP in reasons and not reasons & {Reason.BACKUP_FAILED, Reason.APPLICATION_DOWN}:
+            return f"First backup: {self.summary['cluster']} is taking it"
+        if reasons:
+            return f"{_WAITING}: {self._first_hold(Reason.DRILL_FAILED)}"
+        standby = self.summary["standby"] or {}
+        if self.plan.is_warm and self.plan.claims and not standby.get("time"):
+            return f"First copy: {standby.get('message') or 'the standby is being prepared'}"
+        return ""
+
+    async def _why_not_protected(self) -> str:
+        if why := await self._why_nowhere():
+            return why
+        return (
+            "" if self.summary["state"] == PROTECTED else f"{_WAITING}: {self._first_hold() or self.summary['message']}"
+        )
+
+    async def _digest(self) -> str:
+        """Identify what a drill starts and from where, so that one from before a deployment does not count."""
+        placed = (each["spec"] for each in await list_all(self.federation.client, PLACEMENTS, self._name))
+        own = (spec["template"] for spec in placed if spec.get("policy") == f"{self._name}/{self._name}")
+        names = sorted(f"{each['kind']}/{each['name']}" for each in own if each["kind"] in _SERVERS or is_opaque(each))
+        names += [f"{claim.name}/{self.plan.is_warm}" for claim in self.plan.claims]
+        return hashlib.sha256(" ".join(names).encode()).hexdigest()[:10] if names else ""
+
+    async def _request_drill(self, digest: str) -> str:
+        """Start a drill, unless one has passed with these objects or is running."""
+        client = self.federation.client
+        request: str = (await client.get(SCHEDULES, self._name, namespace=self._name))["spec"]["drill"].get(
+            "request", ""
+        )
+        if request.startswith(digest) and not any(drill["error"] for drill in self.summary["drills"]):
+            return request
+        patch = {"spec": {"drill": {"request": (request := f"{digest}-{secrets.token_hex(3)}")}}}
+        await client.patch(SCHEDULES, self._name, patch, namespace=self._name, field_manager="federate")
+        return request
+
+    async def _drill(self, standby: str, request: str) -> None:
+        wanted = {**self.plan.schedule["spec"]["drill"], "request": request}
+
+        async def why_not_passed() -> str:
+            reported: Object = next((each for each in self.summary.get("drills", ()) if each["cluster"] == standby), {})
+            drill = await get_or_none(self.federation.members[standby], DRILLS, self._name, self._name)
+            if drill is None or any(drill["spec"].get(name) != wanted.get(name) for name in ("request", "check")):
+                return f"Drill in {standby}: {reported.get('obstacle') or 'it is about to begin'}"
+            status = drill.get("status") or {}
+            last = status.get("lastResult") or {}
+            if last.get("observedGeneration") != drill["metadata"]["generation"]:
+                is_running = status.get("phase") == "Running"
+                return f"Drill in {standby}: {(is_running and status.get('message')) or 'it is about to begin'}"
+            if reported.get("lastTime") != last["time"]:
+                return f"Drill in {standby}: it has ended"
+            if failure := failure_of(drill):
+                next_step = "Fix the cause, and repeat this command. The backups and copies continue meanwhile."
+                raise FederateError(f"the drill in {standby} has failed", why=failure, next_step=next_step)
+            return ""
+
+        if standby in self.federation.ready:
+            await self._until(why_not_passed)
+        else:
+            self.report(f"The drill in {standby} waits until that cluster is Ready.")

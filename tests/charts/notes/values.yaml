@@ -1,0 +1,3 @@
+image: hanse.local/postgresql:15
+motto: ""
+readsNodes: false

@@ -1,0 +1,122 @@
+"""
+Histories of applications that `federate protect` has protected: before their deployment, after it, or in a member.
+
+`python -m tests.federations.simulated.data_protection SEED...` prints histories.
+"""
+
+import asyncio
+import logging
+import random
+import sys
+from dataclasses import dataclass, fields
+
+from cluster.api.resources import PODS, SERVICES, named
+from cluster.backups.selection import list_all
+from cluster.machinery.objects import name_of
+from federation.api.resources import CLUSTERS
+from federation.host.protection.bucket import bucket_at
+from federation.host.protection.command import Protector
+from federation.host.protection.options import Options
+from federation.host.protection.plan import Federation
+from tests.federations.simulated import data_applications as manifests
+from tests.federations.simulated.data_applications import Manifest
+from tests.federations.simulated.data_disasters import run_disaster
+from tests.federations.simulated.data_history import CREDENTIALS, SCHEDULE, DataHistory
+from tests.federations.simulated.data_shapes import Shape, draw_shape
+from tests.federations.simulated.data_sites import NAME, NAMESPACE
+
+BUCKET = bucket_at(SCHEDULE["repository"]["url"], dict.fromkeys(CREDENTIALS, "secret"))
+BEFORE, AFTER, IN_MEMBER = "before", "after", "in a member"
+_OTHERS = (
+    (named("configmaps"), {"metadata": {"name": "settings"}, "data": {"a": "b"}}),
+    (SERVICES, {"metadata": {"name": NAME}, "spec": {"selector": {"app": NAME}, "ports": [{"port": 5432}]}}),
+)
+
+
+class NoConversion:
+    async def downtime(self, *_: object) -> str:
+        return "a restart"
+
+    async def convert(self, *_: object) -> None:
+        raise AssertionError("only real hosts convert a claim")
+
+
+async def protector(history: DataHistory, lines: list[str]) -> Protector:
+    clusters = {name_of(cluster): cluster for cluster in await list_all(history.stack.api, CLUSTERS)}
+    federation = Federation(history.stack.api, clusters, history.commands.members)
+    return Protector(federation=federation, converter=NoConversion(), report=lines.append)
+
+
+async def protect(history: DataHistory, seconds: float = 600, **options: object) -> list[str]:
+    """Return what the command prints."""
+    lines: list[str] = []
+    history.schedule = NAMESPACE
+    await history.watch_placement()
+    wanted = Options(**{"namespace": NAMESPACE, "bucket": BUCKET, **options})
+    await (await protector(history, lines)).protect(wanted, seconds)
+    return lines
+
+
+async def install(history: DataHistory, objects: list[Manifest], cluster: str = "east") -> None:
+    """Apply the objects straight to a member, and wait for their Pods."""
+    for kind, manifest in objects:
+        metadata = {**manifest["metadata"], "namespace": NAMESPACE}
+        obj = {"apiVersion": kind.api_version, "kind": kind.kind, **manifest, "metadata": metadata}
+        await history.commands.members[cluster].apply(kind, obj, field_manager="helm")
+    await asyncio.sleep(15)
+
+
+def lasting_pods(history: DataHistory) -> set[str]:
+    pods = history.sites["east"].member.objects(PODS, NAMESPACE)
+    return {pod["metadata"]["uid"] for pod in pods if pod["metadata"].get("labels", {}).get("app") in (NAME, "web")}
+
+
+@dataclass
+class ProtectedShape(Shape):
+    deployed: str = IN_MEMBER
+    """When and where the application was deployed, relative to the command."""
+    is_started: bool = False
+
+    def manifests(self) -> list[Manifest]:
+        rules = [manifests.DATABASE_RULE] * self.has_kind_rule
+        return [*rules, *self.objects()] if self.is_started else rules
+
+    def objects(self) -> list[Manifest]:
+        workloads = self._workloads()
+        return [*(map(manifests.with_instant_copies, workloads) if self.copy_seconds else workloads), *_OTHERS]
+
+    async def start(self, history: DataHistory) -> None:
+        self.is_started = True
+        history.manifests = self.manifests()
+        if self.has_operator:
+            await history.install_operator()
+        if self.deployed == IN_MEMBER:
+            await install(history, self.objects())
+        elif self.deployed == BEFORE:
+            await history.stack.api.patch(CLUSTERS, "west", {"spec": {"unschedulable": True}})
+            await history.apply_manifests()
+            await asyncio.sleep(15)
+            await history.stack.api.patch(CLUSTERS, "west", {"spec": {"unschedulable": False}})
+        else:
+            await protect(history, cluster="east")
+            await history.apply_manifests()
+            await asyncio.sleep(15)
+        before = lasting_pods(history)
+        lines = await protect(history, loss_seconds=180)
+        assert lines[-1] == f"Namespace {NAMESPACE} is Protected.", lines
+        assert before and lasting_pods(history) == before, "a Pod has restarted"  # noqa: PT018 - one property
+
+
+def run_protected(seed: int, script: tuple[str, ...] = ()) -> list[str]:
+    chance = random.Random(f"protect {seed}")
+    drawn = draw_shape(chance)
+    shape = ProtectedShape(**{each.name: getattr(drawn, each.name) for each in fields(drawn)})
+    shape.deployed, shape.copy_seconds = chance.choice((BEFORE, AFTER, IN_MEMBER, IN_MEMBER)), chance.choice((0, 5))
+    shape.fencing, shape.is_replicated, shape.has_north, shape.max_age = True, False, False, 0
+    return run_disaster(seed, script, shape)
+
+
+if __name__ == "__main__":
+    logging.disable(logging.CRITICAL)
+    for argument in sys.argv[1:]:
+        sys.stdout.write("\n".join(run_protected(int(argument))) + "\n")
