@@ -1,7 +1,7 @@
 """
-Run an S3 server and the test CA Pebble for the tutorial "Survive the loss of a site", until Ctrl-C.
+Run an S3 server, the test CA Pebble and a webhook for the tutorial "Survive the loss of a site", until Ctrl-C.
 
-Local machines reach both. The folder gets repository.env, issuer.yaml and services.env. Nothing is kept.
+Local machines reach the first two. The folder gets their addresses and keys. Nothing is kept.
 """
 
 import argparse
@@ -14,6 +14,7 @@ import shutil
 import signal
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -23,17 +24,19 @@ from provisioner.errors import ProvisionError
 from provisioner.machines.local_network import remove_link
 from provisioner.machines.programs import run_program
 from provisioner.machines.subnets import choose_subnet
+from tests.fakes.notification_receiver import Listener, listening
 from tests.pebble import Pebble, pebble
 from tests.s3_server import BUCKET, ENVIRONMENT, minio, minio_client, protect_bucket, seaweedfs
 from tests.strict_bucket import signed_headers, strict_bucket
 
-FILES = ("repository.env", "issuer.yaml", "services.env")
+FILES = ("repository.env", "issuer.yaml", "services.env", "webhook.url")
 
 
 @dataclasses.dataclass(frozen=True)
 class Services:
     repository: str
     authority: Pebble
+    receiver: Listener
 
 
 @contextlib.contextmanager
@@ -62,16 +65,18 @@ def tutorial_services(
             endpoint = stack.enter_context(seaweedfs(data, address))
         repository = f"s3:{endpoint}/{name}"
         authority = stack.enter_context(pebble(data, dns_server=dns_server, address=address))
+        receiver = stack.enter_context(listening())
         variables = {"REPOSITORY": repository, "CURL_CA_BUNDLE": str(authority.root)}
         contents = (
             "".join(f"{name}={value}\n" for name, value in credentials.items()),
             yaml.safe_dump(authority.issuer("acme")),
             "".join(f"export {name}={shlex.quote(value)}\n" for name, value in variables.items()),
+            f"{receiver.url}/hook\n",
         )
         for name, content in zip(FILES, contents, strict=True):
             (folder / name).write_text(content)
             stack.callback((folder / name).unlink, missing_ok=True)
-        yield Services(repository, authority)
+        yield Services(repository, authority, receiver)
 
 
 @contextlib.contextmanager
@@ -99,6 +104,15 @@ def _problem(folder: Path) -> str:
     return ""
 
 
+def _print_messages(receiver: Listener) -> None:
+    printed = 0
+    while True:
+        for body in receiver.bodies()[printed:]:
+            print(body["text"], flush=True)
+            printed += 1
+        time.sleep(1)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.tutorial_services", description=__doc__)
     parser.add_argument("folder", type=Path, help="the directory in which you follow the tutorial")
@@ -109,9 +123,9 @@ def main() -> None:
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     try:
-        with contextlib.suppress(KeyboardInterrupt), tutorial_services(options.folder, options.dns_server):
+        with contextlib.suppress(KeyboardInterrupt), tutorial_services(options.folder, options.dns_server) as services:
             print(f"The bucket and the CA are ready. In {options.folder}, run `. ./services.env`.", flush=True)
-            signal.pause()
+            _print_messages(services.receiver)
     except ProvisionError as error:
         sys.exit(f"Error: {error}. This command needs root.")
 

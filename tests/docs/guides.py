@@ -24,8 +24,8 @@ def shell_blocks(text: str) -> dict[str, list[str]]:
 
 
 def guide(name: str) -> dict[str, list[str]]:
-    """Return the `sh` blocks of the page with this name, in any folder of the manual."""
-    (page,) = ROOT.glob(f"docs/*/{name}.md")
+    """Return the `sh` blocks of the page with this name, in any folder of the manual or of the tests."""
+    (page,) = [*ROOT.glob(f"docs/*/{name}.md"), *ROOT.glob(f"tests/*/{name}.md")]
     return shell_blocks(page.read_text())
 
 

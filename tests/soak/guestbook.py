@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 
 from cluster.machinery.timestamps import parse_time
 from tests.docs.guides import ROOT, Terminal, guide
+from tests.fakes.notification_receiver import Listener
 from tests.fakes.oci_images import layer_archive
 from tests.machines.conftest import BIN, Done, Kubectl, Operator, address_of, run
 from tests.package_layers import Layer, layer_file
@@ -28,6 +29,7 @@ from tests.tutorial_services import new_address, tutorial_services
 from tests.waiting import eventually
 
 PAGE, HOST = "survive-site-loss", "guestbook.fed.example.com"
+BY_HAND = "guestbook_by_hand"
 IN_NAMESPACE = "--namespace=guestbook"
 CLIENT_MARK = 0x6775
 """Marks the packets of this module's client, which `blocked` lets through."""
@@ -165,6 +167,7 @@ class Guestbook:
     authority: Pebble
     bucket: tuple[str, int]
     name_server: tuple[str, int]
+    receiver: Listener
 
     @property
     def federation(self) -> Kubectl:
@@ -214,9 +217,10 @@ class Guestbook:
         return set(pages[-1])
 
     def deploy(self, install: str = "") -> None:
-        """`install` replaces the command that creates the workloads."""
-        self.terminal.follow(PAGE, "Create the federation", "Set up backups and failover")
-        for block in guide(PAGE)["Deploy the application"]:
+        """Deploy with a handwritten policy. `install` replaces the command that creates the workloads."""
+        self.terminal.follow(PAGE, "Create the federation")
+        self.terminal.follow(BY_HAND, "Set up backups and failover")
+        for block in guide(BY_HAND)["Deploy the application"]:
             self.terminal.run(block.replace(_INSTALL, install or _INSTALL))
         self.names(self.east)
 
@@ -283,7 +287,8 @@ def tutorial(
     adapted = {
         "(?m)--ingress$": "--ingress --inventory primary.yaml",
         "--dns-zone": f"--secure-port {api_port} --dns-port {dns_port} --dns-zone",
-        r"federate (join|recover|data \w+|migrate move)": r"\g<0> --federation prod",  # the machine may have several
+        # The machine may have several federations.
+        r"federate (join|recover|protect|data \w+|migrate move)": r"\g<0> --federation prod",
         **(replacements or {}),
         r"\b(east|west)\b": rf"{name}-\1",
         r"\bprod\b": name,
@@ -297,6 +302,8 @@ def tutorial(
             stack.callback(operator.provision, "destroy", cluster, "--purge")
         stack.callback(run, [str(BIN / "federate"), "destroy", name, "--yes"], env=operator.env)
         terminal.follow(PAGE, "Create the clusters")
+        if programs is not None:
+            terminal.follow(BY_HAND, "Create the class")
         kubeconfigs = [operator.home / "clusters" / cluster / "kubeconfig" for cluster in clusters]
         east, west = (
             Site(path, path.parent.name, address_of(Kubectl(path).get("nodes")["items"][0])) for path in kubeconfigs
@@ -309,7 +316,7 @@ def tutorial(
         terminal.run(". ./services.env")
         url = urlsplit(services.repository.removeprefix("s3:"))
         bucket, authority = (url.hostname, url.port), services.authority
-        yield Guestbook(operator, terminal, name, east, west, authority, bucket, (address, dns_port))
+        yield Guestbook(operator, terminal, name, east, west, authority, bucket, (address, dns_port), services.receiver)
 
 
 def assert_no_more_lost_than_stated(before: Any, after: Any, writes: Iterable[Write], kept: Set[str]) -> None:

@@ -7,9 +7,9 @@ import pytest
 
 from tests.machines.conftest import Operator, operator as operator
 from tests.soak.guestbook import (
+    BY_HAND,
     FROM_BACKUPS,
     IN_NAMESPACE,
-    PAGE,
     Guestbook,
     Site,
     Write,
@@ -115,7 +115,7 @@ def test_an_unchanged_manifest_does_not_return_to_stale_data(guestbook: Guestboo
         wait_for_write(writes, west)
         moved = guestbook.data()["origin"]
 
-        guestbook.terminal.follow(PAGE, "Set up backups and failover")
+        guestbook.terminal.follow(BY_HAND, "Set up backups and failover")
         guestbook.wait_for_new_backup()
 
     assert (guestbook.data()["cluster"], guestbook.data()["origin"]) == (west.name, moved)
@@ -136,10 +136,10 @@ def test_a_rebuilt_federation_starts_the_application_neither_empty_nor_stale(gue
         kubectl apply -f issuer.yaml
         """
     )
-    terminal.follow(PAGE, "Set up backups and failover")
+    terminal.follow(BY_HAND, "Set up backups and failover")
     terminal.replacements = {r"\$\(openssl rand -hex 16\)": f"$(echo {password} | base64 -d)", **terminal.replacements}
     terminal.replacements["kubectl -n guestbook rollout status .*"] = ""
-    terminal.follow(PAGE, "Deploy the application")
+    terminal.follow(BY_HAND, "Deploy the application")
     print(terminal.run("federate recover --overwrite --yes"))
 
     wait_until(lambda: "federate data restore" in guestbook.status() or guestbook.data().get("cluster"), "it decides")

@@ -14,9 +14,9 @@ from tests.docs.guides import guide
 from tests.machines.conftest import BIN, WEB, Operator, operator as operator
 from tests.machines.released_clusters import OldCluster, programs_of
 from tests.soak.guestbook import (
+    BY_HAND,
     IN_NAMESPACE,
     IN_PARALLEL,
-    PAGE,
     Guestbook,
     described_on_failure,
     tutorial,
@@ -84,7 +84,7 @@ def test_no_pod_restarts_the_operation_finishes_and_the_applications_are_protect
 ) -> None:
     east, west, terminal = guestbook.east, guestbook.west, guestbook.terminal
     guestbook.deploy()
-    for block in guide(PAGE)["Set up backups and failover"]:
+    for block in guide(BY_HAND)["Set up backups and failover"]:
         terminal.run(block.replace("guestbook", "notes"))
     guestbook.federation.kubectl("apply", "--namespace=notes", "-f-", stdin=NOTES)
     guestbook.wait_for_fence(east)
