@@ -1,4 +1,5 @@
 # An operator that gives each Database a claim and a Pod, as the ConfigMap `templates` describes them.
+# With the annotation example.com/hibernation, it deletes the Pod.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: databases.example.com}
@@ -17,7 +18,7 @@ kind: ClusterRole
 metadata: {name: database-operator}
 rules:
 - {apiGroups: [example.com], resources: [databases], verbs: [get, list, watch, patch]}
-- {apiGroups: [""], resources: [pods, persistentvolumeclaims], verbs: [get, create]}
+- {apiGroups: [""], resources: [pods, persistentvolumeclaims], verbs: [get, create, delete]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -52,8 +53,8 @@ data:
     $| = 1;
 
     sub api {
-      my ($path, $body) = @_;
-      my $data = '';
+      my ($path, $body, $method) = @_;
+      my $data = $method ? "-X $method" : '';
       if ($body) {
         open my $file, '>', '/tmp/body' or die $!;
         print $file encode_json($body);
@@ -79,6 +80,10 @@ data:
         my ($name, $pod) = ("$database->{metadata}{name}-0", decode_json(scalar `cat /operator/pod.json`));
         push @{$pod->{spec}{volumes}}, {name => 'data', persistentVolumeClaim => {claimName => "data-$name"}};
         ensure($database, 'persistentvolumeclaims', "data-$name", decode_json(scalar `cat /operator/claim.json`));
-        ensure($database, 'pods', $name, $pod);
+        if ($database->{metadata}{annotations}{'example.com/hibernation'}) {
+          api("/api/v1/namespaces/$database->{metadata}{namespace}/pods/$name", undef, 'DELETE');
+        } else {
+          ensure($database, 'pods', $name, $pod);
+        }
       }
     }

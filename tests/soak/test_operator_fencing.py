@@ -21,6 +21,7 @@ from tests.soak.guestbook import (
     writing,
 )
 from tests.soak.postgresql import WITH_REDIS_AND_CURL
+from tests.soak.repeating import repeating
 
 pytestmark = pytest.mark.timeout(1200)
 SELECTS_DATABASES = {"apiVersion: apps/v1, kind: StatefulSet": "apiVersion: example.com/v1, kind: Database"}
@@ -29,7 +30,16 @@ kubectl create namespace operators
 kubectl -n operators create configmap templates --from-file=pod.json --from-file=claim.json
 kubectl -n operators apply -f {pathlib.Path(__file__).with_name("operator.yaml")}
 kubectl wait crd/databases.example.com --for=condition=Established
-kubectl -n guestbook apply -f operated.yaml
+kubectl apply -f rule.yaml
+kubectl -n guestbook apply --server-side -f operated.yaml
+"""
+RULE = """
+apiVersion: federation.hanse.io/v1beta1
+kind: KindRule
+metadata: {name: databases.example.com}
+spec:
+  target: {group: example.com, kind: Database}
+  stop: {annotation: example.com/hibernation, value: "on"}
 """
 
 
@@ -39,6 +49,7 @@ def write_manifests(folder: pathlib.Path) -> None:
     pod, (claim,) = stateful_set["spec"]["template"], stateful_set["spec"]["volumeClaimTemplates"]
     (folder / "pod.json").write_text(json.dumps({"apiVersion": "v1", "kind": "Pod", **pod}))
     (folder / "claim.json").write_text(json.dumps({"apiVersion": "v1", "kind": "PersistentVolumeClaim", **claim}))
+    (folder / "rule.yaml").write_text(RULE)
     database = {"apiVersion": "example.com/v1", "kind": "Database", "metadata": {"name": "db"}}
     (folder / "operated.yaml").write_text(yaml.safe_dump_all([*others, database]))
 
@@ -55,7 +66,9 @@ def guestbook(operator: Operator, tmp_path: pathlib.Path, request: pytest.Fixtur
         yield guestbook
 
 
-def test_an_operators_pod_is_fenced_in_a_partition_and_continues_in_the_standby(guestbook: Guestbook) -> None:
+def test_an_operators_pod_is_fenced_in_a_partition_and_continues_in_the_standby(
+    guestbook: Guestbook, tmp_path: pathlib.Path
+) -> None:
     east, west = guestbook.east, guestbook.west
 
     def is_fenced() -> bool:
@@ -89,3 +102,12 @@ def test_an_operators_pod_is_fenced_in_a_partition_and_continues_in_the_standby(
     guestbook.wait_until_protected(west)
     print(guestbook.status())
     assert "deletionTimestamp" not in east.get("persistentvolumeclaim/data-db-0", IN_NAMESPACE)["metadata"]
+
+    def apply_again() -> None:
+        for verb in ("diff", "apply"):
+            guestbook.federation.kubectl(verb, "--server-side", IN_NAMESPACE, f"--filename={tmp_path}/operated.yaml")
+
+    with repeating(apply_again, 10), writing(guestbook.tls, west.address) as writes:
+        wait_until(lambda: writes, "the standby accepts writes")
+        guestbook.terminal.run("federate data restore guestbook -n guestbook --cluster east --yes")
+    assert {write.name for write in writes} <= guestbook.names(east)

@@ -93,7 +93,10 @@ def join_operate_and_leave(member, folder, mode):
         eventually(lambda: "east" in api.did("get", *profiles), "the member has a profile")
         api.did("wait", *profiles, "east", "--for=condition=ControlPlaneHealthy", "--timeout=60s")
         operate(api, member)
+        eventually(lambda: not member.kubectl("get", "backupschedules").returncode, "the kinds of backups are served")
         assert world.federate("leave", "east")["remains"] == []
+        installed = ("get", "customresourcedefinitions,validatingadmissionpolicies", "-oname")
+        eventually(lambda: "backup.hanse.io" not in member.did(*installed), "the kinds of backups are removed")
         eventually(lambda: not api.did("get", *profiles), "the profile is deleted")
         member.did("get", "deployment", "web")
         for log in world.folder.glob("*.log"):
