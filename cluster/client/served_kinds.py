@@ -1,6 +1,7 @@
 """Informers for the custom resources of one group, started and stopped as their CRDs are created and deleted."""
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable, Iterable, Sequence
 
@@ -15,7 +16,7 @@ from cluster.machinery.status_errors import ApiError, NotFound
 
 log = logging.getLogger(__name__)
 
-RETRY = 2.0  # seconds
+RETRY, _FIRST_RECHECK, _LAST_RECHECK = 2.0, 0.5, 300.0  # seconds
 _DEFINITIONS = resources.named("customresourcedefinitions.apiextensions.k8s.io")
 
 Change = Callable[[Object | None], None]
@@ -72,8 +73,12 @@ class ServedKinds:
             tasks.create_task(self._definitions.run(), name="watch definitions")
             await self._definitions.wait_synced()
             self._refresh_requested.set()
+            recheck: float | None = None
             while True:
-                await self._refresh_requested.wait()
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(recheck):
+                        await self._refresh_requested.wait()
+                        recheck = None
                 self._refresh_requested.clear()
                 try:
                     served = await self._served_resources()
@@ -84,6 +89,12 @@ class ServedKinds:
                     continue
                 self._sync_informers(served, tasks)
                 self._known.set()
+                # Upstream's API server updates its discovery after the CRD's last event.
+                is_settled = all(self._is_defined(kind) == (kind.plural in served) for kind in self._kinds)
+                recheck = None if is_settled else min(2 * recheck, _LAST_RECHECK) if recheck else _FIRST_RECHECK
+
+    def _is_defined(self, kind: Resource) -> bool:
+        return self._definitions.get(Key("", kind.qualified)) is not None
 
     def _sync_informers(self, served: frozenset[str], tasks: asyncio.TaskGroup) -> None:
         for kind in self._kinds:

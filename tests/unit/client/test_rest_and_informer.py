@@ -12,10 +12,12 @@ import pytest
 from aiohttp import web
 
 from cluster.api import resources
+from cluster.backups.kinds import SCHEDULES
 from cluster.client import informer as informers
 from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
+from cluster.client.served_kinds import ServedKinds
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import Conflict, NotFound, ServiceUnavailable
 from tests.waiting import cancel_and_wait, until
@@ -344,3 +346,23 @@ async def test_kubeconfig_servers_are_reloaded_when_known_ones_fail(
             await client.create(resources.PODS, pod("web", 1), namespace="ns")
 
             assert client.server == new
+
+
+async def test_a_kind_is_watched_although_discovery_lists_it_later_than_its_definition() -> None:
+    discovered = [[], [{"name": SCHEDULES.plural}]]
+
+    async def handler(request: web.BaseRequest) -> web.StreamResponse:
+        if request.path == SCHEDULES.root:
+            return web.json_response({"resources": discovered.pop(0)})
+        if "sendInitialEvents" in request.query:
+            return web.json_response({}, status=422)
+        if "watch" in request.query:
+            await asyncio.Event().wait()
+        items = [{"metadata": {"name": SCHEDULES.qualified, "uid": "1", "resourceVersion": "1"}}]
+        return web.json_response({"metadata": {"resourceVersion": "1"}, "items": items})
+
+    async with serving(handler) as url, ApiClient(ClientConfig(servers=(url,))) as client:
+        kinds = ServedKinds(client, [SCHEDULES], lambda _: None)
+        running = asyncio.create_task(kinds.run())
+        await until(lambda: kinds.serves(SCHEDULES), "the kind is watched")
+        await cancel_and_wait(running)
