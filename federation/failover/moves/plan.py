@@ -7,13 +7,14 @@ from dataclasses import dataclass
 
 from cluster.api.resources import NAMESPACES
 from cluster.backups.claim_groups import claim_groups
-from cluster.backups.kinds import CLAIMS
+from cluster.backups.kinds import CLAIMS, STOPPED
 from cluster.backups.objects import runs_pods
 from cluster.backups.pod_start import is_exclusive
 from cluster.backups.workloads import can_stop, is_using, replica_claims
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object, name_of
+from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import NotFound
+from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.refs import Ref, ref_of
 from federation.api.resources import CLUSTERS
@@ -31,6 +32,8 @@ from federation.membership.retention.marks import CLAIM, is_managed, is_retained
 from federation.migration.promote import Refused
 from federation.placement.members import Member, member_of
 from federation.placement.tenancy.allowed_clusters import allowed_clusters
+
+_BACKUP_SECONDS = 120
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,13 +65,14 @@ async def plan_move(federation: ApiClient, request: Request, source: Site, targe
         return Plan(MoveRecord(secrets.token_hex(4), request, tuple(refs_of(templates.policies)), templates), findings)
     if await source.find_namespace() is None:
         raise Refused(f"{source.name} has no namespace {request.namespace}")
+    running = await _between_backups(source)
     templates = await planner.plan(member)
     objects = await read_moving(source, request)
     own = [ref_of(obj) for obj in objects.all if not is_default_account(obj)]
     refs = [*refs_of(templates.policies), *templates.followers, *own]
     if not any(ref.namespace for ref in refs):
         raise Refused(f"namespace {request.namespace} in {source.name} is empty, or has already moved")
-    running, claims = await source.workloads(), await source.claims()
+    claims = await source.claims()
     workloads = (*templates.stopped, *(ref_of(obj) for obj in objects.namespaced if can_stop(obj) and runs_pods(obj)))
     record = MoveRecord(
         id=secrets.token_hex(4),
@@ -91,6 +95,18 @@ async def plan_move(federation: ApiClient, request: Request, source: Site, targe
     created = [claims[name] for name in record.claims.moved if name not in record.claims.existing]
     await check_target(findings, target, request, objects, created)
     return Plan(record, findings)
+
+
+async def _between_backups(source: Site) -> Workloads:
+    """A backup that stops the application hides its replicas and its readiness."""
+    wait, stopped = Wait(_BACKUP_SECONDS), set[Ref]()
+    while True:
+        running = await source.workloads()
+        now = {ref for ref, workload in running.by_ref.items() if STOPPED in annotations_of(workload)}
+        stopped |= now
+        is_starting = any(each["spec"].get("replicas") and not is_ready(each) for each in running.among(stopped))
+        if not ((now or is_starting) and await wait.pause()):
+            return running
 
 
 async def check_clusters(findings: Findings, federation: ApiClient, request: Request) -> Member:

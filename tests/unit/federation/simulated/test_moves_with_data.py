@@ -378,7 +378,8 @@ async def test_a_move_does_not_wait_for_pods_on_a_dead_node(sites):
         await east.delete(NODES, "dead")
 
 
-async def test_a_backup_that_overlaps_a_move_does_not_start_the_source_again(sites):
+@pytest.mark.parametrize("is_first", [False, pytest.param(True, marks=long_run)])
+async def test_a_backup_that_overlaps_a_move_does_not_start_the_source_again(sites, is_first):
     east, has_stopped = sites.members["east"], asyncio.Event()
     await sites.install(east, DATABASE.replace(": Delete", ": Retain"))
 
@@ -394,7 +395,10 @@ async def test_a_backup_that_overlaps_a_move_does_not_start_the_source_again(sit
             await exits.enter_async_context(background(back_up()))
             await asyncio.wait_for(has_stopped.wait(), 5)
 
-        sites.at_line["Copied"] = begin_backup
+        if is_first:
+            await begin_backup()
+        else:
+            sites.at_line["Copied"] = begin_backup
         await sites.command("east", "west").move()
     await sites.check_runs_in("west")
     assert (await east.get(SETS, "db", namespace=sites.namespace))["spec"]["replicas"] == 0
