@@ -91,7 +91,7 @@ def _result(plan: Plan, summary: Object) -> Iterator[str]:
     namespace, secret = plan.options.namespace, plan.schedule["spec"]["repository"]["secretName"]
     if plan.stored.schedule is None:
         yield f"Keep a copy of Secret {namespace}/{secret} outside your sites. Its password opens the backups."
-    yield from (f"Warning: {warning['message']}." for warning in summary["warnings"])
+    yield from (f"Warning: {warning['message'].rstrip('.')}." for warning in summary["warnings"])
     yield from (f"{line[0].upper()}{line[1:]}." for line in preparedness_lines(summary))
     yield f"Namespace {namespace} is {summary['state']}."
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from cluster.api.resources import NAMESPACES, SECRETS
 from cluster.api.storage.claims import class_of_claim
 from cluster.backups.errors import BackupError
+from cluster.backups.finished_jobs import JOBS, is_finished_job
 from cluster.backups.kinds import SCHEDULES, WORKLOADS
 from cluster.backups.selection import Application, list_all, read_application
 from cluster.backups.workloads import pod_of
@@ -249,7 +250,10 @@ async def _read_application(member: ApiClient, name: str) -> Application:
         raise rejected(error.why, "Repeat the command when it is available.") from error
     if found.warnings:
         raise rejected(f"some objects are {found.warnings[0]}", "Give the federation these permissions.")
-    return Application({**identity, **namespace}, found.objects, found.cluster_objects, found.pods)
+    # Finished Jobs were read in the form in which they are created elsewhere.
+    jobs = {name_of(job): job for job in await list_all(member, JOBS, name)}
+    objects = [obj | jobs.get(name_of(obj), {}) if is_finished_job(obj) else obj for obj in found.objects]
+    return Application({**identity, **namespace}, objects, found.cluster_objects, found.pods)
 
 
 def _priority(stored: Stored) -> int:

@@ -22,7 +22,7 @@ from federation.failover.status.summary import PROTECTED, data_summary
 from federation.host.protection.plan import Federation, Plan
 
 POLL_SECONDS = 1
-_PATIENCE = {Reason.BACKUPS_EXIST: 0, Reason.SEVERAL_COPIES: 10, Reason.BACKUP_FAILED: 180}
+_TIMEOUTS = {Reason.BACKUPS_EXIST: 0, Reason.SEVERAL_COPIES: 10, Reason.BACKUP_FAILED: 180}
 """The seconds after which these reasons count as lasting until the user acts."""
 _SERVERS = frozenset({"Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController"})
 _WAITING, _QUIET_SECONDS = "Waiting", 10
@@ -83,10 +83,10 @@ class Progress:
         name = placement_name(SCHEDULES.group, SCHEDULES.kind, self._name)
         placement = await get_or_none(self.federation.client, PLACEMENTS, name, self._name)
         self.summary = data_summary(placement, utc_now()) if placement and "data" in placement["spec"] else {}
-        holds = {hold["reason"]: hold for hold in self.summary.get("holds", ()) if hold["reason"] in _PATIENCE}
+        holds = {hold["reason"]: hold for hold in self.summary.get("holds", ()) if hold["reason"] in _TIMEOUTS}
         self._since = {reason: self._since.get(reason, monotonic()) for reason in holds}
         for reason, since in self._since.items():
-            if monotonic() - since >= _PATIENCE[Reason(reason)]:
+            if monotonic() - since >= _TIMEOUTS[Reason(reason)]:
                 raise self._unfinished(hold_line(holds[reason]))
 
     def _first_hold(self, *ignored: Reason) -> str:
