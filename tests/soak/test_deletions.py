@@ -131,6 +131,7 @@ def test_a_deleted_namespace_comes_back_with_one_command(guestbook: Guestbook, r
     left = json.loads(retained(guestbook, "list", "--json"))
     assert not left["deletions"]
     assert {(each["cluster"], each["name"]) for each in left["retained"]} <= {(guestbook.west.name, "files")}
+    assert guestbook.summary("guestbook")["unmergedWrites"] == []
 
 
 def test_an_uninstalled_release_comes_back(guestbook: Guestbook) -> None:

@@ -115,10 +115,10 @@ def _of_source(state: DataState, situation: Situation, listed: Sequence[Place]) 
             continuous.get("message")
             or f"these claims have lost their data: {', '.join(source.lost if source else ())}"
         )
-        use = situation.command("use", "--cluster", cluster)
+        use, problem = situation.command("use", "--cluster", cluster), what.partition(". ")[0].rstrip(".")
         yield Hold(
             Reason.CLAIMS_CHANGED,
-            f"in {cluster}, {what[0].lower()}{what[1:].partition('. ')[0].rstrip('.')}; restore their last files, or accept them with `{use}`",
+            f"in {cluster}, {problem[:1].lower()}{problem[1:]}; restore their last files, or accept them with `{use}`",
             restore,
         )
 

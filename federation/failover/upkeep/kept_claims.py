@@ -69,7 +69,8 @@ class MarkKeptClaims(Job):
             is_set_aside = matches(name.partition("-before-")[0], patterns) or not patterns
             if claim["metadata"].get("deletionTimestamp") or (is_own and self.cluster == state.cluster and patterns):
                 continue
-            if (is_unmerged(claim) and is_set_aside) or (is_own and is_open and not is_target):
+            has_writes = is_own and is_open and not is_target and bool(claim["spec"].get("volumeName"))
+            if (is_unmerged(claim) and is_set_aside) or has_writes:
                 await mark_unmerged(self.member, claim, self.key.name, since)
                 marked[name] = unmerged_since(claim) if is_unmerged(claim) else since
         return dict(sorted(marked.items())[:_MAX_CLAIMS])
