@@ -73,7 +73,7 @@ COMMANDS = {
     ),
     "retained": LazyCommand(
         "federation.cli.retained:retained",
-        "List or delete the data that the federation retained in member clusters.",
+        "List, restore or delete the data that the federation has retained.",
         _RESTORE,
     ),
     "backup": LazyCommand(f"{_RECOVERY}:backup", "Back up a federation while it runs.", _RESTORE),
