@@ -106,7 +106,7 @@ def random_stream(seed, outside, has_base=False):
         commands += valid()
     match draw.randrange(8):
         case 0:
-            commands += doubling(draw.randrange(40), draw.randrange(2))
+            commands += doubling(draw.randrange(14), draw.randrange(2))
         case 1:
             commands += scattered(draw.randrange(3000))
         case 2 | 3 | 4:

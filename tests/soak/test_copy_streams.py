@@ -40,11 +40,11 @@ async def test_neighbour_can_fill_its_claim_when_a_stream_has_taken_all_it_can(s
     with pytest.raises(BackupError, match=REJECTIONS):
         await receive(site, streams.stream_of(streams.doubling(30)))
     eventually(lambda: not site.garbage(), "the incomplete copy is deleted")
-    sh("sync -f .; btrfs subvolume sync .", site.store.pool.path)
-    with pytest.raises(BackupError, match=REJECTIONS):  # noqa: PT012
+    sh("sync -f .; btrfs subvolume sync .; btrfs filesystem sync .", site.store.pool.path)  # a commit frees the space
+    with pytest.raises(BackupError, match=REJECTIONS) as rejection:  # noqa: PT012
         for number in range(32):
             await receive(site, streams.stream_of(streams.doubling(14)), f"kept-{number}")
-    assert await site.names("data")
+    assert await site.names("data"), rejection.value
     sh("dd if=/dev/zero of=file bs=1M count=295 conv=fsync", neighbour)
 
 

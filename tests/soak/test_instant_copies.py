@@ -155,7 +155,7 @@ async def test_copies_are_bounded_and_stay_while_mounted(west, tmp_path):
     sh("echo kept > file", await west.make("data"))
     for number in range(MAX_COPIES):
         await west.take(["data"], f"old-{number}")
-    with pytest.raises(BackupError, match="already has 32 copies"):
+    with pytest.raises(BackupError, match=f"already has {MAX_COPIES} copies"):
         await west.take(["data"], "new")
     sh(f"mkdir pod; mount --bind {west.files('data', 'old-0')} pod", tmp_path / "west")
     await west.prune(["data"], "old-", keep=["old-7"])

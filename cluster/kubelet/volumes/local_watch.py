@@ -146,11 +146,11 @@ class LocalWatch:
             inner = os.statvfs(mounted)
             used = (inner.f_blocks - inner.f_bfree) * inner.f_frsize
             size = used + inner.f_bavail * inner.f_frsize
-            return _problem(name, used, size, is_enforced=True, is_full=size - used < _FULL_BYTES)
+            return _problem(name, used, size, is_enforced=True, is_full=_is_full(used, size))
         if (directory / LOCAL_IMAGE).is_file() and not _is_over(used, size):
             return None  # only the application knows what it uses
         is_enforced = project_quotas.limit_of(directory) > 0
-        is_full = is_enforced and size - used < _FULL_BYTES and bool(self._pods_with(directory))
+        is_full = is_enforced and _is_full(used, size) and bool(self._pods_with(directory))
         return _problem(name, used, size, is_enforced=is_enforced, is_full=is_full)
 
     def _hold(self, name: str, before: _Found, disk: Disk, in_danger: bool) -> _Hold | None:
@@ -188,6 +188,11 @@ class LocalWatch:
                 f"claims may still write {in_units(promised)}, and the node needs {in_units(needed)}"
             )
             yield VolumeProblem(Reason.DISK_FILLING_UP, text, is_critical=disk.free < disk.threshold + _MIB)
+
+
+def _is_full(used: int, size: int) -> bool:
+    """The kernel reserves space for up to 2 MiB of pages in one step, so a write fails before all is used."""
+    return size - used < max(_FULL_BYTES, min(2 * _MIB, size // 20))
 
 
 def _is_over(used: int, size: int) -> bool:
