@@ -294,8 +294,8 @@ class InstantCopies:
         except ApiError as error:
             if "404 page not found" in str(error):
                 raise Unavailable(f"the kubelet of node {node} is too old for instant copies") from error
-            kind = Unreachable if isinstance(error, ServiceUnavailable) else BackupError
-            raise kind(f"node {node}: {str(error).strip()}", reason=_reason(error)) from error
+            failure = Unreachable if isinstance(error, ServiceUnavailable) else BackupError
+            raise failure(f"node {node}: {str(error).strip()}", reason=_reason(error)) from error
 
 
 def _reason(error: ApiError) -> Reason:

@@ -51,8 +51,8 @@ async def execute(federation: Federation, plan: Plan, report: Callable[[str], No
         return "" if is_placed else "the new policy has not taken effect"
 
     if plan.stored.schedule is None:  # without its policy, it would take the keys to all members
-        secret = Ref("", SECRETS.kind, namespace, plan.schedule["spec"]["repository"]["secretName"])
-        await until(client, [secret], lacks_policy, POLICY_SECONDS)
+        credentials = Ref("", SECRETS.kind, namespace, plan.schedule["spec"]["repository"]["secretName"])
+        await until(client, [credentials], lacks_policy, POLICY_SECONDS)
     await _put(client, SCHEDULES, plan.schedule, "spec")
 
 

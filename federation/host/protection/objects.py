@@ -40,7 +40,7 @@ def policy_object(
     options: Options, stored: Object | None, clusters: Sequence[str], priority: int, *, is_warm: bool, can_fence: bool
 ) -> Object:
     """`clusters` begins with the primary. If it is empty, the stored policy keeps its own."""
-    spec = copy_object(stored["spec"]) if stored else {"resourceSelectors": [dict(EVERYTHING)]}
+    spec: Object = copy_object(stored["spec"]) if stored else {"resourceSelectors": [dict(EVERYTHING)]}
     if clusters:
         names = ["primary", "standby", *(f"standby-{number}" for number in range(2, len(clusters)))]
         groups = [{"affinityName": name, "clusterNames": [each]} for name, each in zip(names, clusters, strict=True)]
@@ -73,7 +73,7 @@ def schedule_object(
 ) -> Object:
     """`named` has further entries for the fields `claims` and `secrets`."""
     namespace = options.namespace
-    spec = copy_object(stored["spec"]) if stored else {"retention": dict(_RETENTION)}
+    spec: Object = copy_object(stored["spec"]) if stored else {"retention": dict(_RETENTION)}
     if options.loss_seconds or not stored:
         # A backup itself takes a while, and one may fail.
         seconds = max(_MIN_BACKUP_SECONDS, (options.loss_seconds or _COLD_LOSS_SECONDS) // 3)

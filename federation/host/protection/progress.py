@@ -23,7 +23,7 @@ from federation.failover.status.summary import PROTECTED, data_summary
 from federation.host.protection.plan import Federation, Plan
 
 POLL_SECONDS = 1
-_TIMEOUTS = {Reason.BACKUPS_EXIST: 0, Reason.SEVERAL_COPIES: 10, Reason.BACKUP_FAILED: 180}
+_TIMEOUTS: dict[str, int] = {Reason.BACKUPS_EXIST: 0, Reason.SEVERAL_COPIES: 10, Reason.BACKUP_FAILED: 180}
 """The seconds after which these reasons count as lasting until the user acts."""
 _SERVERS = frozenset({"Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController"})
 _WAITING, _QUIET_SECONDS = "Waiting", 10
@@ -65,7 +65,7 @@ class Progress:
                 await self._read()
                 message = await obstacle()
             except (ApiError, TimeoutError) as error:
-                message = f"Cannot read the progress: {error or 'the request timed out'}"
+                message = f"Cannot read the progress: {str(error) or 'the request timed out'}"
             if not message:
                 return
             if message != last:
@@ -88,7 +88,7 @@ class Progress:
         holds = {hold["reason"]: hold for hold in self.summary.get("holds", ()) if hold["reason"] in _TIMEOUTS}
         self._since = {reason: self._since.get(reason, monotonic()) for reason in holds}
         for reason, since in self._since.items():
-            if monotonic() - since >= _TIMEOUTS[Reason(reason)]:
+            if monotonic() - since >= _TIMEOUTS[reason]:
                 raise self._unfinished(hold_line(holds[reason]))
 
     def _first_hold(self, *ignored: Reason) -> str:

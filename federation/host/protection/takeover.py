@@ -138,8 +138,8 @@ async def plan_takeover(
     if shared:
         promotions.append(await _plan_shared(promoter, _promoted(shared, kinds), namespace, clusters))
     if promoted:
-        pins = (pin(pin_name(namespace), pin_name(namespace), namespace, [EVERYTHING], [cluster], priority or 0),)
-        pins, before = pins if priority is not None else (), (earlier,) if earlier else ()
+        policy = pin(pin_name(namespace), pin_name(namespace), namespace, [EVERYTHING], [cluster], priority or 0)
+        pins, before = (policy,) if priority is not None else (), (earlier,) if earlier else ()
         promotions.append(Promotion(cluster, namespace, promoted, None, pins, before))
     unknown = {obj.resource for obj in promoted if (obj.resource.api_version, obj.resource.kind) not in known}
     definitions = await _plan_definitions(federation, unknown, application.cluster_objects, shared)
