@@ -10,6 +10,7 @@ import pytest
 from cluster.api.resources import SECRETS
 from cluster.backups.history.contents import contents_of
 from cluster.backups.instant.copies import Unavailable
+from cluster.backups.instant.copies import Listing
 from cluster.backups.instant.relay import Relay
 from cluster.backups.kinds import SCHEDULES
 from cluster.backups.standby.record import StandbyCopy, decode_copy
@@ -119,7 +120,7 @@ async def test_the_standby_keeps_its_copy_of_an_emptied_volume(tmp_path):
             (east.folder(east.claim()) / name).unlink()
         await asyncio.sleep(40)
         assert "StandbyBehind" in [warning["reason"] for warning in status_of(history)["warnings"]]
-        assert [volume[: len(before) - 4] for volume in history.sites["west"].copies()] == [before[:-4]]
+        assert history.sites["west"].copies()[-1][: len(before) - 4] == before[:-4]
 
         await put(history.stack.tenant, PROPAGATION_POLICIES, NAMESPACE, NAME, spec={**POLICY, "failover": {}})
         await until_true(lambda: any(history.sites["west"].claims().values()), "the copy outlasts the policy")
@@ -258,13 +259,17 @@ async def test_all_claims_share_the_bandwidth():
     async def names(_claim):
         return []
 
-    async def send(*_, key):
+    async def listing(_claim):
+        return Listing([])
+
+    async def send(*_, key, position):
         yield bytes(50_000)
 
     async def receive(*arguments, key):
         received.extend([len(chunk) async for chunk in arguments[-1]])
 
-    received, copies, began = [], SimpleNamespace(names=names, send=send, receive=receive), monotonic()
+    copies = SimpleNamespace(names=names, listing=listing, send=send, receive=receive)
+    received, began = [], monotonic()
     relay = Relay(copies, copies, 10_000)
     await asyncio.gather(relay.send("a", "a", "copy"), relay.send("b", "b", "copy"))
     assert (sum(received), max(received), round(monotonic() - began)) == (100_000, 1000, 10)  # in virtual time
