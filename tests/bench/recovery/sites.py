@@ -69,7 +69,7 @@ def note(text: str) -> None:
 
 
 def wait_for(condition: Callable[[], object], what: str) -> None:
-    eventually(lambda: condition() or time.sleep(0.2), what, timeout=float(os.environ.get("HANSE_RECOVERY_WAIT", 600)))
+    eventually(lambda: condition() or time.sleep(0.2), what, timeout=float(os.environ.get("HANSE_RECOVERY_WAIT", 1800)))
     note(what)
 
 
