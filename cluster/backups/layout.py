@@ -31,7 +31,7 @@ from cluster.scheduler.volumes.pod_claims import PodClaims
 _MAX_CHECKS = 10_000
 """How often the search may try a Pod on a node after its first dead end."""
 _NOT_READY = Rejection("NodeReady", ("node(s) were not ready",), True)
-_NO_VOLUME = Rejection("VolumeBinding", ("node(s) cannot have the Pod's volumes",), True)
+_NO_VOLUME = Rejection("VolumeBinding", ("node(s) do not have the Pod's volumes or room for them",), True)
 _GENERATED_LABELS = (
     "pod-template-hash", "controller-revision-hash", "pod-template-generation", "controller-uid", "job-name",
     "batch.kubernetes.io/", "statefulset.kubernetes.io/", "apps.kubernetes.io/",

@@ -24,10 +24,10 @@ def measure(figures: Figures) -> None:
     gigabytes = float(os.environ.get("HANSE_DATABASE_GB", "5"))
     with running_sites() as sites:
         accident = Accident(sites, gigabytes)
-        backup = accident.back_up()
         accident.drop_table(NOTICED_SECONDS)
         figures.add(f"{gigabytes:g} GB: from a recovery point", accident.restore("--at", accident.time), "s")
         figures.add(f"{gigabytes:g} GB: writes lost before the drop", accident.lost_seconds(), "s")
+        backup = accident.back_up()
         accident.schedule_backups("@every 24h")
         figures.add(f"{gigabytes:g} GB: from the bucket", accident.restore("--backup", backup), "s")
 

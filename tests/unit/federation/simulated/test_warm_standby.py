@@ -9,8 +9,7 @@ import pytest
 
 from cluster.api.resources import SECRETS
 from cluster.backups.history.contents import contents_of
-from cluster.backups.instant.copies import Unavailable
-from cluster.backups.instant.copies import Listing
+from cluster.backups.instant.copies import Listing, Unavailable
 from cluster.backups.instant.relay import Relay
 from cluster.backups.kinds import SCHEDULES
 from cluster.backups.standby.record import StandbyCopy, decode_copy
