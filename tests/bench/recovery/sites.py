@@ -28,8 +28,6 @@ from tests.waiting import eventually
 NAME, EAST, WEST = "recovery", "recovery-east", "recovery-west"
 RSYNC_IMAGE = "hanse.local/rsync:3"
 _RSYNC = Debian("bookworm", ("rsync",))
-_SHARED_DISK = "kubelet: {evictionHard: {memory.available: 100Mi, nodefs.available: 2Gi, imagefs.available: 2Gi}}"
-"""Both sites are on one disk, of which each kubelet would otherwise keep a share free."""
 _CLASS = """
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
@@ -153,9 +151,7 @@ def running_sites() -> Iterator[Sites]:
         for name, layer, file in ((IMAGE, LAYER, "postgresql.tar"), (RSYNC_IMAGE, _RSYNC, "rsync.tar")):
             content = layer_file(home / "cache", layer).read_bytes()
             (folder / file).write_bytes(layer_archive(name, content, path=f"{PROGRAMS}:/usr/bin:/bin"))
-        (folder / "inventory.yaml").write_text(
-            f"image_archives: [{folder}/postgresql.tar, {folder}/rsync.tar]\n{_SHARED_DISK}"
-        )
+        (folder / "inventory.yaml").write_text(f"image_archives: [{folder}/postgresql.tar, {folder}/rsync.tar]\n")
 
         def create(name: str) -> Site:
             done = operator.provision("cluster", name, "--nodes=1", f"--inventory={folder / 'inventory.yaml'}")
