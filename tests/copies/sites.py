@@ -38,22 +38,18 @@ def sh(script, directory=None):
     return done.stdout
 
 
-class Claims(copies.InstantCopies):
-    """The claim NAME has the volume pvc-NAME."""
-
-    async def _volume(self, name, namespace=""):
-        return copies._Volume("node", f"pvc-{name}")
-
-
-class Site(Claims):
-    """One node."""
+class Site(copies.InstantCopies):
+    """One node. The claim NAME has the volume pvc-NAME."""
 
     def __init__(self, directory, freezer):
-        self.root, self.port, self._freezer = directory / "volumes", free_ports(1)[0], freezer
-        (directory / "kubeconfig").write_text(KUBECONFIG.replace("PORT", str(self.port)))
+        self.root, self._port, self._freezer = directory / "volumes", free_ports(1)[0], freezer
+        (directory / "kubeconfig").write_text(KUBECONFIG.replace("PORT", str(self._port)))
         self.client, self.store = ApiClient(load_kubeconfig(directory / "kubeconfig")), Store(Pool(self.root))
         self.disks = NodeDisks(self.client)
         super().__init__(self.client, "default")
+
+    async def _volume(self, name, namespace=""):
+        return copies._Volume("node", f"pvc-{name}")
 
     def start(self, source=None):
         """`source` is a directory with the code of another release."""
@@ -62,7 +58,7 @@ class Site(Claims):
             "-m",
             "tests.copies.node",
             self.root,
-            str(self.port),
+            str(self._port),
             *filter(None, [self._freezer]),
         ]
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, cwd=source)

@@ -22,18 +22,12 @@ _STORAGE_CLASSES = resources.named("storageclasses.storage.k8s.io")
 
 
 async def what_standby_lacks(
-    data: ApplicationData,
-    members: Members,
-    cluster: str,
-    state: DataState,
-    situation: Situation,
-    *,
-    cached: bool = False,
+    data: ApplicationData, members: Members, cluster: str, state: DataState, situation: Situation
 ) -> Hold | None:
     """A cluster that cannot be read, as one without a tunnel, gets a warning and is tried."""
     try:
         async with asyncio.timeout(READ_TIMEOUT):
-            member = members.client(cluster, cached=cached)
+            member = members.client(cluster)
             problem = await _lacks_storage(data, member, cluster, situation)
             if cluster != state.cluster:
                 problem = problem or await _lacks_objects(data, member, cluster, state, situation)

@@ -1,7 +1,8 @@
 """
 Benchmark bringing back a dropped table of PostgreSQL, from the warm standby's recovery points and from the bucket.
 
-HANSE_DATABASE_GB is the size of the database, by default 5.
+HANSE_DATABASE_GB is the size of the database, by default 5. That needs 35 GB besides the 15 % of the disk that a
+kubelet keeps free. On a large disk that is nearly full, run it through tests/machines/scratch_disk.py.
 """
 
 import json
@@ -72,7 +73,7 @@ class Accident:
 
     def wait_for_copy(self) -> None:
         began = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-        wait_for(lambda: self.sites.copy_time(NAMESPACE) > began or time.sleep(1), "the standby has a new copy")
+        wait_for(lambda: self.state()["standby"].get("time", "") > began, "the standby has a new copy")
 
     def _answers(self) -> bool:
         try:

@@ -26,7 +26,6 @@ export function clusterRecord(object) {
     phase,
     health: isolated ? "Isolated" : phase,
     isolated,
-    currentCopies: status.currentCopies ?? {},
     why: text(ready.message),
     since: text(ready.lastTransitionTime),
     version: text(status.kubernetesVersion),
