@@ -73,7 +73,7 @@ COMMANDS = {
     ),
     "retained": LazyCommand(
         "federation.cli.retained:retained",
-        "List, restore or delete the data that the federation has retained.",
+        "List or delete retained data, or undo a deletion.",
         _RESTORE,
     ),
     "backup": LazyCommand(f"{_RECOVERY}:backup", "Back up a federation while it runs.", _RESTORE),

@@ -23,7 +23,7 @@ BOUNDED_OTHERWISE = {
         Search._left Cacher._applied_keys MergedWatch._named Pods.by_node Shortages._counts Shipper._lost
         PolicyRules._new PullRecords._recently_used Generation._written _Page.samples Versions.contents
         ScaleUp._groups ScaleUp._held_back ScaleUp._upcoming Simulation._slices PoolSizes._sizes
-        InstantCopies._nodes
+        InstantCopies._nodes VolumeMoves._names VolumeMoves._plans
         PoolSizes._with_new_node TemplatePlanner._kinds TemplatePlanner._placed PolicyCompiler._types
         Volumes.passes LocalData._reaching _Move._locked _Move._mounted _Move._ends
         InventoryReader._lineages _Search._failed _Search._kinds
