@@ -17,10 +17,10 @@ from federation.failover.operations.controller import OperationController
 from federation.failover.operations.requests import RequestController
 from federation.failover.operations.steps import open_steps
 from federation.failover.records.operation import Type
+from federation.failover.standby.confirmations import Confirmations
 from federation.failover.standby.updates import WarmStandbys
 from federation.failover.upkeep.job import Tools
 from federation.failover.upkeep.runner import Upkeep
-from federation.membership.member_clients import MemberClients
 
 CLOSE_SECONDS = 60.0
 """Seconds between the closing of clients whose member has left or has new credentials."""
@@ -34,11 +34,9 @@ async def run_operations(
     directory: Path | None,
 ) -> None:
     """Run until cancelled. The caller runs the informers."""
-    clients = MemberClients("hanse-federation-operations", client.config)
-
-    access = Members(clients, members.clusters, members.secrets)
+    access = Members(client.config, members.clusters, members.secrets)
     environment = Environment(federation=client, member=access.client, data=data.state_of, directory=directory)
-    standbys = WarmStandbys(data, access)
+    standbys = WarmStandbys(data, access, confirmations := Confirmations(client, data))
     recover = partial(open_steps, data, access, standbys)
     steps: dict[Type, OpenSteps] = dict.fromkeys((Type.FAILOVER, Type.RESTORE, Type.DECLARE), recover)
     steps[Type.MOVE] = moves.open_steps
@@ -53,9 +51,10 @@ async def run_operations(
             tasks.create_task(RequestController(client, data, operations).run(), name="data requests")
             tasks.create_task(Upkeep(Tools(data, access, standbys)).run(), name="data checks")
             tasks.create_task(standbys.run(), name="former warm standbys")
+            tasks.create_task(confirmations.run(), name="current copies")
             tasks.create_task(deletions.run(), name="deletions")
             while True:
                 await asyncio.sleep(CLOSE_SECONDS)
-                await clients.close_unused([cluster["metadata"]["name"] for cluster in members.clusters.list()])
+                await access.close_unused()
     finally:
-        await clients.close()
+        await access.close()

@@ -1,6 +1,7 @@
 """Implements `federate data`: creates a DataOperation against the current data, and follows it to its end."""
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 
 import msgspec
@@ -9,9 +10,10 @@ from cluster.backups.kinds import SCHEDULES
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.status_errors import ApiError, BadRequest, Forbidden, Invalid, NotFound
-from federation.api.resources import DATA_OPERATIONS, PLACEMENTS, placement_name
+from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PLACEMENTS, placement_name
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.failover.choice.points import all_points, point_at, why_no_point
+from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.operation import Result, Status, operation_of
 from federation.failover.records.state import DataState, Point
 from federation.failover.status.lines import hold_line
@@ -52,7 +54,10 @@ async def read_state(federation: ApiClient, schedule: Key) -> DataState:
     """Raises FederateError."""
     try:
         name = placement_name(SCHEDULES.group, SCHEDULES.kind, schedule.name)
-        data = (await federation.get(PLACEMENTS, name, namespace=schedule.namespace))["spec"].get("data")
+        placement = await federation.get(PLACEMENTS, name, namespace=schedule.namespace)
+        with contextlib.suppress(Forbidden):  # the copy then seems older than it is
+            placement = with_current_copy(placement, (await federation.list(CLUSTERS))["items"])
+        data = placement["spec"].get("data")
     except NotFound:
         data = None
     except Forbidden as error:

@@ -5,7 +5,7 @@ The Secret in `federation-system` holds either a `kubeconfig`, or a `token` for 
 """
 
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -114,8 +114,10 @@ class MemberClients:
     `federation` holds credentials that may use `clusters/proxy`. Without it, pull-mode members are unreachable.
     """
 
-    def __init__(self, user_agent: str, federation: ClientConfig | None = None) -> None:
-        self._user_agent = user_agent
+    def __init__(
+        self, user_agent: str, federation: ClientConfig | None = None, create: Callable[..., ApiClient] = ApiClient
+    ) -> None:
+        self._user_agent, self._create = user_agent, create
         self._federation = federation
         self._known: dict[str, Member] = {}
         self._seen: dict[str, tuple[str, ...]] = {}
@@ -141,7 +143,7 @@ class MemberClients:
             raise
         if known is None or known.config != config:
             self._retire(name)
-            client = ApiClient(config, user_agent=self._user_agent, compression=True)
+            client = self._create(config, user_agent=self._user_agent, compression=True)
             known = self._known[name] = Member(name, config, client)
         self._seen[name] = seen
         return known

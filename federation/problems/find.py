@@ -13,6 +13,7 @@ from federation.api.kinds import GROUP
 from federation.dns.public_addresses import PUBLIC
 from federation.dns.routes import display_name
 from federation.failover.deletions.record import Deletion
+from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.reasons import Reason
 from federation.failover.status.lines import hold_line
 from federation.failover.status.preparedness import describe_drill, describe_objective
@@ -48,7 +49,7 @@ def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
     problems = list(_of_clusters(observed.clusters))
     for placement in observed.placements:
         if "data" in placement["spec"]:
-            summary = data_summary(placement, now)
+            summary = data_summary(with_current_copy(placement, observed.clusters), now)
             problems += (*_of_data(summary, lost, now), *_of_preparedness(summary))
     for deletion in observed.deletions:
         problems += _of_deletion(deletion, now)

@@ -38,18 +38,22 @@ def sh(script, directory=None):
     return done.stdout
 
 
-class Site(copies.InstantCopies):
-    """One node. The claim NAME has the volume pvc-NAME."""
-
-    def __init__(self, directory, freezer):
-        self.root, self._port, self._freezer = directory / "volumes", free_ports(1)[0], freezer
-        (directory / "kubeconfig").write_text(KUBECONFIG.replace("PORT", str(self._port)))
-        self.client, self.store = ApiClient(load_kubeconfig(directory / "kubeconfig")), Store(Pool(self.root))
-        self.disks = NodeDisks(self.client)
-        super().__init__(self.client, "default")
+class Claims(copies.InstantCopies):
+    """The claim NAME has the volume pvc-NAME."""
 
     async def _volume(self, name, namespace=""):
         return copies._Volume("node", f"pvc-{name}")
+
+
+class Site(Claims):
+    """One node."""
+
+    def __init__(self, directory, freezer):
+        self.root, self.port, self._freezer = directory / "volumes", free_ports(1)[0], freezer
+        (directory / "kubeconfig").write_text(KUBECONFIG.replace("PORT", str(self.port)))
+        self.client, self.store = ApiClient(load_kubeconfig(directory / "kubeconfig")), Store(Pool(self.root))
+        self.disks = NodeDisks(self.client)
+        super().__init__(self.client, "default")
 
     def start(self, source=None):
         """`source` is a directory with the code of another release."""
@@ -58,7 +62,7 @@ class Site(copies.InstantCopies):
             "-m",
             "tests.copies.node",
             self.root,
-            str(self._port),
+            str(self.port),
             *filter(None, [self._freezer]),
         ]
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, cwd=source)

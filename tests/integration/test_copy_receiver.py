@@ -30,11 +30,11 @@ def receive(directory, stream, limit):
         process = subprocess.Popen(command, stdin=stdin, stdout=theirs, stderr=subprocess.PIPE, preexec_fn=bound)
     with process:
         with ours:
-            while (request := ours.recv(8)) and (spent := receiver.SPENT.unpack(request)[0]) <= limit:
+            while (request := ours.recv(receiver.REQUEST_BYTES)) and (spent := int(request.split()[0])) <= limit:
                 assert bytes_below(target) <= spent + MIB  # other file systems give each directory a block
                 ours.sendall(b"y")
         error = process.stderr.read().decode()
-    assert process.returncode == (1 if error else 0)
+    assert process.returncode in ((1, receiver.INCOMPLETE) if error else (0,))
     assert bytes_below(target) <= limit + receiver.CREDIT + MIB
     return error
 

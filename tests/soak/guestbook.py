@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from cluster.machinery.timestamps import parse_time
+from federation.failover.records.current_copies import with_current_copy
 from tests.docs.guides import ROOT, Terminal, guide
 from tests.fakes.notification_receiver import Listener
 from tests.fakes.oci_images import layer_archive
@@ -205,7 +206,9 @@ class Guestbook:
     def data(self) -> Any:
         """Return `spec.data` of the schedule's Placement."""
         placements = self.federation.get("placements", IN_NAMESPACE)["items"]
-        return next((placement["spec"]["data"] for placement in placements if "data" in placement["spec"]), {})
+        clusters = self.federation.get("clusters")["items"]
+        specs = (with_current_copy(placement, clusters)["spec"] for placement in placements)
+        return next((spec["data"] for spec in specs if "data" in spec), {})
 
     def member(self, site: Site) -> Any:
         return self.federation.get("cluster", site.name)["status"]

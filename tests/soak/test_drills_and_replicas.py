@@ -21,6 +21,7 @@ from cluster.backups.drills.isolation import namespace_name
 from cluster.clock import utc_now
 from cluster.machinery.timestamps import format_time
 from cluster.snapshots.s3 import new_client
+from federation.failover.records.current_copies import with_current_copy
 from tests.docs.guides import ROOT, Terminal
 from tests.fakes.oci_images import layer_archive
 from tests.machines.conftest import BIN, WEB, Kubectl, Operator, address_of, operator as operator, run
@@ -86,7 +87,9 @@ class Sites:
 
     def data(self, namespace):
         placements = self.federation.get("placements", "-n", namespace)["items"]
-        return next((placement["spec"]["data"] for placement in placements if "data" in placement["spec"]), {})
+        clusters = self.federation.get("clusters")["items"]
+        specs = (with_current_copy(placement, clusters)["spec"] for placement in placements)
+        return next((spec["data"] for spec in specs if "data" in spec), {})
 
     def prepare(self, api, namespace):
         api.kubectl("create", "namespace", namespace)

@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import json
+import mmap
 import multiprocessing.forkserver
 import os
 import random
@@ -16,16 +18,18 @@ import pytest
 from cluster.api.storage.local_volumes import Backing
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.instant.copies import common_base
-from cluster.kubelet.volumes.btrfs import frames, subvolumes, transfers, trees
+from cluster.backups.instant.relay import Relay
+from cluster.kubelet.volumes.btrfs import checkpoints, frames, subvolumes, transfers, trees
 from cluster.kubelet.volumes.btrfs.store import MAX_COPIES
 from cluster.kubelet.volumes.local_directories import LocalDirectories
 from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.status_errors import ApiError
 from provisioner.operations import clean_host
 from tests.copies.kills import KEY, update_until_killed
+from tests.copies.links import linked
 from tests.copies.sites import MIB, cgroup_versions, own_cgroup, running_site, sh, transfer
 from tests.copies.streams import command, framed, stream_of
-from tests.waiting import eventually, until
+from tests.waiting import cancel_and_wait, eventually, until
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -69,9 +73,9 @@ async def west(tmp_path):
         yield site
 
 
-async def with_standby(east, west, claims=("data",)):
+async def with_standby(east, west, claims=("data",), size=64 * MIB):
     for claim in claims:
-        sh(FILL, await east.make(claim))
+        sh(FILL, await east.make(claim, size))
         await west.make(claim, 16 * MIB, Backing.DIRECTORY)
     await east.take(claims, "a")
     for claim in claims:
@@ -115,6 +119,31 @@ async def test_files_go_to_the_standby_and_back_as_differences(east, west):
     await east.activate("new", "c")
     assert described(east, claim="new") == described(west) != described(east)
     assert (await east.take(["data"], "b")).time == taken.time == (await west.complete(["data"]))[1].time
+
+
+async def test_every_kind_of_write_counts_as_a_change(east):
+    sh("head -c 64K /dev/urandom > file; touch raw; chattr +C raw; cat file > raw", files := await east.make("data"))
+    neighbour = await east.make("other")
+    with (files / "file").open("r+b", buffering=0) as file, mmap.mmap(file.fileno(), 0) as mapped:
+        changes = (
+            lambda: mapped.write(b"mapped"),
+            lambda: mapped.write(b"the same page"),
+            lambda: file.write(b"not flushed"),
+            lambda: sh("dd if=/dev/zero of=raw bs=4k count=1 conv=notrunc oflag=direct", files),
+            lambda: os.setxattr(files / "file", "user.a", b"b"),
+            lambda: (files / "raw").chmod(0o600),
+            lambda: (files / "raw").rename(files / "renamed"),
+        )
+        for number, change in enumerate(changes):
+            await east.take(["data"], name := f"copy-{number}")
+            sh(f"cat {files}/* > written", neighbour)
+            assert await east.is_unchanged("data", name), number
+            change()
+            assert not await east.is_unchanged("data", name), number
+    await east.take(["data"], "last")
+    await east.activate("data", "copy-0", replace=True)
+    assert not await east.is_unchanged("data", "last")
+    assert not await east.is_unchanged("data", "missing")
 
 
 async def test_snapshots_clones_and_a_reboot(east):
@@ -386,6 +415,63 @@ async def test_kill_during_a_stream(east, west, victim):
     eventually(lambda: not west.garbage(), "the incomplete copy is deleted")
     await transfer(east, west, "data", "b", "a")
     assert described(west, "b") == described(east)
+
+
+async def with_large_copy(east, west, base):
+    """The checkpoints fall between the commands of many kinds."""
+    await with_standby(east, west, size=256 * MIB)
+    sh(
+        CHANGE + "for n in $(seq 12); do mkdir d$n; head -c 7M /dev/urandom > d$n/f; cp --reflink d$n/f .; done",
+        east.files("data"),
+    )
+    await east.take(["data"], "b")
+    if not base:
+        await west.drop("data", "a")
+
+
+@pytest.mark.parametrize("base", ["", "a"])
+async def test_stream_continues_after_its_link_breaks(east, west, base):
+    await with_large_copy(east, west, base)
+    async with linked(west, 17 * MIB) as (target, link):
+        await Relay(east, target).send("data", "data", "b")
+    assert described(west, "b") == described(east)
+    assert link.breaks >= 4
+    assert link.sent < 1.2 * (84 + 9 * (not base)) * MIB
+    assert not west.store.checkpoint("pvc-data").exists()
+
+
+async def interrupted(east, west):
+    """The relay is canceled, as when its leader ends."""
+    async with linked(west, 10**9, 50 * MIB) as (target, link):
+        sending = asyncio.create_task(Relay(east, target).send("data", "data", "b"))
+        await until(lambda: link.sent > 50 * MIB, "half has arrived", timeout=60)
+        await cancel_and_wait(sending)
+    await until(lambda: checkpoints.read(west.store, "pvc-data"), "there is a checkpoint", timeout=60)
+
+
+async def test_next_copy_continues_the_stream_after_both_kubelets_have_restarted(east, west):
+    await with_large_copy(east, west, "")
+    await interrupted(east, west)
+    for site in (east, west):
+        site.kill()
+        site.start()
+    sh("echo later > d1/f", east.files("data"))
+    await east.take(["data"], "c")
+    await (relay := Relay(east, west)).send("data", "data", "c")
+    assert described(west, "c") == described(east)
+    assert relay.sent < 55 * MIB
+
+
+async def test_stream_begins_again_if_it_differs_from_what_has_arrived(east, west):
+    await with_large_copy(east, west, "a")
+    await interrupted(east, west)
+    record = west.store.checkpoint("pvc-data") / "checkpoint.json"
+    saved = json.loads(record.read_text())
+    saved["progress"][1] ^= 1
+    record.write_text(json.dumps(saved))
+    await (relay := Relay(east, west)).send("data", "data", "b")
+    assert described(west, "b") == described(east)
+    assert relay.sent > 84 * MIB
 
 
 async def one_by_one(*chunks):

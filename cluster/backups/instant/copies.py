@@ -23,6 +23,7 @@ from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import Files, is_lost
 from cluster.backups.history.lines import Time
 from cluster.backups.instant import streams
+from cluster.backups.instant.exchanges import Exchanges, Survey
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.waiting import for_each
 from cluster.client.rest import ApiClient
@@ -55,8 +56,23 @@ class Taken(msgspec.Struct, frozen=True):
     """By claim. Of a volume with thousands of files, only a part is counted."""
 
 
-class _Copies(msgspec.Struct):
+class Listing(msgspec.Struct):
     copies: list[Copy]
+    """The complete ones, in the order in which the volume got them."""
+    incomplete: str = ""
+    """One of which the volume has received a part."""
+
+    @property
+    def names(self) -> list[str]:
+        return [copy.name for copy in self.copies]
+
+
+class Checkpoint(msgspec.Struct, frozen=True):
+    """Where an interrupted stream can continue."""
+
+    base: str = ""
+    position: str = ""
+    """Empty if it must begin again."""
 
 
 class _Disk(msgspec.Struct):
@@ -76,14 +92,18 @@ class Unavailable(BackupError):
     """A claim cannot have instant copies."""
 
 
+class Unreachable(BackupError):
+    """A node or its API server does not respond."""
+
+
 def common_base(source: Sequence[str], target: Collection[str]) -> str:
     """Return the newest of the source's copies that the target has too, or "". The names are oldest first."""
     return next((name for name in reversed(source) if name in target), "")
 
 
 class InstantCopies:
-    def __init__(self, client: ApiClient, namespace: str) -> None:
-        self._client, self._namespace = client, namespace
+    def __init__(self, client: ApiClient, namespace: str, exchanges: Exchanges | None = None) -> None:
+        self._client, self._namespace, self._exchanges = client, namespace, exchanges
 
     async def why_unavailable(self, claims: Iterable[str]) -> str:
         """Return why one of the claims cannot have instant copies, or "". A node that is down is an error."""
@@ -134,12 +154,39 @@ class InstantCopies:
         )
 
     async def copies(self, claim: str) -> list[Copy]:
-        """Return the complete copies, in the order in which the volume got them."""
-        volume = await self._volume(claim)
-        return (await self._request("GET", volume.path(), _Copies)).copies
+        return (await self.listing(claim)).copies
+
+    async def listing(self, claim: str) -> Listing:
+        return await self._request("GET", (await self._volume(claim)).path(), Listing)
+
+    async def interrupt(self, claim: str, name: str) -> Checkpoint:
+        """End the stream of an incomplete copy, whose sender may be gone."""
+        return await self._request("PUT", (await self._volume(claim)).path(name, "interrupt"), Checkpoint)
 
     async def names(self, claim: str) -> list[str]:
         return [copy.name for copy in await self.copies(claim)]
+
+    async def has(self, claim: str, name: str) -> bool:
+        if self._exchanges is not None and (surveyed := await self._survey(self._exchanges, claim, name)):
+            return surveyed[0]
+        return name in await self.names(claim)
+
+    async def is_unchanged(self, claim: str, name: str) -> bool:
+        """Return whether the claim is known to have the files of its copy, at some time after this call began."""
+        surveyed = await self._survey(self._exchanges or Exchanges(), claim, name)
+        return surveyed is not None and surveyed[1]
+
+    async def _survey(self, exchanges: Exchanges, claim: str, name: str) -> tuple[bool, bool] | None:
+        volume = await self._volume(claim)
+
+        async def request(entries: Sequence[str]) -> Survey:
+            return await self._request("GET", _path(volume.node, "survey"), Survey, copies=",".join(entries))
+
+        try:
+            survey = await exchanges.ask((self._client, volume.node), entry := f"{volume.name}/{name}", request)
+        except Unavailable:  # it runs Hanse 0.3.0
+            return None
+        return entry in survey.present, entry in survey.unchanged
 
     async def complete(self, claims: Iterable[str]) -> list[Copy]:
         """Return the copies that all claims have, oldest first. An interrupted update leaves others."""
@@ -147,19 +194,22 @@ class InstantCopies:
         names = [{copy.name for copy in copies} for copies in others]
         return [copy for copy in first if all(copy.name in each for each in names)]
 
-    async def send(self, claim: str, name: str, base: str = "", *, key: bytes) -> AsyncGenerator[bytes, None]:
+    async def send(
+        self, claim: str, name: str, base: str = "", *, key: bytes, position: str = ""
+    ) -> AsyncGenerator[bytes, None]:
         """
         Yield the difference from the copy `base`, or all files. It raises an error rather than end early.
 
         `key` is new for each transfer, and the same for `receive`. It authenticates the stream's names and order.
+        With the `position` of the receiver's checkpoint, the stream continues there if it can.
         """
         path = (await self._volume(claim)).path(name, "send")
-        async with contextlib.aclosing(streams.download(self._client, path, base, key)) as chunks:
+        async with contextlib.aclosing(streams.download(self._client, path, base, key, position)) as chunks:
             async for chunk in chunks:
                 yield chunk
 
     async def receive(self, claim: str, name: str, base: str, chunks: AsyncIterable[bytes], *, key: bytes) -> None:
-        """Add a copy from an untrusted stream. A failure changes nothing, and the claim's files are never touched."""
+        """Add a copy from an untrusted stream. The claim's files and its other copies are never touched."""
         await streams.upload(self._client, (await self._volume(claim)).path(name, "receive"), base, key, chunks)
 
     async def activate(self, claim: str, name: str, *, replace: bool = False) -> None:
@@ -194,7 +244,7 @@ class InstantCopies:
 
         async def prune_claim(claim: str) -> None:
             volume = await self._volume(claim)
-            for copy in (await self._request("GET", volume.path(), _Copies)).copies:
+            for copy in (await self._request("GET", volume.path(), Listing)).copies:
                 if (
                     copy.name.startswith(prefix)
                     and copy.name not in keep
@@ -244,7 +294,8 @@ class InstantCopies:
         except ApiError as error:
             if "404 page not found" in str(error):
                 raise Unavailable(f"the kubelet of node {node} is too old for instant copies") from error
-            raise BackupError(f"node {node}: {str(error).strip()}", reason=_reason(error)) from error
+            failure = Unreachable if isinstance(error, ServiceUnavailable) else BackupError
+            raise failure(f"node {node}: {str(error).strip()}", reason=_reason(error)) from error
 
 
 def _reason(error: ApiError) -> Reason:

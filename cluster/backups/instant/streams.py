@@ -20,8 +20,10 @@ _MESSAGE_BYTES = 256 * 1024
 _ERROR_LENGTH = 1000
 
 
-async def download(client: ApiClient, path: str, base: str, key: bytes) -> AsyncGenerator[bytes, None]:
-    async with _connected(client, path, base, key) as socket:
+async def download(
+    client: ApiClient, path: str, base: str, key: bytes, position: str = ""
+) -> AsyncGenerator[bytes, None]:
+    async with _connected(client, path, base, key, position) as socket:
         while (chunk := await _next_chunk(socket)) is not None:
             yield chunk
 
@@ -67,10 +69,10 @@ async def _next_chunk(socket: aiohttp.ClientWebSocketResponse) -> bytes | None:
 
 @contextlib.asynccontextmanager
 async def _connected(
-    client: ApiClient, path: str, base: str, key: bytes
+    client: ApiClient, path: str, base: str, key: bytes, position: str = ""
 ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
     try:
-        async with await client.websocket(path, [("base", base)], ()) as socket:
+        async with await client.websocket(path, [("base", base), ("position", position)], ()) as socket:
             await socket.send_str(key.hex())
             yield socket
     except aiohttp.WSServerHandshakeError as error:

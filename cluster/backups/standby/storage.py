@@ -20,6 +20,7 @@ from cluster.backups.claims import former_name, set_aside, set_contents, volume_
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import contents_of, copy_of, is_lost
 from cluster.backups.instant.copies import InstantCopies
+from cluster.backups.instant.exchanges import Exchanges
 from cluster.backups.kinds import CLAIMS, RETAINED, RETAINED_REASON, RETAINED_SINCE
 from cluster.backups.layout import Site, Storage, possible_nodes
 from cluster.backups.objects import cleaned
@@ -65,9 +66,16 @@ class Fitness:
 
 
 class StandbyStorage:
-    def __init__(self, client: ApiClient, namespace: str, schedule: str, sites: SiteReader | None = None) -> None:
+    def __init__(
+        self,
+        client: ApiClient,
+        namespace: str,
+        schedule: str,
+        sites: SiteReader | None = None,
+        exchanges: Exchanges | None = None,
+    ) -> None:
         self.client, self.namespace, self.schedule = client, namespace, schedule
-        self.copies, self._sites = InstantCopies(client, namespace), sites
+        self.copies, self._sites = InstantCopies(client, namespace, exchanges), sites
 
     async def site(self) -> Site:
         return await (self._sites or SiteReader()).read(self.client)
@@ -171,7 +179,7 @@ class StandbyStorage:
             try:
                 if not is_gone and nodes[name][0] in ready:
                     async with asyncio.timeout(_KUBELET_SECONDS):
-                        is_gone = copy.copy_of(name) not in await self.copies.names(name_of(holders[name]))
+                        is_gone = not await self.copies.has(name_of(holders[name]), copy.copy_of(name))
             except (BackupError, TimeoutError) as error:
                 silence = str(error) or f"node {nodes[name][0]}, which has the copy of claim {name}, does not respond"
             if is_gone:

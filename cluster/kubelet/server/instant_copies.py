@@ -2,12 +2,14 @@
 The API of the instant copies of Btrfs volumes, below /hanse. Its client is cluster/backups/instant/copies.py.
 
     PUT    copies/COPY?volumes=A,B                        take a copy of these volumes at one instant
-    GET    volumes/NAME/copies                            {"copies": [{"name": …, "id": …, "time": …}]}
+    GET    survey?copies=A/COPY,B/COPY                    {"present": […], "unchanged": […]}
+    GET    volumes/NAME/copies                            {"copies": [{"name": …, "id": …, "time": …}], "incomplete": …}
     PUT    volumes/NAME/copies/COPY?source=NAME           share another volume's copy
     PUT    volumes/NAME/copies/COPY/activate?replace=yes  423 if a pod uses the volume, 412 if it has files
     PUT    volumes/NAME/copies/COPY/expendable?percent=N  keep it while all copies hold N % of the volume's size
     DELETE volumes/NAME/copies/COPY
-    GET    volumes/NAME/copies/COPY/send?base=COPY        a WebSocket, see cluster/backups/instant/streams.py
+    PUT    volumes/NAME/copies/COPY/interrupt             stop receiving it, and return {"base": …, "position": …}
+    GET    volumes/NAME/copies/COPY/send?base=…&position=…  a WebSocket, see cluster/backups/instant/streams.py
     GET    volumes/NAME/copies/COPY/receive?base=COPY     the same
 """
 
@@ -24,6 +26,7 @@ from aiohttp import WSMsgType, web
 
 from cluster.kubelet.server.request_options import query_of
 from cluster.kubelet.volumes.btrfs import transfers
+from cluster.kubelet.volumes.btrfs.checkpoints import Checkpoint, Position
 from cluster.kubelet.volumes.btrfs.store import COPY_NAME, HasFiles, Missing
 from cluster.kubelet.volumes.btrfs.volumes import BtrfsVolumes
 from cluster.kubelet.volumes.survey import NAME
@@ -50,6 +53,11 @@ async def answer(volumes: BtrfsVolumes, request: web.BaseRequest, parts: list[st
         case "PUT", ["copies", name]:
             names = sorted({_volume(each) for each in query.get("volumes", "").split(",")})
             work = partial(_take, volumes, names, _copy(name))
+        case "GET", ["survey"]:
+            pairs = (each.partition("/") for each in query.get("copies", "").split(","))
+            work = partial(_survey, volumes, [(_volume(volume), _copy(name)) for volume, _, name in pairs])
+        case "PUT", ["volumes", volume, "copies", name, "interrupt"]:
+            work = partial(_checkpoint, await volumes.interrupt(_volume(volume), _copy(name)))
         case "GET", ["volumes", volume, "copies"]:
             work = partial(_list, volumes, _volume(volume))
         case "PUT", ["volumes", volume, "copies", name]:
@@ -80,13 +88,22 @@ def _take(volumes: BtrfsVolumes, names: list[str], name: str) -> object:
 
 
 def _list(volumes: BtrfsVolumes, volume: str) -> object:
-    return {"copies": volumes.store.copies(volume)}
+    return {"copies": volumes.store.copies(volume), "incomplete": volumes.incomplete(volume)}
+
+
+def _survey(volumes: BtrfsVolumes, copies: list[tuple[str, str]]) -> object:
+    present = [copy for copy in copies if volumes.store.has_files(*copy)] if volumes.store.pool.open() else []
+    return {"present": list(map("/".join, present)), "unchanged": list(map("/".join, volumes.store.unchanged(present)))}
+
+
+def _checkpoint(saved: Checkpoint | None) -> object:
+    return saved and {"base": saved.base, "position": f"{saved.position.offset}-{saved.position.checksum}"}
 
 
 async def _stream(
     volumes: BtrfsVolumes, request: web.BaseRequest, direction: str, volume: str, name: str, base: str
 ) -> web.StreamResponse:
-    socket = web.WebSocketResponse(compress=False)
+    socket, position = web.WebSocketResponse(compress=False), _position(query_of(request).get("position", ""))
     await socket.prepare(request)
     messages: asyncio.Queue[bytes | str | None] = asyncio.Queue(4)
     reading, result = asyncio.create_task(_read(socket, messages)), ""
@@ -96,7 +113,7 @@ async def _stream(
             raise VolumeError("a transfer must begin with a key of 16 to 64 bytes")
         transfer = transfers.Transfer(volume, name, base, bytes.fromhex(key))
         if direction == "send":
-            await _send(volumes, transfer, socket)
+            await _send(volumes, transfer, position, socket)
         else:
             await volumes.receive(transfer, _chunks(messages))
     except (VolumeError, OSError) as error:
@@ -114,8 +131,10 @@ async def _stream(
     return socket
 
 
-async def _send(volumes: BtrfsVolumes, transfer: transfers.Transfer, socket: web.WebSocketResponse) -> None:
-    async with contextlib.aclosing(transfers.send(volumes.store, transfer)) as frames:
+async def _send(
+    volumes: BtrfsVolumes, transfer: transfers.Transfer, position: Position, socket: web.WebSocketResponse
+) -> None:
+    async with contextlib.aclosing(volumes.sender.send(transfer, position)) as frames:
         async for frame in frames:
             for start in range(0, len(frame), _MESSAGE_BYTES):
                 async with asyncio.timeout(_IDLE_SECONDS):
@@ -150,6 +169,12 @@ def _copy(name: str) -> str:
     if not COPY_NAME.fullmatch(name):
         raise web.HTTPBadRequest(text="the name of a copy must be at most 100 lowercase letters, digits and hyphens\n")
     return name
+
+
+def _position(text: str) -> Position:
+    if not re.fullmatch(r"([0-9]{1,19}-[0-9]{1,10})?", text):
+        raise web.HTTPBadRequest(text="the position is invalid\n")
+    return Position(*map(int, text.split("-"))) if text else Position()
 
 
 def _percent(text: str) -> int:

@@ -294,6 +294,10 @@ spec:
                       description: Earlier terms whose leases the federation is ending.
                       items: {type: string, maxLength: 253}
                     region: {type: string, maxLength: 63, description: The region that the bucket's server has asked for.}
+              currentCopies:
+                type: object
+                additionalProperties: {type: string, format: date-time}
+                description: For the warm standbys' copies of applications that write nothing, a time until which each has all writes.
               fences:
                 type: array
                 description: The fences in the member.

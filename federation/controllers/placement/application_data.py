@@ -53,6 +53,7 @@ from federation.failover.inventory.patterns import (
     replicated_claims,
 )
 from federation.failover.inventory.source import is_named
+from federation.failover.records.current_copies import current_copies
 from federation.failover.records.state import DataState, Following
 from federation.placement.dependencies import Reference
 from federation.placement.kind_rules import KindPaths, read_as
@@ -400,6 +401,7 @@ class ApplicationData:
             messages={name: report.message for name, report in reports.items()},
             max_age_seconds=policy.failover.max_backup_age_seconds,
             toleration_seconds=policy.failover.toleration_seconds,
+            current_copies=current_copies(self.clusters.get(Key("", state.cluster))),
             warm_standby=policy.failover.warm_standby,
             replicated=replicated_claims(replicated, schedule, excluded, state.found_claims) if replication else None,
             lagging=lagging,

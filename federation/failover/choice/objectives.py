@@ -10,6 +10,7 @@ from federation.failover.choice.availability import why_not_started
 from federation.failover.choice.drills import current_drills
 from federation.failover.choice.replicas import is_fully_replicated
 from federation.failover.choice.situation import Situation
+from federation.failover.records.current_copies import FROM_COPY
 from federation.failover.records.operation import Type
 from federation.failover.records.state import DataState, Measurements
 
@@ -29,7 +30,7 @@ def with_measurements(before: DataState | None, state: DataState, situation: Sit
         recovery_objective=objectives.recovery_seconds,
         delay_seconds=objectives.delay_seconds,
     )
-    measurements = _with_outage(_with_peak(measurements, before or state, state, situation.now), state, situation)
+    measurements = _with_outage(_with_peak(measurements, before or state, state, situation), state, situation)
     # Readers of the status then only have to add the time that has passed.
     (point, point_source), (seconds, source) = _recovery_point(state), _last_recovery(measurements, state)
     measurements = replace(measurements, point=point, point_source=point_source)
@@ -41,19 +42,22 @@ def _recovery_point(state: DataState) -> tuple[str, str]:
     if is_fully_replicated(state):
         return "", "a fresh replica"
     is_copy = state.standby is not None and state.standby.time == state.recovery_point
-    points = [(state.recovery_point, "the standby's copy" if is_copy else "backups")]
+    points = [(state.recovery_point, FROM_COPY if is_copy else "backups")]
     if set(state.claims) <= set(state.replicated):
         replicas = (replica for replica in state.replicas if replica.is_running)
         points += [(replica.fresh_time, "a replica that is not fresh") for replica in replicas]
     return max(points) if max(points)[0] else ("", "")
 
 
-def _with_peak(measurements: Measurements, before: DataState, state: DataState, now: dt.datetime) -> Measurements:
+def _with_peak(measurements: Measurements, before: DataState, state: DataState, situation: Situation) -> Measurements:
     """The loss is greatest just before a new backup or copy, so its current value alone would hide most misses."""
     old, new = measurements.point, _recovery_point(state)[0]
     if before.origin != state.origin or not (old and new):
         return replace(measurements, peak_seconds=0)
-    return replace(measurements, peak_seconds=_seconds(old, now)) if new > old else measurements
+    confirmed = situation.current_copies.get(before.standby.copy, "") if before.standby else ""
+    return (
+        replace(measurements, peak_seconds=_seconds(max(old, confirmed), situation.now)) if new > old else measurements
+    )
 
 
 def _with_outage(measurements: Measurements, state: DataState, situation: Situation) -> Measurements:

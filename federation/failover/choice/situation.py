@@ -167,6 +167,8 @@ class Situation:
     max_age_seconds: int | None = None
     toleration_seconds: int = 30
     warm_standby: WarmStandby | None = None
+    current_copies: Mapping[str, str] = field(default_factory=dict)
+    """By the name of a copy, a time until which it has all writes."""
     replicated: tuple[str, ...] | None = None
     """The patterns of the claims that the application replicates itself. None if its policy has no replication."""
     lagging: Mapping[str, str] = field(default_factory=dict)

@@ -18,9 +18,19 @@ def warm_cluster(state: DataState, situation: Situation) -> str:
     return next(iter(usable), "")
 
 
+def _with_time(standby: Standby, state: DataState, situation: Situation) -> Standby:
+    """The time of the last confirmation is stored only when no further one is expected."""
+    if not standby.copy:
+        return standby
+    is_routine = situation.is_whole(state) and not (situation.operations or standby.message)
+    stored = state.standby.time if state.standby is not None and state.standby.copy == standby.copy else ""
+    confirmed = "" if is_routine else situation.current_copies.get(standby.copy, "")
+    return replace(standby, time=max(standby.time, stored, confirmed))
+
+
 def next_standby(state: DataState, situation: Situation) -> Standby | None:
     """Only a copy of the current origin, in a cluster that can take the application, is a recovery point."""
-    standby = situation.checks.warm or state.standby or Standby(state.origin)
+    standby = _with_time(situation.checks.warm or state.standby or Standby(state.origin), state, situation)
     if situation.warm_standby is None:
         has_claims = standby.cluster in situation.selected or standby.cluster in situation.reachable
         return Standby(state.origin, standby.cluster, message="the policy asks for none") if has_claims else None

@@ -1,9 +1,17 @@
 """The way in which failovers, moves, standbys and checks reach a member, in push or in pull mode."""
 
+import asyncio
+from functools import partial
+
+from cluster.api.resources import NODES, PODS, SECRETS, named
+from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.errors import BackupError
+from cluster.backups.kinds import CLAIMS, DEFINITIONS, DRILLS, SCHEDULES
+from cluster.client.caching.reads import CachedReads
 from cluster.client.informer import Informer
+from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Key
+from cluster.machinery.objects import Key, name_of
 from cluster.machinery.status_errors import ApiError
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.member_clients import MemberClients, MemberError, secret_name
@@ -12,6 +20,18 @@ from federation.membership.ownership.mark import hold_of
 FAILURES = (ApiError, BackupError, MemberError, TimeoutError)
 """What work in a member raises when the member cannot be reached, or refuses."""
 READ_TIMEOUT = 30.0  # seconds
+_USER_AGENT = "hanse-federation-operations"
+_OFTEN_READ = (
+    CLAIMS,
+    named("persistentvolumes"),
+    STORAGE_CLASSES,
+    PODS,
+    NODES,
+    SECRETS,
+    SCHEDULES,
+    DRILLS,
+    DEFINITIONS,
+)
 
 
 def describe_failure(error: Exception) -> str:
@@ -19,16 +39,26 @@ def describe_failure(error: Exception) -> str:
 
 
 class Members:
-    """The caller runs the informers, and closes the clients."""
+    """The caller runs the informers, and calls `close_unused` regularly and `close` at the end."""
 
-    def __init__(self, clients: MemberClients, clusters: Informer, secrets: Informer) -> None:
-        self._clients, self._clusters, self._secrets = clients, clusters, secrets
+    def __init__(self, federation: ClientConfig, clusters: Informer, secrets: Informer) -> None:
+        self._clusters, self._secrets = clusters, secrets
+        self._direct = MemberClients(_USER_AGENT, federation)
+        self._cached = MemberClients(_USER_AGENT, federation, partial(CachedReads, kinds=_OFTEN_READ))
 
-    def client(self, name: str) -> ApiClient:
-        """Raises MemberError."""
+    def client(self, name: str, *, cached: bool = False) -> ApiClient:
+        """`cached` is for routine work, whose reads may lag as an informer does. Raises MemberError."""
         if (cluster := self._clusters.get(Key("", name))) is None:
             raise MemberError(f"cluster {name} is not a member")
-        return self._clients.member(cluster, self._secrets.get(Key(SYSTEM_NAMESPACE, secret_name(cluster)))).client
+        secret = self._secrets.get(Key(SYSTEM_NAMESPACE, secret_name(cluster)))
+        return (self._cached if cached else self._direct).member(cluster, secret).client
+
+    async def close_unused(self) -> None:
+        for clients in (self._direct, self._cached):
+            await clients.close_unused(list(map(name_of, self._clusters.list())))
+
+    async def close(self) -> None:
+        await asyncio.gather(self._direct.close(), self._cached.close())
 
     def why_read_only(self, name: str) -> str:
         if (cluster := self._clusters.get(Key("", name))) is None:

@@ -69,4 +69,4 @@ class Decisions:
         storage, state = self.standbys.storage(self.key, cluster), decider.state
         if (copy := await storage.read()) is None or (state.cluster and copy.origin != state.origin):
             return None
-        return copy, await storage.why_unusable(copy)
+        return self.standbys.current(copy, state), await storage.why_unusable(copy)

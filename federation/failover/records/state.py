@@ -193,6 +193,8 @@ class Standby(Stored, frozen=True):
     """Why the application could not start from that copy now."""
     until: str = ""
     """That copy has no later write."""
+    copy: str = ""
+    """Its name. While nothing is written, the Cluster with the data has a later time for it."""
 
 
 class Replica(Stored, frozen=True):

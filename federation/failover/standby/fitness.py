@@ -22,12 +22,18 @@ _STORAGE_CLASSES = resources.named("storageclasses.storage.k8s.io")
 
 
 async def what_standby_lacks(
-    data: ApplicationData, members: Members, cluster: str, state: DataState, situation: Situation
+    data: ApplicationData,
+    members: Members,
+    cluster: str,
+    state: DataState,
+    situation: Situation,
+    *,
+    cached: bool = False,
 ) -> Hold | None:
     """A cluster that cannot be read, as one without a tunnel, gets a warning and is tried."""
     try:
         async with asyncio.timeout(READ_TIMEOUT):
-            member = members.client(cluster)
+            member = members.client(cluster, cached=cached)
             problem = await _lacks_storage(data, member, cluster, situation)
             if cluster != state.cluster:
                 problem = problem or await _lacks_objects(data, member, cluster, state, situation)

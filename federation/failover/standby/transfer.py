@@ -10,6 +10,7 @@ from cluster.backups.copying.instant import MOVE_PREFIX, STANDBY_PREFIX, Instant
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import contents_of, was_emptied
 from cluster.backups.instant.copies import InstantCopies, Taken, common_base
+from cluster.backups.instant.exchanges import Exchanges
 from cluster.backups.kinds import MAY_BE_EMPTIED
 from cluster.backups.objects import cleaned
 from cluster.backups.standby.provision import Wanted, provide
@@ -39,6 +40,9 @@ class Transfer:
     state: DataState
     situation: Situation
     source: ApiClient
+    """It may read from a cache."""
+    uncached_source: ApiClient
+    exchanges: Exchanges
     cluster: str
     storage: StandbyStorage
     series: list[StandbyCopy]
@@ -48,7 +52,26 @@ class Transfer:
 
     @property
     def _copies(self) -> InstantCopies:
-        return InstantCopies(self.source, self.situation.key.namespace)
+        return InstantCopies(self.source, self.situation.key.namespace, self.exchanges)
+
+    async def is_needless(self, last: StandbyCopy) -> bool:
+        """Return whether a new copy and its record would equal `last`, except for their time."""
+        state, key = self.state, self.situation.key
+        if last.origin != state.origin or last.earlier or last.backup != self._backup.name:
+            return False
+        source = await self._read(self.source, _parts_of(last))
+        manifests = {name: cleaned(claim, key.namespace) for name, claim in source.intact.items()}
+        identities = {name: contents.id for name, contents in last.contents.items()}
+        if source.broken or (manifests, source.identities) != (last.claims, identities):
+            return False
+        if not all(await for_each(last.claims, lambda name: self._copies.is_unchanged(name, last.name))):
+            return False
+        pods = await pods_to_place(
+            self.source, self.situation, self.data.essential_pods(key, self.cluster), last.claims, last
+        )
+        secrets = await saved_secrets(self.source, self.data.rendered(key, self.cluster))
+        is_same = msgspec.json.encode((pods, secrets)) == msgspec.json.encode((last.pods, last.secrets))
+        return is_same and not await self.storage.leftovers(last)
 
     async def run(
         self, last: StandbyCopy | None, on_complete: Callable[[StandbyCopy], Awaitable[None]], *, may_move: bool
@@ -86,7 +109,7 @@ class Transfer:
         except BackupError as error:
             raise BackupError(f"in {self.cluster}, {error}") from error
         copy = await self._send(wanted, targets, parts)
-        if (await self._read(parts)).identities != source.identities:
+        if (await self._read(self.uncached_source, parts)).identities != source.identities:
             raise BackupError(f"the claims in {state.cluster} have changed during the copy")
         for name in (claims.keys() - copy.claims.keys()) | source.broken.keys():
             copy = copy.with_earlier(parts[name])
@@ -116,7 +139,7 @@ class Transfer:
         """Return the source's claims, if an update is possible."""
         released = [part for _, part in await self.storage.leftovers(last) if part is not None]
         parts = {name: part for part in released for name in part.claims} | _parts_of(last)
-        source = await self._read(parts)
+        source = await self._read(self.source, parts)
         if not source.intact:
             raise BackupError(
                 f"in {self.state.cluster}, {', '.join(source.broken.values()) or 'no claim has a volume'}"
@@ -126,9 +149,9 @@ class Transfer:
             raise BackupError(f"in {self.state.cluster}, {why}")
         return source
 
-    async def _read(self, parts: Mapping[str, StandbyCopy]) -> SourceClaims:
+    async def _read(self, client: ApiClient, parts: Mapping[str, StandbyCopy]) -> SourceClaims:
         state, situation = self.state, self.situation
-        inventory = await self.data.inventory(situation.key, self.source, state, situation)
+        inventory = await self.data.inventory(situation.key, client, state, situation)
         current = {name: part for name, part in parts.items() if part.origin == state.origin}
         return sort_claims(inventory, state, situation, current)
 
@@ -198,10 +221,12 @@ class Transfer:
     async def _prune_failed(
         self, wanted: Wanted, targets: Mapping[str, Object], parts: Mapping[str, StandbyCopy]
     ) -> None:
-        """Failed updates leave copies in both clusters."""
+        """Failed updates leave copies in both clusters. The next one continues with what has arrived."""
         names = {name: name_of(claim) for name, claim in targets.items()}
         kept = {part.copy_of(name) for name, part in parts.items()}
-        kept |= {common_base(wanted.copies[name], await self.storage.copies.names(names[name])) for name in names}
+        for name, target in names.items():
+            listing = await self.storage.copies.listing(target)
+            kept |= {common_base(wanted.copies[name], listing.names), listing.incomplete}
         await self._prune(names, kept)
 
     async def _prune(self, targets: Mapping[str, str], kept: Collection[str]) -> None:

@@ -6,6 +6,7 @@ or an operation begins. See federation/decisions/0041-warm-standby.md.
 """
 
 import asyncio
+import dataclasses
 import logging
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
@@ -16,19 +17,21 @@ from cluster.backups.copying.instant import MOVE_PREFIX, STANDBY_PREFIX
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import is_lost
 from cluster.backups.instant.copies import InstantCopies
+from cluster.backups.instant.exchanges import Exchanges
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.standby.scheduling import SiteReader
 from cluster.backups.standby.storage import Fitness, StandbyStorage
-from cluster.clock import monotonic
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key, Object, name_of
-from cluster.machinery.timestamps import format_time
+from cluster.machinery.timestamps import format_time, parse_time
 from federation.controllers.placement.application_data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.choice.standby import warm_cluster
 from federation.failover.members.access import FAILURES, Members, describe_failure
 from federation.failover.records.state import DataState, Standby
+from federation.failover.standby.confirmations import Confirmations
 from federation.failover.standby.leftovers import retire
 from federation.failover.standby.recovery_points import as_point, until_of
 from federation.failover.standby.source import sort_claims
@@ -44,8 +47,9 @@ _MAX_MESSAGE = 1024
 
 
 class WarmStandbys:
-    def __init__(self, data: ApplicationData, members: Members) -> None:
-        self._data, self._members = data, members
+    def __init__(self, data: ApplicationData, members: Members, confirmations: Confirmations) -> None:
+        self._data, self._members, self._confirmations = data, members, confirmations
+        self._exchanges = Exchanges()
         self._locks: dict[tuple[Key, str], asyncio.Lock] = defaultdict(asyncio.Lock)
         self._emptied: dict[Key, dict[str, int]] = defaultdict(dict)
         self._fitness: dict[Key, tuple[str, Fitness, float]] = {}
@@ -69,15 +73,21 @@ class WarmStandbys:
             if why := self._members.why_read_only(name):
                 raise BackupError(why)
 
-    async def update(self, key: Key, cluster: str, state: DataState, situation: Situation) -> float:
-        """Give the standby a new copy, and return the seconds until the next one."""
+    async def update(
+        self, key: Key, cluster: str, state: DataState, situation: Situation, *, is_routine: bool = False
+    ) -> float:
+        """Give the standby a new copy, unless a routine update finds no change. Return the seconds until the next."""
         if (settings := situation.warm_standby) is None:
             return RETRY
         began, before = monotonic(), self._data.checks_of(key).warm
         self._sites[key] = state.cluster, cluster
         try:
             async with self.lock(key, cluster):
-                await self._update(key, cluster, state, situation)
+                transfer = self._transfer(cluster, state, situation, cached=is_routine)
+                if is_routine and await self._confirm(transfer):
+                    # All such applications ask at the same time, so that each node gets one request.
+                    return settings.interval_seconds - monotonic() % settings.interval_seconds
+                await self._update(transfer)
         except FAILURES as error:
             message = _describe(error)
             if before is None or before.message != message:
@@ -86,9 +96,45 @@ class WarmStandbys:
             return RETRY + min(CLEAN_SECONDS, monotonic() - began)  # a full disk fails only after a whole transfer
         return max(0.0, began + settings.interval_seconds - monotonic())
 
-    async def _update(self, key: Key, cluster: str, state: DataState, situation: Situation) -> None:
-        storage, known = self._cached_storage(key, cluster), self._data.checks_of(key).warm
-        last = await storage.read()
+    def _transfer(self, cluster: str, state: DataState, situation: Situation, *, cached: bool) -> Transfer:
+        return Transfer(
+            data=self._data,
+            state=state,
+            situation=situation,
+            source=self._members.client(state.cluster, cached=cached),
+            uncached_source=self._members.client(state.cluster),
+            exchanges=self._exchanges,
+            cluster=cluster,
+            storage=self._storage(situation.key, cluster, cached=cached),
+            series=[],
+            emptied=self._emptied[situation.key],
+        )
+
+    async def _confirm(self, transfer: Transfer) -> bool:
+        """Return whether the standby's copy is still current and usable. Nothing is frozen or sent for that."""
+        key, cluster, time = transfer.situation.key, transfer.cluster, utc_now()
+        known, last = self._data.checks_of(key).warm, await transfer.storage.read()
+        if known is None or last is None or known.message or (known.cluster, known.copy) != (cluster, last.name):
+            return False
+        if not await transfer.is_needless(last):
+            return False
+        await self._examine(key, cluster, transfer.state, copy=last, storage=transfer.storage)
+        if self._fitness.get(key, ("", None))[1] != Fitness():
+            return False
+        self._confirmations.add(last, time)
+        return True
+
+    def current(self, copy: StandbyCopy, state: DataState) -> StandbyCopy:
+        """Return the copy with the time until which it is known to have all writes."""
+        time = self._confirmations.time_of(copy, state.cluster)
+        if state.standby is not None and state.standby.copy == copy.name:
+            time = max(time, parse_time(state.standby.time))
+        return msgspec.structs.replace(copy, time=time)
+
+    async def _update(self, transfer: Transfer) -> None:
+        key, cluster, state, storage = transfer.situation.key, transfer.cluster, transfer.state, transfer.storage
+        known, last = self._data.checks_of(key).warm, await storage.read()
+        last = last and self.current(last, state)
         recorded, series = self._series.pop(key, ("", []))
         if last is None or recorded != last.name:
             series = await storage.series() if last else []
@@ -109,34 +155,31 @@ class WarmStandbys:
             examiner.cancel()
             self._series[key] = copy.name, series
             self._report_points(key, cluster, series, copy)
-            await self._examine(key, cluster, state, copy=copy)
+            await self._examine(key, cluster, state, copy=copy, storage=storage)
 
-        transfer = Transfer(
-            data=self._data,
-            state=state,
-            situation=situation,
-            source=self._members.client(state.cluster),
-            cluster=cluster,
-            storage=storage,
-            series=series,
-            emptied=self._emptied[key],
-        )
         examiner = asyncio.create_task(keep_examining())  # a transfer can take hours
         try:
-            await transfer.run(last, on_complete, may_move=may_move)
+            await dataclasses.replace(transfer, series=series).run(last, on_complete, may_move=may_move)
         finally:
             examiner.cancel()
 
-    def _cached_storage(self, key: Key, cluster: str) -> StandbyStorage:
-        return StandbyStorage(self._members.client(cluster), *key, self._readers[cluster])
+    def _storage(self, key: Key, cluster: str, *, cached: bool = False) -> StandbyStorage:
+        client = self._members.client(cluster, cached=cached)
+        return StandbyStorage(client, *key, self._readers[cluster], self._exchanges if cached else None)
 
     async def _examine(
-        self, key: Key, cluster: str, state: DataState, message: str = "", copy: StandbyCopy | None = None
+        self,
+        key: Key,
+        cluster: str,
+        state: DataState,
+        message: str = "",
+        copy: StandbyCopy | None = None,
+        storage: StandbyStorage | None = None,
     ) -> None:
         """Report the standby's last complete copy, and whether the application could start from it now."""
         cold = Standby(state.origin, cluster, message=message)
         try:
-            storage = self._cached_storage(key, cluster)
+            storage = storage or self._storage(key, cluster)
             copy = copy or await storage.read()
             fitness = await storage.examine(copy) if copy else Fitness(exists=False)
         except BackupError as error:
@@ -155,6 +198,7 @@ class WarmStandbys:
             return self._report(key, msgspec.structs.replace(cold, message=message or fitness.obstacle))
         standby = msgspec.structs.replace(
             cold,
+            copy=copy.name,
             time=format_time(copy.time),
             contents={name: contents.id for name, contents in copy.contents.items()},
             earlier={name: format_time(time) for name, time in copy.earlier.items()},
@@ -170,8 +214,9 @@ class WarmStandbys:
             checks.points = points
 
     def _report(self, key: Key, standby: Standby) -> None:
-        self._data.checks_of(key).warm = standby
-        self._data.checked(key)
+        if (checks := self._data.checks_of(key)).warm != standby:
+            checks.warm = standby
+            self._data.checked(key)
 
     async def clean(self, key: Key, cluster: str, state: DataState, situation: Situation) -> float:
         """Remove the claims of a cluster that is not the warm standby, once nothing depends on them."""

@@ -30,6 +30,8 @@ class Job:
 
     def __init__(self, tools: Tools, key: Key, cluster: str) -> None:
         self.tools, self.data, self.key, self.cluster = tools, tools.data, key, cluster
+        self.is_routine = False
+        """It is repeated for no other reason than time, so it may read from caches."""
 
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
@@ -53,4 +55,4 @@ class Job:
     @property
     def member(self) -> ApiClient:
         """Raises MemberError."""
-        return self.tools.members.client(self.cluster)
+        return self.tools.members.client(self.cluster, cached=self.is_routine)

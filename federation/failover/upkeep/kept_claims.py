@@ -39,6 +39,7 @@ class MarkKeptClaims(Job):
     async def run(self, state: DataState, situation: Situation) -> float:
         entry = next((entry for entry in state.unmerged if entry.cluster == self.cluster), None)
         is_open, is_unused, has_dead_nodes = entry is not None and not entry.until, True, False
+        self.is_routine &= not is_open
         async with asyncio.timeout(READ_TIMEOUT):
             marked = await self._mark(state, entry.since if entry else "", is_open=is_open)
             if is_open or (state.restored and state.restored.previous_cluster == self.cluster != state.cluster):

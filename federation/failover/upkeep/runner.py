@@ -72,13 +72,16 @@ class Upkeep:
         }
 
     async def _repeat(self, job: Job) -> None:
+        job.is_routine = False
         while True:
             seconds = RETRY
             if (state := self._data.state_of(job.key)) and (situation := self._data.situation(job.key)):
                 checks = situation.checks
                 before = {field.name: copy.copy(getattr(checks, field.name)) for field in dataclasses.fields(checks)}
+                job.is_routine &= not situation.operations
                 try:
                     seconds = await job.run(state, situation)
+                    job.is_routine = not situation.operations
                 except FAILURES as error:
                     log.info("cannot check the data of %s in %s: %s", job.key, job.cluster, error)
                     seconds = READ_TIMEOUT

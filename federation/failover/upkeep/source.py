@@ -64,6 +64,9 @@ class ReadSource(Job):
         try:
             async with asyncio.timeout(READ_TIMEOUT):
                 source = await self._read(state, situation)
+                if source.lost and self.is_routine:  # this can start a failover
+                    self.is_routine = False
+                    source = await self._read(state, situation)
         except FAILURES as error:
             self._unreadable_since = self._unreadable_since or monotonic()
             source = _as_reported(state, situation, describe_failure(error))

@@ -32,7 +32,9 @@ class CheckStandby(Job):
     async def run(self, state: DataState, situation: Situation) -> float:
         if state.is_busy or (situation.source(state) is None and state.cluster in situation.reachable):
             return RETRY
-        problem = await what_standby_lacks(self.data, self.tools.members, self.cluster, state, situation)
+        problem = await what_standby_lacks(
+            self.data, self.tools.members, self.cluster, state, situation, cached=self.is_routine
+        )
         self.checks.standbys[self.cluster] = problem
         return FITNESS_SECONDS if problem is None or problem.reason in ADVISORY else 2 * RETRY
 
@@ -122,7 +124,7 @@ class UpdateStandby(Job):
         return [(warm, (state.origin, situation.warm_standby))] if is_free else []
 
     async def run(self, state: DataState, situation: Situation) -> float:
-        return await self.tools.standbys.update(self.key, self.cluster, state, situation)
+        return await self.tools.standbys.update(self.key, self.cluster, state, situation, is_routine=self.is_routine)
 
 
 class CleanStandby(Job):

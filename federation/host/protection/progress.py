@@ -13,9 +13,10 @@ from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.waiting import Wait
-from federation.api.resources import PLACEMENTS, placement_name
+from federation.api.resources import CLUSTERS, PLACEMENTS, placement_name
 from federation.errors import FederateError
 from federation.failover.inventory.patterns import is_opaque
+from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.reasons import Reason
 from federation.failover.status.lines import hold_line
 from federation.failover.status.summary import PROTECTED, data_summary
@@ -81,7 +82,8 @@ class Progress:
 
     async def _read(self) -> None:
         name = placement_name(SCHEDULES.group, SCHEDULES.kind, self._name)
-        placement = await get_or_none(self.federation.client, PLACEMENTS, name, self._name)
+        if placement := await get_or_none(self.federation.client, PLACEMENTS, name, self._name):
+            placement = with_current_copy(placement, await list_all(self.federation.client, CLUSTERS))
         self.summary = data_summary(placement, utc_now()) if placement and "data" in placement["spec"] else {}
         holds = {hold["reason"]: hold for hold in self.summary.get("holds", ()) if hold["reason"] in _TIMEOUTS}
         self._since = {reason: self._since.get(reason, monotonic()) for reason in holds}

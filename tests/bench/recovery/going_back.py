@@ -73,7 +73,7 @@ class Accident:
 
     def wait_for_copy(self) -> None:
         began = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-        wait_for(lambda: self.state()["standby"].get("time", "") > began, "the standby has a new copy")
+        wait_for(lambda: self.sites.copy_time(NAMESPACE) > began or time.sleep(1), "the standby has a new copy")
 
     def _answers(self) -> bool:
         try:

@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
+from federation.failover.records.current_copies import with_current_copy
 from tests.bench.local_cluster import HOME
 from tests.fakes.oci_images import layer_archive
 from tests.machines.conftest import BIN, Kubectl, Operator, address_of, run
@@ -87,6 +88,12 @@ class Sites:
         done = run([str(BIN / "federate"), *arguments], env=self.operator.env, timeout=1800)
         assert done.code == 0, done.out + done.err
         return done.out + done.err
+
+    def copy_time(self, namespace: str) -> str:
+        """Return the time until which the warm standby has all writes."""
+        clusters, placements = self.federation.get("clusters"), self.federation.get("placements", "-n", namespace)
+        specs = (with_current_copy(placement, clusters["items"])["spec"] for placement in placements["items"])
+        return next((spec["data"].get("standby", {}).get("time", "") for spec in specs if "data" in spec), "")
 
     def power(self, verb: str, site: Site) -> None:
         done = self.operator.provision("machines", verb, site.name, f"{site.name}-1")

@@ -117,8 +117,8 @@ class _Case:
             def wait_until_warm(site: Site, since: float) -> None:
                 def is_warm() -> bool:
                     standby = states[-1][1].get("standby") or {}
-                    has_copy = standby.get("cluster") == site.name and standby.get("time")
-                    return has_copy and _timestamp(standby["time"]) > since
+                    copied = standby.get("cluster") == site.name and self._sites.copy_time(self._namespace)
+                    return (copied and _timestamp(copied) > since) or time.sleep(1)
 
                 wait_for(is_warm, f"{site.name} has a copy")
 

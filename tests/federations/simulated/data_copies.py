@@ -48,6 +48,7 @@ class Kubelets:
     def __init__(self, storage: Storage) -> None:
         self._storage, self._copies = storage, storage.instant_copies
         self._percents: dict[tuple[str, str], int] = {}
+        self.surveys = 0
         self.transfers: list[tuple[str, str, int]] = []
         """The receiving node, the base and the bytes of files of each completed one."""
 
@@ -56,6 +57,12 @@ class Kubelets:
             case "PUT", ["copies", name]:
                 files = {volume: self._take(volume, name) for volume in params["volumes"].split(",")}
                 return {"time": format_micro_time(utc_now()), "files": files}
+            case "GET", ["survey"]:
+                self.surveys += 1
+                asked = [entry.split("/") for entry in params["copies"].split(",")]
+                present = [(volume, name) for volume, name in asked if name in self._copies[volume]]
+                same = [each for each in present if self._get(*each)[1] == read_files(self._storage.volume(each[0]))]
+                return {"present": list(map("/".join, present)), "unchanged": list(map("/".join, same))}
             case "GET", ["volumes", volume, "copies"]:
                 listed = self._copies[volume].items()
                 entries = [(name, time, self._percents.get((volume, name), 0)) for name, (time, _) in listed]
@@ -99,7 +106,7 @@ class Kubelets:
         for name, data in files.items():
             (folder / name).write_bytes(data)
 
-    async def download(self, client: ApiClient, path: str, base: str, key: bytes) -> AsyncIterator[bytes]:
+    async def download(self, client: ApiClient, path: str, base: str, key: bytes, position="") -> AsyncIterator[bytes]:
         _, (_, volume, _, name, _) = await self._reach(client, path)
         (time, files), old = self._get(volume, name), self._get(volume, base)[1] if base else {}
         kept = {
@@ -137,7 +144,7 @@ class Kubelets:
 def simulated_kubelets(storage: Storage) -> Iterator[Kubelets]:
     kubelets = Kubelets(storage)
 
-    async def request(copies: InstantCopies, method: str, path: str, kind: type, **params: str):
+    async def request(copies: InstantCopies, method: str, path: str, kind: type, /, **params: str):
         try:
             response = await kubelets.request(copies._client, method, path, params)
         except ServiceUnavailable as error:

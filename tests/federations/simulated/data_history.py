@@ -8,7 +8,7 @@ import asyncio
 import base64
 import contextlib
 import random
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +22,7 @@ from cluster.machinery.objects import Object, copy_object
 from federation.api.refs import Ref, placement_key
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES, placement_name
 from federation.controllers.placement.effective_policy import REBALANCE
+from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.requests import DATA_IN
 from federation.failover.status.summary import data_summary
 from federation.membership.join import join
@@ -87,6 +88,7 @@ class DataHistory:
         self.agent = contextlib.AsyncExitStack()
         """Closing it stops the agent of `north`."""
         self.schedule = NAME
+        self.clusters: Callable[[], Iterable[Object]] = tuple
         self.kubelets: Kubelets | None = None
         self.manifests: list[tuple[Resource, Object]] = []
         self._story: list[str] = []
@@ -95,7 +97,7 @@ class DataHistory:
     def status(self) -> Object:
         """Return what `federate status` shows, or nothing."""
         placement = {"spec": {"data": self.data, "template": {"namespace": NAMESPACE, "name": NAME}}}
-        return data_summary(placement, utc_now()) if self.data else {}
+        return data_summary(with_current_copy(placement, self.clusters()), utc_now()) if self.data else {}
 
     def tell(self, text: str) -> None:
         self._story.append(f"{asyncio.get_running_loop().time():7.1f} {text}")
@@ -137,6 +139,9 @@ class DataHistory:
         placements = Informer(self.stack.api, PLACEMENTS, field_selector=f"metadata.name={name}", last_backoff=0.5)
         placements.add_handler(self._placement_changed, lambda _, new: self._placement_changed(new))
         await self.watching.enter_async_context(background(placements.run()))
+        clusters = Informer(self.stack.api, CLUSTERS, last_backoff=0.5)
+        self.clusters = clusters.list
+        await self.watching.enter_async_context(background(clusters.run()))
 
     def _placement_changed(self, placement: Object) -> None:
         before, self.data = self.data, placement["spec"].get("data") or {}

@@ -9,6 +9,7 @@ from cluster.backups.kinds import SCHEDULES
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key
 from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
+from federation.failover.records.current_copies import with_current_copy
 from federation.failover.status.summary import data_summary
 from federation.host.data import operate
 from federation.host.fleet import Fleet
@@ -27,7 +28,8 @@ class Application:
         self.east, self.west, self.north = (history.sites.get(name) for name in ("east", "west", "north"))
 
     async def status(self):
-        return data_summary(await self.api.get(PLACEMENTS, HOME.name, namespace=NAMESPACE), utc_now())
+        placement = await self.api.get(PLACEMENTS, HOME.name, namespace=NAMESPACE)
+        return data_summary(with_current_copy(placement, self.history.clusters()), utc_now())
 
     async def until(self, condition, seconds=240):
         for _ in range(seconds):

@@ -147,6 +147,8 @@ class Site:
         self.publishes_pool = False
         self.writes_every_claim = False
         """Otherwise only CLAIM gets numbers."""
+        self.is_idle = False
+        """Its Pods write nothing."""
         self.started: list[Object] = []
         """A Pod of the application for each time that its process has started."""
         self.answers: Callable[[], bool] = lambda: self.has_database
@@ -221,7 +223,7 @@ class Site:
                 continue
             if process.primary not in ("", self.name):
                 self._replicate(process, self.peers[process.primary])
-            else:
+            elif not self.is_idle:
                 self._write(process)
         if self.has_api:
             self.nodes.reconcile()

@@ -45,8 +45,10 @@ from cluster.apiserver.webhooks.metrics import WebhookMetrics
 from cluster.apiserver.webhooks.service_resolver import ServiceResolver
 from cluster.apiserver.worker_processes.metrics_sum import MetricsSum
 from cluster.client import metrics
+from cluster.client.caching.reads import CachedReads
 from cluster.client.delegated_auth import Access, Caller, DelegatedAuth, caller_of_certificate
 from cluster.client.events import Correlator
+from cluster.client.kubeconfig import ClientConfig
 from cluster.controller_manager.garbage_collection.garbage_collector import GarbageCollector
 from cluster.controller_manager.garbage_collection.owner_graph import OwnerRef
 from cluster.dns import access, forwarding
@@ -657,6 +659,23 @@ def _dns_clients(patch):
 def _dns_client_networks(_):
     limit = RateLimit(1, Clock())
     return Workload(lambda name: limit.admits(_address(name)))
+
+
+@fills("cached_reads")
+def _cached_reads(patch):
+    server, client = SimpleNamespace(node="a"), CachedReads(ClientConfig(servers=("http://127.0.0.1",)), [PODS])
+
+    async def request(_method, path, **_):
+        return orjson.dumps(pod(path, nodeName=server.node))
+
+    def change():
+        server.node = "b"
+        for subject, _ in client._responses.entries():
+            client._forget(*subject)
+
+    patch.setattr(client, "request", request)
+    patch.setattr(client, "_follow", lambda _: True)
+    return Workload(lambda name: client.get(PODS, str(number_of(name)), namespace="shop"), change)
 
 
 @fills("supported_fields")

@@ -20,7 +20,7 @@ class Budget:
         self._size, self._base = size, base
         self._bound: int | None = None
         self._store, self._volume, self._room, self._limit = store, volume, room, limit
-        self._in_copies = self._spent = self._synced = 0
+        self._in_copies = self._spent = self._synced = self._resumed = 0
         self._is_measured = False
 
     @property
@@ -28,14 +28,17 @@ class Budget:
         """At least what the volume's received copies hold, with the new one."""
         return self._in_copies + self._spent
 
-    async def begin(self) -> None:
+    async def begin(self, with_checkpoint: int) -> None:
+        """`with_checkpoint` is what the copies held with the part of the stream that has already arrived."""
         copies = await asyncio.to_thread(self._store.copies, self._volume)
-        self._in_copies = next((each.received_bytes for each in reversed(copies) if each.received_bytes), 0)
+        received = next((each.received_bytes for each in reversed(copies) if each.received_bytes), 0)
+        self._in_copies, self._resumed = received, max(0, with_checkpoint - received)
+        self._spent = self._synced = self._resumed
         self._bound = await asyncio.to_thread(expendable.bound_of, self._store, self._volume, self._size)
 
     async def grant(self, spent: int) -> None:
         """Raise VolumeError unless a receiver that has written `spent` bytes may continue."""
-        self._spent = spent
+        self._spent = spent = self._resumed + spent
         if self._bound is not None and self.used > self._bound:
             await asyncio.to_thread(self._trim, self._bound)
         if self.used > self._limit and not self._is_measured:  # later streams replace what earlier ones wrote

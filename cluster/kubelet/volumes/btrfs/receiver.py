@@ -1,12 +1,13 @@
 """
-Apply an untrusted Btrfs send stream from standard input: `python receiver.py TARGET [BASE]`.
+Apply an untrusted Btrfs send stream from standard input: `python receiver.py TARGET [BASE [PROGRESS...]]`.
 
 `btrfs receive` lets a stream name any subvolume of the file system as its source, and is not meant for untrusted
 streams. This program can read only BASE and TARGET, and write only TARGET: it follows no link, accepts no `..`, opens
 only regular files, and has TARGET as its root directory. It imports only the standard library, to start quickly.
 
 A few bytes of a stream can write any amount. So it counts what it writes, and regularly sends that number to its
-standard output, a socket. It continues when the kubelet has measured the free space and answered.
+standard output, a socket. It continues when the kubelet has measured the free space and answered. The number
+is followed by its progress, with which another receiver can continue on a snapshot of TARGET from that moment.
 
 Source: fs/btrfs/send.h, version 1. The envelope has authenticated the stream, so its checksums are not verified.
 """
@@ -19,6 +20,7 @@ import os
 import stat
 import struct
 import sys
+import zlib
 from collections.abc import Callable, Iterator
 from typing import BinaryIO
 
@@ -43,15 +45,18 @@ CREDIT = 8 * 2**20
 """What the receiver may write between two answers."""
 _CREDIT_COMMANDS = 1024
 """A small change can also copy a block of metadata that the base shares."""
-SPENT = struct.Struct("<Q")
+REQUEST_BYTES = 512
+INCOMPLETE = 75
+"""The exit code if the stream has ended early. TARGET is then as it was at the last request."""
 
 Attributes = dict[int, bytes]
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class _Budget:
-    def __init__(self) -> None:
+    def __init__(self, progress: Callable[[], tuple[int, ...]]) -> None:
         self._spent = self._granted = self._commands = 0
+        self._progress = progress
 
     def spend(self, size: int) -> None:
         """Call it before writing."""
@@ -60,29 +65,49 @@ class _Budget:
             self.ask()
 
     def ask(self) -> None:
-        os.write(1, SPENT.pack(self._spent))
+        os.write(1, " ".join(map(str, (self._spent, *self._progress()))).encode())
         if not os.read(1, 1):
             raise OSError(errno.ENOSPC, "the kubelet has granted no more space")
         self._granted, self._commands = self._spent + CREDIT, 0
 
 
-def _commands(stream: BinaryIO) -> Iterator[tuple[int, Attributes]]:
-    if stream.read(len(_MAGIC)) != _MAGIC:
-        raise ValueError("it is not a Btrfs stream of version 1")
-    while True:
-        length, command = _COMMAND.unpack(stream.read(_COMMAND.size))
-        if length > _MAX_COMMAND_BYTES or len(body := stream.read(length)) < length:
-            raise ValueError("a command is too long or incomplete")
-        if command == _END:
-            if stream.read(1):
-                raise ValueError("it continues after its end")
-            return
-        attributes, start = {}, 0
-        while start < length:
-            kind, size = _ATTRIBUTE.unpack_from(body, start)
-            start += _ATTRIBUTE.size + size
-            attributes[kind] = body[start - size : start]
-        yield command, attributes
+class _Commands:
+    def __init__(self) -> None:
+        self.offset = self.checksum = 0
+        """The length and the CRC-32 of the stream before the command that is being applied."""
+
+    def read(self, stream: BinaryIO) -> Iterator[tuple[int, Attributes]]:
+        """Raises EOFError if the stream ends early."""
+        if not self.offset:
+            if _exactly(stream, len(_MAGIC)) != _MAGIC:
+                raise ValueError("it is not a Btrfs stream of version 1")
+            self._pass(_MAGIC)
+        while True:
+            length, command = _COMMAND.unpack(head := _exactly(stream, _COMMAND.size))
+            if length > _MAX_COMMAND_BYTES:
+                raise ValueError("a command is too long")
+            body = _exactly(stream, length)
+            if command == _END:
+                if stream.read(1):
+                    raise ValueError("it continues after its end")
+                return
+            attributes, start = {}, 0
+            while start < length:
+                kind, size = _ATTRIBUTE.unpack_from(body, start)
+                start += _ATTRIBUTE.size + size
+                attributes[kind] = body[start - size : start]
+            yield command, attributes
+            self._pass(head)
+            self._pass(body)
+
+    def _pass(self, data: bytes) -> None:
+        self.offset, self.checksum = self.offset + len(data), zlib.crc32(data, self.checksum)
+
+
+def _exactly(stream: BinaryIO, size: int) -> bytes:
+    if len(data := stream.read(size)) < size:
+        raise EOFError
+    return data
 
 
 def _number(data: bytes) -> int:
@@ -164,7 +189,7 @@ def _remove_xattr(name: bytes, attributes: Attributes) -> None:
 class _Receiver:
     def __init__(self, target: int, base: int | None) -> None:
         self._target, self._base = target, base
-        self._uuid, self._budget = b"", _Budget()
+        self._uuid, self._budget, self._commands = 0, _Budget(self._progress), _Commands()
         self._new_inode = 0
         """The file that the stream has created last."""
         self._root_times = (root := os.fstat(target)).st_atime_ns, root.st_mtime_ns
@@ -191,12 +216,29 @@ class _Receiver:
         }
         """The commands that get a name in the working directory."""
 
+    def _progress(self) -> tuple[int, ...]:
+        """The command that has begun is applied again. Only writes and clones ask for space after a change."""
+        position = self._commands.offset, self._commands.checksum
+        return *position, self._uuid, self._new_inode, self._hole_end, *self._root_times
+
+    def resume(self, offset: int, checksum: int, *state: int) -> None:
+        self._commands.offset, self._commands.checksum = offset, checksum
+        self._uuid, self._new_inode, self._hole_end, accessed, modified = state
+        self._root_times = accessed, modified
+
     def apply(self, stream: BinaryIO) -> None:
-        commands = _commands(stream)
-        first, attributes = next(commands)
-        if first != (_SUBVOLUME if self._base is None else _SNAPSHOT):
-            raise ValueError("it has another base")
-        self._uuid = attributes[_UUID]
+        try:
+            self._apply(self._commands.read(stream))
+        except EOFError:
+            self._budget.ask()
+            raise
+
+    def _apply(self, commands: Iterator[tuple[int, Attributes]]) -> None:
+        if not self._commands.offset:
+            first, attributes = next(commands)
+            if first != (_SUBVOLUME if self._base is None else _SNAPSHOT):
+                raise ValueError("it has another base")
+            self._uuid = _number(attributes[_UUID][:16])
         for command, attributes in commands:
             if command == _WRITE:
                 self._write(self._file(attributes[_PATH]), attributes[_DATA], _number(attributes[_OFFSET]))
@@ -264,7 +306,7 @@ class _Receiver:
             os.link(existing, name, src_dir_fd=parent, follow_symlinks=False)
 
     def _clone(self, attributes: Attributes) -> None:
-        root = self._target if attributes[_CLONE_UUID] == self._uuid or self._base is None else self._base
+        root = self._target if _number(attributes[_CLONE_UUID]) == self._uuid or self._base is None else self._base
         start, length, offset = (_number(attributes[key]) for key in (_CLONE_OFFSET, _CLONE_LENGTH, _OFFSET))
         target, source = self._file(attributes[_PATH]), _open_file(root, attributes[_CLONE_PATH], os.O_RDONLY)
         try:
@@ -287,14 +329,19 @@ class _Receiver:
                 self._write(target, os.pread(source, min(_COPY_BYTES, length - done), start + done), offset + done)
 
 
-def main(target: str, base: str = "") -> str | None:
+def main(target: str, base: str = "", *progress: str) -> str | int | None:
     """Return the error, if any."""
     receiver = _Receiver(os.open(target, _DIRECTORY), os.open(base, _DIRECTORY) if base else None)
+    if progress:
+        receiver.resume(*map(int, progress))
     os.chdir(target)
     os.chroot(".")
     try:
         with open(0, "rb", buffering=_COPY_BYTES) as stream:
             receiver.apply(stream)
+    except EOFError:
+        sys.stderr.write("the stream is invalid: a command is incomplete")
+        return INCOMPLETE
     except OSError as error:
         return f"cannot apply the stream: {error}"
     except (ValueError, KeyError, OverflowError, StopIteration, struct.error) as error:

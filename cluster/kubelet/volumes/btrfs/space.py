@@ -10,7 +10,7 @@ from pathlib import Path
 
 from cluster.api.storage.volume_problems import Reason, VolumeProblem
 from cluster.clock import monotonic
-from cluster.kubelet.volumes.btrfs import chunks, sizing, trees
+from cluster.kubelet.volumes.btrfs import checkpoints, chunks, sizing, trees
 from cluster.kubelet.volumes.btrfs.limits import Limits
 from cluster.kubelet.volumes.btrfs.store import Store
 from cluster.kubelet.volumes.local_usage import LocalUsage, in_units
@@ -173,6 +173,8 @@ class Space:
             used = size if name.startswith("snap-") else self.limits.used(name)
             excess += max(used - size, 0)
             if name in volumes and not used:  # the files of a standby are in its copies
-                used = max([self.streamed.get(name, 0), *(copy.received_bytes for copy in self._store.copies(name))])
+                saved = checkpoints.read(self._store, name)
+                copies = (*self._store.copies(name), *([saved.copy] if saved else ()))
+                used = max([self.streamed.get(name, 0), *(copy.received_bytes for copy in copies)])
             promised += max(size - used, 0) if name != own else 0
         return sizing.Demand(sum(reserved.values()), promised, excess)

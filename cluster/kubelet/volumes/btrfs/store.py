@@ -4,6 +4,7 @@ The subvolumes of this node's volumes, and their instant copies. Blocking. Metho
     volumes/NAME/current/files          what Pods mount
     volumes/NAME/current/fitted         exists once the files have fitted the claim, whose size is then enforced
     volumes/NAME/copies/COPY/files      a read-only copy, with its record beside it
+    volumes/NAME/checkpoint/files       what has arrived of a copy, see checkpoints.py
     work/RANDOM                         what is being prepared, or has been deleted
 
 Everything is prepared in `work`, and takes its place with one rename. So a kill at any step leaves only garbage there.
@@ -16,7 +17,7 @@ import logging
 import re
 import secrets
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Annotated
 
@@ -103,6 +104,30 @@ class Store:
         if not COPY_NAME.fullmatch(name) or not path.is_dir():
             raise Missing(f"volume {volume} has no copy {name}")
         return path
+
+    def has_files(self, volume: str, name: str) -> bool:
+        return (self._volumes / volume / "copies" / name / FILES).is_dir()
+
+    def checkpoint(self, volume: str) -> Path:
+        return self._volume(volume) / "checkpoint"
+
+    def replace_checkpoint(self, volume: str, work: Path | None) -> None:
+        with self._lock:
+            self._discard(path := self.checkpoint(volume))
+            if work is not None:
+                work.rename(path)
+
+    def unchanged(self, copies: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
+        """Return the volumes that have not been written since their copy, also not in memory or through a mapping."""
+
+        def is_equal(copy: tuple[str, str]) -> bool:
+            with contextlib.suppress(Missing, FileNotFoundError):
+                return subvolumes.equals(self.copy_files(*copy), self.files(copy[0]))
+            return False
+
+        if equal := list(filter(is_equal, copies)):
+            subvolumes.flush(self.pool.path)
+        return list(filter(is_equal, equal))
 
     def record(self, volume: str, name: str) -> Record:
         return _read(self.copy_files(volume, name).parent)
@@ -215,6 +240,7 @@ class Store:
             with self._lock:
                 subvolumes.exchange(work, files.parent)
         self.make_expendable(volume, name, 0)
+        self.replace_checkpoint(volume, None)
         for copy in self.copies(volume):
             if copy.space_percent:
                 self.drop(volume, copy.name)

@@ -17,6 +17,8 @@ _MAGIC = 0x9123683E
 _SYNC, _CREATE, _DESTROY, _LOOK_UP = 0x9408, 0x5000940E, 0x5000940F, 0xD0009412
 _SNAPSHOT, _SET_FLAGS, _SEND, _CHILDREN = 0x50009417, 0x4008941A, 0x40489426, 0xD000943D
 _START_COMMIT, _WAIT_FOR_COMMIT = 0x80089418, 0x40089416
+_INFO, _INFO_FIELDS = 0x81F8943C, struct.Struct("=280xQ8x16s16s24xQ144x")
+"""The last transaction that changed a subvolume, its UUID, that of its source, and the transaction that created it."""
 _READ_ONLY = 2
 _NAMED, _SNAPSHOT_ARGUMENTS = struct.Struct("=q4088s"), struct.Struct("=qQQ32x4040s")
 _LOOK_UP_ARGUMENTS, _SEND_ARGUMENTS = struct.Struct("=QQ4080x"), struct.Struct("=qQQQQ32x")
@@ -85,6 +87,24 @@ def sync(path: Path) -> None:
     """Write everything in the file system to disk, and begin to free the space of deleted subvolumes."""
     with opened_directory(path) as files:
         fcntl.ioctl(files, _SYNC)
+
+
+def flush(path: Path) -> None:
+    """Write all modified pages of the file system, including mapped ones, and commit them."""
+    with opened_directory(path) as files:
+        _check(_libc.syncfs(files), path)
+
+
+def equals(copy: Path, source: Path) -> bool:
+    """Return whether `copy` is a snapshot of `source`, and no later transaction has changed that."""
+
+    def info(path: Path) -> tuple[int, bytes, bytes, int]:
+        with opened_directory(path) as files:
+            fcntl.ioctl(files, _INFO, result := bytearray(_INFO_FIELDS.size))
+        return _INFO_FIELDS.unpack(result)
+
+    (_, _, origin, taken), (changed, identity, _, _) = info(copy), info(source)
+    return origin == identity and changed <= taken
 
 
 def commit(path: Path) -> None:

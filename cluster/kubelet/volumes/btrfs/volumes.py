@@ -9,9 +9,10 @@ from pathlib import Path
 from typing import TypeVar
 
 from cluster.clock import monotonic
-from cluster.kubelet.volumes.btrfs import expendable, sizing, subvolumes, transfers
+from cluster.kubelet.volumes.btrfs import checkpoints, expendable, sizing, subvolumes, transfers
 from cluster.kubelet.volumes.btrfs.pool import Pool
 from cluster.kubelet.volumes.btrfs.scrubbing import Scrubbing
+from cluster.kubelet.volumes.btrfs.sending import Sender
 from cluster.kubelet.volumes.btrfs.space import Space
 from cluster.kubelet.volumes.btrfs.store import Store
 from cluster.kubelet.volumes.btrfs.taking import Freezers, Snapshots
@@ -47,6 +48,9 @@ class BtrfsVolumes:
         self.space = Space(self.store, usage, is_used, available)
         self.snapshots = Snapshots(self.store, freezers)
         self.scrubbing = Scrubbing(self.store)
+        self.sender = Sender(self.store)
+        self._receiving: dict[asyncio.Event, transfers.Transfer] = {}
+        """By an event that is set when it has ended."""
         self._give_way_at = 0.0
         self.changed = asyncio.Event()
         """Set it when there is garbage."""
@@ -82,11 +86,28 @@ class BtrfsVolumes:
             return await self._locked(partial(measure_room, written))
 
         size = await asyncio.to_thread(self._usage.size, volume)
+        self._receiving[ended := asyncio.Event()] = transfer
         try:
             await transfers.receive(self.store, transfer, chunks, room, sizing.MAX_GROWTH * size + _SLACK, size)
         finally:
+            del self._receiving[ended]
+            ended.set()
             self.space.streamed.pop(volume, None)
             self.changed.set()
+
+    def incomplete(self, volume: str) -> str:
+        """Return the name of a copy of which the volume has received a part. Blocking."""
+        running = (transfer.name for transfer in list(self._receiving.values()) if transfer.volume == volume)
+        return next(running, "") or (saved.copy.name if (saved := checkpoints.read(self.store, volume)) else "")
+
+    async def interrupt(self, volume: str, name: str) -> checkpoints.Checkpoint | None:
+        """Stop receiving the copy, and return what has arrived."""
+        for ended, transfer in list(self._receiving.items()):
+            if (transfer.volume, transfer.name) == (volume, name) and volume in self.space.streamed:
+                transfer.stop.set()
+                await ended.wait()
+        saved = await asyncio.to_thread(checkpoints.read, self.store, volume)
+        return saved if saved is not None and saved.copy.name == name else None
 
     async def _keep_space(self) -> None:
         while True:
@@ -104,6 +125,7 @@ class BtrfsVolumes:
         """Return whether the node has Btrfs volumes."""
         if not await asyncio.to_thread(self.store.pool.open):
             return False
+        self.sender.close_abandoned()
         await asyncio.to_thread(self._settle)
         if await self._locked(self._fit) and (began := monotonic()) >= self._give_way_at:
             await asyncio.to_thread(self._give_way)
@@ -123,6 +145,8 @@ class BtrfsVolumes:
 
     def _give_way(self) -> None:
         if not expendable.give_up_some(self.store) and self.space.is_short():
+            for volume in self.store.volumes():
+                self.store.replace_checkpoint(volume, None)
             self.space.give_way()
         self.store.sweep()
 

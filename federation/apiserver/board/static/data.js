@@ -85,8 +85,23 @@ function needsPerson(hold) {
   return !(hold.until || BRIEF.includes(hold.reason) || (hold.reason === "NotFenced" && !hold.command));
 }
 
-/** Summarize `spec.data` of a BackupSchedule's Placement at the time `now`. */
-export function dataNow(data, now) {
+/** While an application writes nothing, its cluster has the time until which the standby's copy is current. */
+function withCurrentCopy(data, source) {
+  const { standby, measurements } = data;
+  const time = source?.currentCopies[standby?.copy];
+  if (!time || time <= standby.time) return data;
+  const isLater = measurements?.point && measurements.point < time && !standby.obstacle;
+  return {
+    ...data,
+    standby: { ...standby, time },
+    places: data.places?.map((place) => (place.source === "Copy" && place.time === standby.time ? { ...place, time } : place)),
+    measurements: isLater ? { ...measurements, point: time, pointSource: "the standby's copy" } : measurements,
+  };
+}
+
+/** Summarize `spec.data` of a BackupSchedule's Placement at the time `now`. `source` is the cluster with the data. */
+export function dataNow(stored, now, source) {
+  const data = withCurrentCopy(stored, source);
   const holds = holdsNow(data, now);
   const [main, ...others] = holds;
   const verdict = data.operation || !data.cluster ? (holds.some(needsPerson) ? "Blocked" : "Recovering") : main ? "AtRisk" : "Protected";

@@ -73,7 +73,7 @@ export class ObjectList extends Filtered {
   /** Return the summary of the data that an object follows, or null. */
   dataOf(placement) {
     const schedule = this.schedules.get(`${placement.namespace}/${placement.schedule}`);
-    return schedule ? dataNow(schedule.data, Date.now()) : null;
+    return schedule ? dataNow(schedule.data, Date.now(), this.app.clusters.all.get(schedule.data.cluster)) : null;
   }
 
   keys() {

@@ -26,6 +26,7 @@ export function clusterRecord(object) {
     phase,
     health: isolated ? "Isolated" : phase,
     isolated,
+    currentCopies: status.currentCopies ?? {},
     why: text(ready.message),
     since: text(ready.lastTransitionTime),
     version: text(status.kubernetesVersion),

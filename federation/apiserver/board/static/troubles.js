@@ -13,7 +13,7 @@ const RANK = { cut: 0, bad: 1, warn: 2 };
  */
 export function troubles(clusters, notable, schedules, names, now) {
   const problems = [...clusters.flatMap((cluster) => ofCluster(cluster, notable, names, schedules)), ...notable.flatMap((placement) => ofObject(placement, now))];
-  problems.push(...schedules.flatMap((schedule) => ofData(schedule, now)));
+  problems.push(...schedules.flatMap((schedule) => ofData(schedule, now, clusters)));
   return problems.sort((a, b) => RANK[a.tone] - RANK[b.tone] || (a.type < b.type ? -1 : a.type > b.type ? 1 : 0) || (a.time < b.time ? -1 : 1));
 }
 
@@ -57,8 +57,8 @@ function failoverSummary(name, notable, names) {
   return said.join(" ");
 }
 
-function ofData(schedule, now) {
-  const data = dataNow(schedule.data, now);
+function ofData(schedule, now, clusters) {
+  const data = dataNow(schedule.data, now, clusters.find((cluster) => cluster.name === schedule.data.cluster));
   const called = `${schedule.namespace}/${schedule.name}`;
   if (data.down) {
     const did = data.why === data.down ? "" : data.why;

@@ -1,6 +1,8 @@
 """A warm standby of an application with several claims, in clusters with several nodes."""
 
+import asyncio
 import base64
+import datetime as dt
 from unittest import mock
 
 import pytest
@@ -13,11 +15,14 @@ from cluster.backups.standby import provision
 from cluster.backups.standby.record import STANDBY, decode_copy
 from cluster.backups.standby.storage import clone_copy
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import labels_of, name_of
+from cluster.machinery.timestamps import format_time
+from federation.api.resources import PLACEMENTS
 from federation.failover.standby import updates
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import database, protected, stateful_set
-from tests.federations.simulated.data_scenarios import scenario
+from tests.federations.simulated.data_scenarios import HOME, scenario
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE, numbers_in
 from tests.long_runs import long_run
 
@@ -70,6 +75,33 @@ async def replace_claim(app, name):
     app.east.nodes.delete(CLAIMS, app.east.claim(name))
     app.east.nodes.delete(PODS, app.east.member.get(PODS, name.removeprefix("data-"), NAMESPACE))
     await app.until(lambda _: name in app.east.claims() and app.east.claim(name)["metadata"]["uid"] != uid)
+
+
+@warm(stateful_set("db"), stateful_set("cache"), schedule="@every 24h")
+async def test_an_idle_application_is_not_copied_and_its_copy_stays_current(app, before):
+    async def idle():
+        app.east.is_idle = True
+        await asyncio.sleep(60)
+        stored, sent = await app.api.get(PLACEMENTS, HOME.name, namespace=NAMESPACE), len(kubelets.transfers)
+        surveys = kubelets.surveys
+        for _ in range(120):
+            status = await app.until(bool)
+            assert (status["state"], status["standby"]["ageSeconds"] <= 7) == ("Protected", True), status
+        assert stored == await app.api.get(PLACEMENTS, HOME.name, namespace=NAMESPACE)
+        assert len(kubelets.transfers) == sent
+        assert kubelets.surveys - surveys <= 25 * 4  # once for each node
+
+    kubelets = app.history.kubelets
+    await idle()
+    app.east.is_idle = False
+    await asyncio.sleep(1.5)
+    await idle()
+    assert app.west.copies()[-1] == app.east.volume
+
+    cut = format_time(utc_now() - dt.timedelta(seconds=7))
+    await app.history.lose_power()
+    status = await app.runs_in(app.west, before)
+    assert status["lastRestore"]["lostSince"] == status["lastRestore"]["copyTime"] >= cut
 
 
 @warm(stateful_set("db"), database("cache", apart=["db"]))

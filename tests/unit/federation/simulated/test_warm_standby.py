@@ -9,7 +9,7 @@ import pytest
 
 from cluster.api.resources import SECRETS
 from cluster.backups.history.contents import contents_of
-from cluster.backups.instant.copies import Unavailable
+from cluster.backups.instant.copies import Listing, Unavailable
 from cluster.backups.instant.relay import Relay
 from cluster.backups.kinds import SCHEDULES
 from cluster.backups.standby.record import StandbyCopy, decode_copy
@@ -258,13 +258,17 @@ async def test_all_claims_share_the_bandwidth():
     async def names(_claim):
         return []
 
-    async def send(*_, key):
+    async def listing(_claim):
+        return Listing([])
+
+    async def send(*_, key, position):
         yield bytes(50_000)
 
     async def receive(*arguments, key):
         received.extend([len(chunk) async for chunk in arguments[-1]])
 
-    received, copies, began = [], SimpleNamespace(names=names, send=send, receive=receive), monotonic()
+    copies = SimpleNamespace(names=names, listing=listing, send=send, receive=receive)
+    received, began = [], monotonic()
     relay = Relay(copies, copies, 10_000)
     await asyncio.gather(relay.send("a", "a", "copy"), relay.send("b", "b", "copy"))
     assert (sum(received), max(received), round(monotonic() - began)) == (100_000, 1000, 10)  # in virtual time
