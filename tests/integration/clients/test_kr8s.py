@@ -50,8 +50,9 @@ async def test_create_scale_and_label_deployment(api: Any, namespace: str) -> No
     async with asyncio.timeout(TIMEOUT):
         while await obj.exists():
             for pod in await pods():  # there is no kubelet to terminate them
-                with contextlib.suppress(kr8s.NotFoundError):
-                    await pod.delete(grace_period=0)
+                if pod.metadata.get("deletionTimestamp"):  # the ReplicaSet would still replace any other
+                    with contextlib.suppress(kr8s.NotFoundError):
+                        await pod.delete(grace_period=0)
             await asyncio.sleep(0.1)
     assert await pods() == []
 
