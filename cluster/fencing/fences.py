@@ -10,6 +10,7 @@ from fnmatch import fnmatchcase
 
 import msgspec
 
+from cluster.fencing.timers import Timers, timers_of
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Key, Object, annotations_of, labels_of
 from cluster.machinery.status_errors import BadRequest
@@ -21,11 +22,8 @@ ENFORCED = "hanse.io/fences"
 """Node annotation: for each term that the kubelet enforces, why it cannot renew in the bucket, or an empty string."""
 ANSWERS = "hanse.io/fence-answers"
 """Node annotation: for each term, the challenge since which the node has renewed its lease. Hanse 0.3.0 has none."""
-LEASE_SECONDS = 30.0
-"""How long a confirmation lets a node run the Pods."""
-RENEW_SECONDS = 3.0
-MARGIN_SECONDS = 10.0
-"""How much longer the federation waits, for the containers to end and for clocks that run at different rates."""
+SHORT_LEASES = "hanse.io/short-leases"
+"""Node annotation that is "true" if the kubelet enforces short leases. Hanse 0.3.0 gives each term a standard one."""
 _KEY = "fences"
 
 
@@ -69,9 +67,12 @@ class Fence(msgspec.Struct, frozen=True, rename="camel", kw_only=True):
     def key(self) -> Key:
         return Key(self.namespace, self.name)
 
+    @property
+    def timers(self) -> Timers:
+        return timers_of(self.term)
+
     def covers(self, pod: Object) -> bool:
-        labels = labels_of(pod)
-        if pod["metadata"].get("namespace") != self.namespace or self.exempt_label in labels:
+        if pod["metadata"].get("namespace") != self.namespace or self.exempt_label in (labels := labels_of(pod)):
             return False
         volumes = (volume.get("persistentVolumeClaim") for volume in pod["spec"].get("volumes") or ())
         mounts_claim = any(fnmatchcase(claim["claimName"], name) for claim in volumes if claim for name in self.claims)
@@ -86,7 +87,7 @@ def fences_in(config_map: Object | None) -> dict[Key, Fence]:
     """Raises ValueError if the ConfigMap is damaged."""
     try:
         fences = msgspec.json.decode(((config_map or {}).get("data") or {}).get(_KEY, "[]"), type=list[Fence])
-        for selector in (selector for fence in fences for selector in fence.selectors):
+        for selector in {selector for fence in fences for selector in fence.selectors}:
             Selector.parse(selector)
     except (msgspec.DecodeError, BadRequest) as error:
         raise ValueError(f"ConfigMap {NAMESPACE}/{NAME} is invalid: {error}") from error
@@ -102,6 +103,10 @@ def config_map_with(before: Object | None, fences: Iterable[Fence]) -> Object:
 
 def enforced_by(node: Object) -> Mapping[str, str]:
     return _by_term(node, ENFORCED)
+
+
+def has_short_leases(node: Object) -> bool:
+    return annotations_of(node).get(SHORT_LEASES) == "true"
 
 
 def answers_of(node: Object) -> Mapping[str, str]:

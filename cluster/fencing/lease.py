@@ -2,10 +2,7 @@
 
 import msgspec
 
-from cluster.fencing.fences import LEASE_SECONDS, RENEW_SECONDS, Fence
-
-BUCKET_AFTER_SECONDS = 12.0
-"""The age of a confirmation at which the node turns to the bucket. The federation's are up to nine seconds old."""
+from cluster.fencing.fences import Fence
 
 
 class Lease(msgspec.Struct):
@@ -23,8 +20,9 @@ class Lease(msgspec.Struct):
         return self.deadline is not None and now < self.deadline
 
     def needs_bucket(self, now: float) -> bool:
-        is_confirmed = self.confirmed is not None and now < self.confirmed + BUCKET_AFTER_SECONDS
-        return self.is_held(now) and not is_confirmed and not self.is_held(now + LEASE_SECONDS - RENEW_SECONDS)
+        timers = self.fence.timers
+        is_confirmed = self.confirmed is not None and now < self.confirmed + timers.bucket_after
+        return self.is_held(now) and not is_confirmed and not self.is_held(now + timers.lease - timers.renewal)
 
     def read(self, fence: Fence, requested: float) -> None:
         """
@@ -35,10 +33,13 @@ class Lease(msgspec.Struct):
         """
         if fence.renewals < self.fence.renewals:
             self.seen.clear()
+        self.fence = fence
+        if self.deadline is not None:  # an earlier term or release may have given it a longer one
+            self.deadline = min(self.deadline, requested + fence.timers.lease)
         for renewals in [renewals for renewals in self.seen if renewals <= fence.renewals - 2]:
             self.confirmed = self.seen.pop(renewals)
             self.extend(self.confirmed)
-        self.fence, self.seen[fence.renewals] = fence, requested
+        self.seen[fence.renewals] = requested
 
     def renewed_in_bucket(self, began: float, now: float) -> None:
         """
@@ -50,4 +51,4 @@ class Lease(msgspec.Struct):
             self.extend(began)
 
     def extend(self, confirmed: float) -> None:
-        self.deadline = max(confirmed + LEASE_SECONDS, self.deadline or 0.0)
+        self.deadline = max(confirmed + self.fence.timers.lease, self.deadline or 0.0)

@@ -16,9 +16,10 @@ from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
-from cluster.fencing.fences import ANSWERS, ENFORCED, LEASE_SECONDS, NAME, NAMESPACE, RENEW_SECONDS, Fence, fences_in
+from cluster.fencing.fences import ANSWERS, ENFORCED, NAME, NAMESPACE, SHORT_LEASES, Fence, fences_in
 from cluster.fencing.lease import Lease
 from cluster.fencing.renewal import Renewal
+from cluster.fencing.timers import STANDARD
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, Forbidden, NotFound
 from cluster.process.atomic_file import write_atomically
@@ -27,6 +28,8 @@ from cluster.process.supervision import restart_on_error
 log = logging.getLogger(__name__)
 
 TICK_SECONDS = 1.0
+READ_SECONDS = STANDARD.renewal
+"""Seconds between reads of the fences while the watch reports no change."""
 REQUEST_SECONDS = 5.0
 FORBIDDEN_SECONDS = 30.0
 """Seconds between reads from an API server that does not let nodes read the fences."""
@@ -81,8 +84,8 @@ class NodeFences:
         self._challenged: dict[str, float] = {}
         """When each challenge was first read."""
         self._reported: tuple[float, dict[str, str | None] | None]
-        self._reported = (0.0, None if self._leases else dict.fromkeys((ENFORCED, ANSWERS)))
-        self._api_error = ""
+        self._reported = (0.0, None if self._leases else dict.fromkeys((ENFORCED, ANSWERS, SHORT_LEASES)))
+        self._api_error, self._is_unsaved = "", False
         if self._leases or self._frozen:
             self._has_leases.set()
 
@@ -120,20 +123,20 @@ class NodeFences:
         """A watch event may be arbitrarily late, so it only causes a read."""
         while True:
             self._changed.clear()
-            pause: float | None = RENEW_SECONDS
+            pause: float | None = READ_SECONDS
             try:
                 await self._read()
                 await self._report()
-                pause, self._api_error = RENEW_SECONDS if self._leases else None, ""
+                pause, self._api_error = READ_SECONDS if self._leases else None, ""
             except Forbidden as error:
                 log.info("cannot read the fences: %s", error)
                 self.synced.set()
-                pause = RENEW_SECONDS if self._leases else FORBIDDEN_SECONDS
+                pause = READ_SECONDS if self._leases else FORBIDDEN_SECONDS
             except (ApiError, TimeoutError) as error:
                 if (why := str(error) or "timed out") != self._api_error:
                     log.warning("cannot read or report the fences, retrying: %s", why)
                 self._api_error = why
-                pause = TICK_SECONDS if not self.synced.is_set() else RENEW_SECONDS
+                pause = TICK_SECONDS if not self.synced.is_set() else READ_SECONDS
             except ValueError as error:
                 log.error("keeping the known fences: %s", error)
                 self.synced.set()
@@ -154,7 +157,7 @@ class NodeFences:
             if key not in before:
                 # Pods that run or are starting continue. The federation relies on this node only after its report.
                 lease.pods = {pod["metadata"]["uid"] for pod in pods if fence.covers(pod)}
-                lease.deadline = requested + LEASE_SECONDS if lease.pods & (running | self._admitted) else None
+                lease.deadline = requested + fence.timers.lease if lease.pods & (running | self._admitted) else None
             if key not in before or _selection(fence) != _selection(lease.fence):
                 self._freeze_until[key] = self._clock() + FREEZE_SECONDS
             lease.read(fence, requested)
@@ -183,6 +186,7 @@ class NodeFences:
             name: msgspec.json.encode(values).decode() if values else None
             for name, values in ((ENFORCED, errors), (ANSWERS, answers))
         }
+        annotations[SHORT_LEASES] = "true" if leases else None
         when, reported = self._reported
         if annotations != reported or (leases and self._clock() > when + REPORT_SECONDS):
             async with asyncio.timeout(REQUEST_SECONDS):
@@ -192,7 +196,7 @@ class NodeFences:
     def _answer(self, lease: Lease) -> str:
         """The stand-in's lease begins with its challenge, so it must not outlast this one."""
         challenge = lease.fence.challenge
-        return challenge if lease.is_held(self._challenged[challenge] + LEASE_SECONDS) else ""
+        return challenge if lease.is_held(self._challenged[challenge] + lease.fence.timers.lease) else ""
 
     async def _renew(self) -> None:
         """A slow bucket must not delay the leases in other buckets."""
@@ -205,6 +209,8 @@ class NodeFences:
                 for term, renewal in self._renewals.items():
                     if term not in attempts and renewal.is_due(leases[term]):
                         attempts[term] = tasks.create_task(self._renew_in_bucket(renewal, leases[term]))
+                if self._is_unsaved:
+                    self._save()
                 await asyncio.sleep(TICK_SECONDS)
 
     async def _renew_in_bucket(self, renewal: Renewal, lease: Lease) -> None:
@@ -212,16 +218,14 @@ class NodeFences:
         await renewal.renew(lease)
         if renewal.error and renewal.error != error:
             log.warning("cannot renew the lease of %s in the bucket: %s", lease.fence.key, renewal.error)
-        if lease.deadline != deadline:
-            self._save()
+        self._is_unsaved |= lease.deadline != deadline
 
     async def _enforce(self) -> None:
         while await self._has_leases.wait():
-            pods = list(self._pods())
             waiting: set[str] = set()
             expired: set[str] = set()
-            for key, lease in list(self._leases.items()):
-                if running := await self._running_without(lease, pods):
+            for key, running in (await self._running_without_lease()).items():
+                if running:
                     may_wait = self._clock() < self._freeze_until.get(key, 0.0)
                     (waiting if may_wait else expired).update(running)
                     if not may_wait or running - self._frozen:
@@ -233,18 +237,28 @@ class NodeFences:
                     # With cgroup v1, a frozen process ends only when it is thawed.
                     await asyncio.wait([tasks.create_task(self._stop(expired))], timeout=TICK_SECONDS)
                 await self._thaw(self._frozen - (waiting - expired))
-            await asyncio.sleep(TICK_SECONDS)
+            ends = (lease.deadline - self._clock() for lease in self._leases.values() if lease.deadline)
+            await asyncio.sleep(min([TICK_SECONDS, *(seconds + 0.01 for seconds in ends if seconds > 0)]))
 
-    async def _running_without(self, lease: Lease, pods: list[Object]) -> set[str]:
-        """Return the UIDs of the Pods that run although this lease is not held."""
-        covered = {pod["metadata"]["uid"] for pod in pods if lease.fence.covers(pod)}
-        self._remember(lease, lease.pods | covered)
-        if not lease.pods or (lease.is_held(self._clock()) and lease.pods == covered):
-            return set()
-        earlier = set(lease.pods)
-        running = earlier & await self._running()
-        self._remember(lease, lease.pods - (earlier - covered - running - self._uids()))
-        return set() if lease.is_held(self._clock()) else running
+    async def _running_without_lease(self) -> dict[Key, set[str]]:
+        """Return the UIDs of the Pods that run although a lease is not held. It asks the runtime at most once."""
+        by_namespace: dict[str, list[Object]] = {}
+        for pod in self._pods():
+            by_namespace.setdefault(pod["metadata"]["namespace"], []).append(pod)
+        doubtful = []
+        for lease in self._leases.values():
+            pods = by_namespace.get(lease.fence.namespace, ())
+            covered = {pod["metadata"]["uid"] for pod in pods if lease.fence.covers(pod)}
+            self._remember(lease, lease.pods | covered)
+            if lease.pods and not (lease.is_held(self._clock()) and lease.pods == covered):
+                doubtful.append((lease, set(lease.pods), covered))
+        if not doubtful:
+            return {}
+        running = await self._running()
+        known, now = running | self._uids(), self._clock()
+        for lease, earlier, covered in doubtful:
+            self._remember(lease, lease.pods - (earlier - covered - known))
+        return {lease.fence.key: earlier & running for lease, earlier, _ in doubtful if not lease.is_held(now)}
 
     async def _keep_frozen(self, uids: set[str]) -> bool:
         """Freeze the Pods again each time, because an instant copy thaws them. Return whether that worked."""
@@ -279,6 +293,7 @@ class NodeFences:
 
     def _save(self) -> None:
         """The file need not survive a power loss, which ends the containers and the leases too."""
+        self._is_unsaved = False
         try:
             content = msgspec.json.encode(_Saved(self._boot_id, list(self._leases.values()), self._frozen))
             write_atomically(self._state_file, content, durable=False)

@@ -13,13 +13,11 @@ from http import HTTPStatus
 
 from cluster.fencing import bucket
 from cluster.fencing.bucket import BucketError
-from cluster.fencing.fences import LEASE_SECONDS, Witness
+from cluster.fencing.fences import Witness
 from cluster.fencing.lease import Lease
 from cluster.fencing.witness import FIXED_LEASE, LEASE_BYTES
 
-READ_SECONDS, RETRY_SECONDS = 4.0, 1.0
-WRITE_AFTER_SECONDS = 8.0
-"""The age of the last known write at which a holder writes."""
+RETRY_SECONDS = 1.0
 TRIAL_SECONDS, RETRIAL_SECONDS, WRITE_TRIAL_SECONDS = 300.0, 15.0, 3600.0
 """Seconds between requests that only test the bucket: after a success, after a failure, and with a write."""
 THROTTLED_SECONDS = 120.0
@@ -54,19 +52,19 @@ class Renewal:
                 self.error = str(error)
             pauses = RETRY_SECONDS, RETRIAL_SECONDS
         else:
-            self.error, self._failing_since, pauses = "", math.inf, (READ_SECONDS, TRIAL_SECONDS)
+            self.error, self._failing_since, pauses = "", math.inf, (lease.fence.timers.bucket_read, TRIAL_SECONDS)
         self._next_renewal, self._next_trial = (began + pause * random.uniform(0.75, 1.25) for pause in pauses)  # noqa: S311
 
     async def _renew(self, lease: Lease, witness: Witness) -> None:
         is_trial = not lease.needs_bucket(self._clock())
         written = await self._read(witness)
-        now = self._clock()
-        is_old = max(written, (lease.deadline or 0.0) - LEASE_SECONDS) <= now - WRITE_AFTER_SECONDS
+        now, timers = self._clock(), lease.fence.timers
+        is_old = max(written, (lease.deadline or 0.0) - timers.lease) <= now - timers.bucket_write
         if now >= self._next_write_trial if is_trial else is_old:
             self._next_write_trial = -math.inf
             await self.write(witness)
             written, self._next_write_trial = now, now + WRITE_TRIAL_SECONDS
-        if is_trial or not lease.is_held(written + LEASE_SECONDS):
+        if is_trial or not lease.is_held(written + timers.lease):
             await self.require_no_revocation(witness)
             lease.renewed_in_bucket(written, self._clock())
 

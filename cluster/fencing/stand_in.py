@@ -9,6 +9,7 @@ import asyncio
 import logging
 import math
 import secrets
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -17,28 +18,20 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, unix_time
 from cluster.fencing.bucket import BucketError
-from cluster.fencing.fences import (
-    LEASE_SECONDS,
-    NAME,
-    NAMESPACE,
-    RENEW_SECONDS,
-    Fence,
-    answers_of,
-    config_map_with,
-    fences_in,
-)
+from cluster.fencing.fences import NAME, NAMESPACE, Fence, answers_of, config_map_with, fences_in
 from cluster.fencing.lease import Lease
 from cluster.fencing.renewal import Renewal
+from cluster.fencing.timers import STANDARD
 from cluster.fencing.witness import signed
 from cluster.machinery.objects import Key, Object, annotations_of, name_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 
 log = logging.getLogger(__name__)
 
-SILENCE_SECONDS = 7.0
-"""How long the federation has not confirmed a lease when the stand-in begins."""
 ROUND_SECONDS = 5.0
 REQUEST_SECONDS = 5.0
+PAUSE_SECONDS = 1.0
+"""Seconds between writes, in which a federation that has returned can make its own."""
 _MIRROR = "kubernetes.io/config.mirror"
 """Any node can create such a Pod with the application's labels."""
 
@@ -57,11 +50,38 @@ class _Clock:
         return now + self._missed
 
 
+class _Writer:
+    """Stores the changes of all holders together."""
+
+    def __init__(self, client: ApiClient) -> None:
+        self._client, self._lock, self._next_write = client, asyncio.Lock(), -math.inf
+        self._changes: dict[Key, tuple[Fence, Fence, Callable[[], None]]] = {}
+
+    async def store(self, before: Fence, after: Fence, on_write: Callable[[], None]) -> None:
+        """Replace the fence unless it has changed. `on_write` is called first. Only one holder gets an error."""
+        self._changes[before.key] = before, after, on_write
+        async with self._lock:
+            if before.key not in self._changes:
+                return
+            await asyncio.sleep(self._next_write - monotonic())
+            changes, self._changes = self._changes, {}
+            stored = await _stored(self._client)
+            fences, is_changed = fences_in(stored), False
+            for key, (old, new, notify) in changes.items():
+                if fences.get(key) == old:
+                    notify()
+                    fences[key], is_changed = new, True
+            if is_changed:
+                self._next_write = monotonic() + PAUSE_SECONDS
+                async with asyncio.timeout(REQUEST_SECONDS):
+                    await self._client.update(resources.CONFIG_MAPS, config_map_with(stored, fences.values()))
+
+
 class StandIn:
     """Call `run` in a task."""
 
     def __init__(self, client: ApiClient) -> None:
-        self._client, self._clock, self._storing = client, _Clock(), asyncio.Lock()
+        self._client, self._clock, self._writer = client, _Clock(), _Writer(client)
         self._holders: dict[Key, tuple[_Holder, asyncio.Task[None]]] = {}
 
     async def run(self) -> None:
@@ -80,7 +100,7 @@ class StandIn:
                     exists.set()
                 if self._holders:
                     exists.set()
-                await asyncio.sleep(RENEW_SECONDS)
+                await asyncio.sleep(STANDARD.renewal)
 
     async def _read(self, tasks: asyncio.TaskGroup) -> None:
         requested = self._clock()
@@ -89,7 +109,7 @@ class StandIn:
             self._holders.pop(key)[1].cancel()
         for key, fence in fences.items():
             if key not in self._holders:
-                holder = _Holder(self._client, fence, self._clock, self._storing)
+                holder = _Holder(self._client, fence, self._clock, self._writer)
                 self._holders[key] = holder, tasks.create_task(holder.run())
             self._holders[key][0].read(fence, requested)
 
@@ -97,8 +117,8 @@ class StandIn:
 class _Holder:
     """The stand-in for one application."""
 
-    def __init__(self, client: ApiClient, fence: Fence, clock: _Clock, storing: asyncio.Lock) -> None:
-        self._client, self._clock, self._storing = client, clock, storing
+    def __init__(self, client: ApiClient, fence: Fence, clock: _Clock, writer: _Writer) -> None:
+        self._client, self._clock, self._writer = client, clock, writer
         self._lease, self._renewal = Lease(fence), Renewal(clock)
         self._written, self._heard = fence.renewals, clock()
         """The last value of `renewals` that is no news, and when the federation last changed it."""
@@ -112,7 +132,7 @@ class _Holder:
 
     async def run(self) -> None:
         while True:
-            if (pause := self._heard + SILENCE_SECONDS - self._clock()) <= 0:
+            if (pause := self._heard + self._lease.fence.timers.silence - self._clock()) <= 0:
                 pause, error = ROUND_SECONDS, ""
                 try:
                     await self._round()
@@ -131,7 +151,7 @@ class _Holder:
         if (before := fences_in(await _stored(self._client)).get(key)) is None:
             return
         self.read(before, began)
-        if self._clock() < self._heard + SILENCE_SECONDS:
+        if self._clock() < self._heard + before.timers.silence:
             return
         after = before
         try:
@@ -157,7 +177,7 @@ class _Holder:
         pods = (await self._client.list(resources.PODS, namespace=fence.namespace))["items"]
         if not (hosts := fence.hosts(pod for pod in pods if _MIRROR not in annotations_of(pod))):
             return fence
-        if fence.challenge != self._challenge or self._clock() > self._challenged + LEASE_SECONDS:
+        if fence.challenge != self._challenge or self._clock() > self._challenged + fence.timers.lease:
             self._challenge, self._challenged = secrets.token_hex(8), self._clock()
             return replace(fence, challenge=self._challenge)
         nodes = (node for node in (await self._client.list(resources.NODES))["items"] if name_of(node) in hosts)
@@ -166,15 +186,11 @@ class _Holder:
         return fence
 
     async def _store(self, before: Fence, after: Fence) -> None:
-        if after == before:
-            return
-        async with self._storing:
-            stored = await _stored(self._client)
-            if (fences := fences_in(stored)).get(before.key) == before:
-                self._written = after.renewals
-                async with asyncio.timeout(REQUEST_SECONDS):
-                    changed = config_map_with(stored, (fences | {after.key: after}).values())
-                    await self._client.update(resources.CONFIG_MAPS, changed)
+        def on_write() -> None:
+            self._written = after.renewals
+
+        if after != before:
+            await self._writer.store(before, after, on_write)
 
 
 async def _stored(client: ApiClient) -> Object | None:

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +21,7 @@ from federation.host.protection.command import Protector
 from federation.host.protection.conversion import VolumeMoves
 from federation.host.protection.options import Options
 from federation.host.protection.plan import Federation
+from federation.placement.waits import SHORTEST_RECOVERY
 
 _MIN_LOSS_SECONDS = 5
 
@@ -34,16 +35,19 @@ def _text(path: str | Path) -> str:
         raise click.BadParameter(f"cannot read the file: {why}") from error
 
 
-def _seconds(_context: click.Context, _parameter: click.Parameter, text: str | None) -> int:
-    if text is None:
-        return 0
-    try:
-        seconds = int(text) if text.isdecimal() else int(parse_age(text).total_seconds())
-    except ValueError as error:
-        raise click.BadParameter("expected a duration such as 30s or 15m") from error
-    if seconds < _MIN_LOSS_SECONDS:
-        raise click.BadParameter(f"a copy takes a while, so the minimum is {_MIN_LOSS_SECONDS}s")
-    return seconds
+def _seconds(minimum: int, why: str) -> Callable[[click.Context, click.Parameter, str | None], int]:
+    def parse(_context: click.Context, _parameter: click.Parameter, text: str | None) -> int:
+        if text is None:
+            return 0
+        try:
+            seconds = int(text) if text.isdecimal() else int(parse_age(text).total_seconds())
+        except ValueError as error:
+            raise click.BadParameter("expected a duration such as 30s or 15m") from error
+        if seconds < minimum:
+            raise click.BadParameter(f"{why}, so the minimum is {minimum}s")
+        return seconds
+
+    return parse
 
 
 def _receivers(_context: click.Context, _parameter: click.Parameter, texts: Sequence[str]) -> dict[str, str]:
@@ -77,8 +81,15 @@ def _receivers(_context: click.Context, _parameter: click.Parameter, texts: Sequ
     "--max-loss",
     "loss_seconds",
     metavar="DURATION",
-    callback=_seconds,
+    callback=_seconds(_MIN_LOSS_SECONDS, "a copy takes a while"),
     help="Writes that a failover may lose (default: 1m with a warm standby, otherwise 15m).",
+)
+@click.option(
+    "--max-downtime",
+    "recovery_seconds",
+    metavar="DURATION",
+    callback=_seconds(SHORTEST_RECOVERY, "a short loss of a link must start no failover"),
+    help="Time that a recovery may take. The timers follow it (default: 45s with a warm standby and fencing).",
 )
 @click.option(
     "--consistency",

@@ -6,8 +6,8 @@ from collections.abc import Callable, Coroutine
 from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Key, Object
-from federation.api.refs import ref_of
+from cluster.fencing.timers import Timers
+from cluster.machinery.objects import Key
 from federation.api.resources import (
     CLUSTER_PROPAGATION_POLICIES,
     DATA_OPERATIONS,
@@ -33,7 +33,6 @@ from federation.controllers.watch_members import ClusterStatusController
 from federation.failover.choice.gate import Replacement, replacement_by
 from federation.failover.fencing.caches import schedule_ref
 from federation.failover.fencing.safeguards import Safeguards
-from federation.placement.record import record_of
 
 TemplateController = Callable[[Sources], Coroutine[None, None, None]]
 DataController = Callable[[ApplicationData, Informer], Coroutine[None, None, None]]
@@ -102,8 +101,8 @@ async def run_propagation(
 
 
 def _safeguards(client: ApiClient, sources: Sources, placer: PlacementController) -> Safeguards:
-    def is_fenced(schedule: Object, placement: Object) -> bool:
-        return placer.policies.of(ref_of(schedule), schedule, record_of(placement)).failover.fencing
+    def lease_of(schedule: Key) -> Timers | None:
+        return placer.data.failover_of(schedule).lease
 
     def replacement(schedule: Key) -> Replacement:
         if (state := placer.data.state_of(schedule)) is None or state.operation is None:
@@ -114,7 +113,7 @@ def _safeguards(client: ApiClient, sources: Sources, placer: PlacementController
     return Safeguards(
         client,
         sources,
-        is_fenced=is_fenced,
+        lease_of=lease_of,
         replacement=replacement,
         changed=lambda schedule: placer.queue.add(schedule_ref(schedule)),
         started=placer.data.started,

@@ -7,12 +7,13 @@ An invalid policy carries its error in `fault`, and planning with it changes not
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from cluster.fencing.fences import LEASE_SECONDS, MARGIN_SECONDS
+from cluster.fencing.timers import Timers
 from cluster.machinery.labels import Selector, selector_of
 from cluster.machinery.objects import Object
 from federation.placement.affinity import EVERYWHERE, Affinity, affinity_of
 from federation.placement.rollout.stages import NO_STAGES, Stages, stages_of
 from federation.placement.tenancy.author_rights import UNCHECKED, AuthorRights, rights_of
+from federation.placement.waits import waits_of
 
 DUPLICATED, DIVIDED = "Duplicated", "Divided"
 WEIGHTED, CAPACITY, AGGREGATED = "Weighted", "Capacity", "Aggregated"
@@ -134,7 +135,8 @@ class Failover:
     backup_schedule: str = ""
     """The BackupSchedule whose data the objects follow. Empty if they fail over without data."""
     max_backup_age_seconds: int | None = None
-    fencing: bool = False
+    lease: Timers | None = None
+    """None without fencing."""
     warm_standby: WarmStandby | None = None
     replication: Replication | None = None
     objectives: Objectives | None = None
@@ -265,14 +267,14 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
         suspended=bool(spec.get("suspend")),
         suspended_in=tuple(sorted(set(spec.get("suspendIn") or ()))),
         failover=Failover(
-            failover.get("tolerationSeconds", 30),
+            waits_of(failover).toleration,
             failover.get("gracePeriodSeconds"),
             failover.get("failback", True),
             failover.get("unreadySeconds"),
             failover.get("purge") or GRACEFULLY,
             (failover.get("data") or {}).get("backupSchedule") or "",
             (failover.get("data") or {}).get("maxAgeSeconds"),
-            bool((failover.get("data") or {}).get("fencing")),
+            waits_of(failover).lease,
             _warm_standby((failover.get("data") or {}).get("warmStandby")),
             replication,
             _objectives(failover),
@@ -287,10 +289,7 @@ def _objectives(failover: Object) -> Objectives | None:
     data = failover.get("data") or {}
     if (spec := data.get("objectives")) is None:
         return None
-    delay = max(
-        failover.get("tolerationSeconds", 30), int(LEASE_SECONDS + MARGIN_SECONDS) if data.get("fencing") else 0
-    )
-    return Objectives(spec.get("lossSeconds"), spec.get("recoverySeconds"), delay)
+    return Objectives(spec.get("lossSeconds"), spec.get("recoverySeconds"), waits_of(failover).delay)
 
 
 def _warm_standby(spec: Object | None) -> WarmStandby | None:

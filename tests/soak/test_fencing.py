@@ -11,7 +11,8 @@ from unittest import mock
 
 import pytest
 
-from cluster.fencing.fences import LEASE_SECONDS, fences_in
+from cluster.fencing.fences import fences_in
+from cluster.fencing.timers import STANDARD
 from cluster.machinery.timestamps import parse_time
 from tests.machines.conftest import Operator, operator as operator
 from tests.soak.guestbook import (
@@ -63,7 +64,7 @@ def protected(guestbook: Guestbook, writes: list[Write], request: pytest.Fixture
 
 
 def outlast_the_lease(writes: list[Write], what: str) -> None:
-    expired = time.time() + LEASE_SECONDS + 5
+    expired = time.time() + STANDARD.lease + 5
     wait_until(lambda: writes and writes[-1].sent > expired, f"a write was accepted after {what}", timeout=120)
 
 

@@ -1,7 +1,8 @@
 """What BackupSchedules and VolumeRestores have in common, and the run of a VolumeRestore."""
 
+import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterable, Sequence
 
 from cluster.api.resources import SECRETS, Resource
 from cluster.backups.backup import WARNING
@@ -40,6 +41,8 @@ _RUNNING = 32
 """The most backups, and the most restores, of all namespaces together."""
 _RUNNING_DRILLS = 4
 """Each runs a second copy of an application."""
+_START_SECONDS, _ARRIVALS_SECONDS = 30, 90
+"""How long a first backup waits for the Pods of its own application, and for those of others that have arrived."""
 _NEWEST_LISTED, _OLDER_LISTED = 50, 50
 
 
@@ -54,6 +57,23 @@ class Shares:
         self._drills = Slots(limits.RUNNING_DRILLS, _RUNNING_DRILLS)
         self.drill_namespaces: set[str] = set()
         """Those that a run uses."""
+        self._arriving, self._have_started = 0, asyncio.Event()
+
+    async def after_arrivals(self, own_start: Awaitable[None]) -> None:
+        """Wait until the applications that a move or a failover has brought here run, so that no backup slows them."""
+        self._arriving += 1
+        self._have_started.clear()
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_START_SECONDS):
+                    await own_start
+        finally:
+            self._arriving -= 1
+            if not self._arriving:
+                self._have_started.set()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_ARRIVALS_SECONDS):
+                await self._have_started.wait()
 
     @contextlib.asynccontextmanager
     async def drill(self, namespace: str, temporary: str) -> AsyncIterator[None]:

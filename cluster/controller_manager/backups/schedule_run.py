@@ -133,6 +133,8 @@ class ScheduleRun(Run):
         await self._begin()
         if self._spec.get("origin") and "lastScheduleTime" not in self._status:
             await self._wait_for_workloads()
+            if self._spec.get("generation", 0) > 1:
+                await self._shares.after_arrivals(self._wait_for_pods())
         while True:
             try:
                 seconds = (self._due() - utc_now()).total_seconds()
@@ -272,6 +274,13 @@ class ScheduleRun(Run):
             if claims <= {name for obj in users for pod in replica_claims(obj, claims) for name in pod.values()}:
                 return
             await asyncio.sleep(_ARRIVAL_SECONDS)
+
+    async def _wait_for_pods(self) -> None:
+        while True:
+            await asyncio.sleep(_ARRIVAL_SECONDS)
+            pods = await list_all(self._client, PODS, self._namespace, f"!{SESSION}")
+            if not any((pod.get("status") or {}).get("phase") == "Pending" for pod in pods):
+                return
 
     async def _wait_for_new_claims(self) -> None:
         seen = None

@@ -309,6 +309,8 @@ spec:
                     problem: {type: string, maxLength: 1024, description: Why the nodes might not stop the application.}
                     warning: {type: string, maxLength: 1024, description: Why they might stop it without need.}
                     outdated: {type: boolean, description: A node was removed during this term.}
+                    short: {type: boolean, description: The nodes enforce a short lease.}
+              confirmation: {type: string, maxLength: 32, description: Changes before each confirmation of a short lease.}
               agentConditions:
                 type: array
                 maxItems: 8

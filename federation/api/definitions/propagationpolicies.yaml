@@ -498,6 +498,8 @@ spec:
                     x-kubernetes-validations:
                     - rule: "!(has(self.warmStandby) && has(self.replication))"
                       message: warmStandby cannot be combined with replication, because the standbys already run replicas
+                    - rule: "!has(self.timers) || self.timers == 'Fixed' || (has(self.objectives) && has(self.objectives.recoverySeconds))"
+                      message: 'timers: FromObjective needs objectives.recoverySeconds'
                     properties:
                       backupSchedule:
                         type: string
@@ -507,6 +509,8 @@ spec:
                       maxAgeSeconds: {type: integer, minimum: 1, description: The objects do not start with an older backup.}
                       fencing: {type: boolean, description: The nodes of a cluster that is cut off stop the Pods before they start in
                         another. It needs a repository in S3.}
+                      timers: {type: string, enum: [Fixed, FromObjective], description: 'FromObjective derives the toleration and the
+                        lease from objectives.recoverySeconds. The default is Fixed.'}
                       keepDeletedSeconds: {type: integer, minimum: 0, maximum: 31536000, description: 'How long a deletion of the
                         application can be undone. A new policy gets 604800, which is seven days. 0 keeps nothing.'}
                       objectives:
@@ -546,6 +550,8 @@ spec:
                               spacePercent: {type: integer, minimum: 1, maximum: 250, description: The oldest ones are deleted before
                                 all copies of a claim together hold more than this share of its size. The default is 150.}
                 x-kubernetes-validations:
+                - rule: "!has(self.data) || !has(self.data.timers) || self.data.timers == 'Fixed' || self.tolerationSeconds == 30"
+                  message: 'tolerationSeconds cannot be combined with data.timers: FromObjective, which derives it'
                 - rule: "!has(self.data) || !(has(self.unreadySeconds) || has(self.gracePeriodSeconds) || self.purge == 'Never')"
                   message: 'data cannot be combined with unreadySeconds, gracePeriodSeconds or purge: Never, because only the loss of a
                     cluster moves the data, and copies with older data stop immediately'

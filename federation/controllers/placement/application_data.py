@@ -15,7 +15,7 @@ from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
-from cluster.machinery.objects import Key, Object, name_of
+from cluster.machinery.objects import Key, Object, key_of, name_of
 from federation.api.refs import Ref, ref_of, ref_of_template
 from federation.controllers.assignments import PENDING
 from federation.controllers.kind_rule_index import KindRuleIndex
@@ -58,7 +58,7 @@ from federation.failover.records.state import DataState, Following
 from federation.placement.dependencies import Reference
 from federation.placement.kind_rules import KindPaths, read_as
 from federation.placement.plans import Plan
-from federation.placement.policies import PropagationPolicy
+from federation.placement.policies import Failover, PropagationPolicy
 from federation.placement.record import Record, record_of
 from federation.placement.rendering.overrides import override
 from federation.placement.workloads import (
@@ -135,6 +135,8 @@ class ApplicationData:
     _checks: dict[Key, Checks] = field(default_factory=dict)
     """Has an entry for each BackupSchedule whose Placement has `spec.data`."""
     _gathered: dict[Key, _Gathered] = field(default_factory=dict)
+    _parsed: dict[Key, tuple[Object, Record]] = field(default_factory=dict)
+    """Each schedule's Placement, which several loops read every second."""
     _readers: dict[Key, InventoryReader] = field(default_factory=dict)
 
     def start(self) -> None:
@@ -155,6 +157,7 @@ class ApplicationData:
             else:
                 self._checks.pop(Key(ref.namespace, ref.name), None)
                 self._gathered.pop(Key(ref.namespace, ref.name), None)
+                self._parsed.pop(Key(ref.namespace, ref.name), None)
                 self._readers.pop(Key(ref.namespace, ref.name), None)
             self.enqueue(ref)
             for template in self.templates.list(ref.namespace) if _followed(before) != _followed(after) else ():
@@ -185,6 +188,11 @@ class ApplicationData:
     def state_of(self, schedule: Key) -> DataState | None:
         record = self._record(self.templates.get(_ref(schedule)))
         return record.data if record else None
+
+    def failover_of(self, schedule: Key) -> Failover:
+        """Return the settings of an existing schedule's policy."""
+        template = self.templates.get(_ref(schedule)) or {}
+        return self.policies.of(_ref(schedule), template, self._record(template)).failover
 
     def claims_in(self, namespace: str) -> set[str]:
         """Return the patterns of the claims of all applications in the namespace."""
@@ -232,6 +240,10 @@ class ApplicationData:
         """Return the Pods without which the application would not run in a member, with that member's overrides."""
         pods = [pod for workload in self._built_in(schedule, cluster) for pod in essential_pods(workload)]
         return [*pods, *self.checks_of(schedule).needs.pods]
+
+    def pod_specs(self, schedule: Key, cluster: str) -> list[Object]:
+        """Return the spec of each built-in workload's Pods in a member."""
+        return [pod["spec"] for workload in self._built_in(schedule, cluster) if (pod := pod_template(workload))]
 
     def unfederated_objects(self, schedule: Key, cluster: str) -> list[Reference]:
         """Return what the Pods need in a member, and get neither from the federation nor from a backup."""
@@ -477,7 +489,12 @@ class ApplicationData:
     def _record(self, template: Object | None) -> Record | None:
         if template is None or (stored := self.store.get(ref_of(template))) is None:
             return None
-        record = record_of(stored)
+        if template["kind"] != SCHEDULES.kind or (key := key_of(template)) not in self._checks:
+            record = record_of(stored)
+        elif (parsed := self._parsed.get(key)) is not None and parsed[0] is stored:
+            record = parsed[1]
+        else:
+            self._parsed[key] = stored, (record := record_of(stored))
         return record if record.uid == template["metadata"]["uid"] else None
 
 

@@ -15,6 +15,8 @@ class Evidence:
     """The policy asks for fencing, and the nodes may still run the application."""
     fenced_at: str = ""
     """When `not_fenced` ends by itself, in RFC 3339. Empty while the nodes still renew their lease."""
+    is_cut_off: bool = False
+    """The lease has expired, and the nodes have not reached the bucket since the federation last reached them."""
     cannot_fence: str = ""
     """The policy asks for fencing, and waiting will not show that the application has stopped."""
     warning: str = ""

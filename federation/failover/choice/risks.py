@@ -176,6 +176,7 @@ def _warnings(state: DataState, situation: Situation) -> Iterator[Hold]:
     if not state.is_busy:
         yield from readiness_warnings(state, situation)
     yield from (*failed_drills(state, in_all=False), *replica_warnings(state))
+    yield from filter(None, [situation.checks.images])
     if situation.evidence.warning:
         yield Hold(Reason.FENCING_AT_RISK, situation.evidence.warning)
     if situation.warm_standby and (standby := state.standby) and (standby.message or standby.obstacle):

@@ -106,6 +106,8 @@ class Checks:
     replicas: dict[str, ReplicaReading] = field(default_factory=dict)
     drills: dict[str, DrillReport] = field(default_factory=dict)
     warm: Standby | None = None
+    images: Hold | None = None
+    """Why the warm standby lacks an image."""
     points: tuple[Point, ...] | None = None
     """The warm standby's earlier copies."""
     needs: Needs = field(default_factory=Needs)

@@ -7,7 +7,8 @@ from collections.abc import Iterable, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from cluster.fencing.fences import Fence, answers_of, enforced_by
+from cluster.fencing.fences import Fence, answers_of, enforced_by, has_short_leases
+from cluster.fencing.timers import SHORT
 from cluster.machinery.objects import Key, Object, name_of
 from federation.api.node_groups import is_node_ready
 from federation.placement.stored import Stored
@@ -16,6 +17,8 @@ log = logging.getLogger(__name__)
 
 MAX_MESSAGE = 1024
 MAX_REPORTS = 10_000
+CONFIRMATION = "confirmation"
+"""The field of a Cluster's status that changes before each confirmation of a short lease."""
 SERIAL_DIGITS = 6
 """The end of a term's name. The federation revokes each earlier term whose name differs only in these digits."""
 
@@ -49,6 +52,8 @@ class FenceReport(Stored, frozen=True):
     warning: str = ""
     outdated: bool = False
     """A node that could read the term's URLs has been removed."""
+    short: bool = False
+    """The nodes enforce a short lease, and the member's sync records each confirmation in the Cluster's status."""
 
 
 def grants_of(cluster: Object | None) -> dict[Key, Grant]:
@@ -64,6 +69,20 @@ def reports_of(cluster: Object | None) -> dict[str, FenceReport]:
         log.warning("ignoring the fences in the status of a Cluster: %s", error)
         return {}
     return {report.term: report for report in reports[:MAX_REPORTS]}
+
+
+class ClusterVersion:
+    """One version of a Cluster, which all applications in it read."""
+
+    def __init__(self, cluster: Object, before: "ClusterVersion | None", now: float) -> None:
+        self.cluster, status = cluster, cluster.get("status") or {}
+        earlier = (before.cluster.get("status") or {}) if before else {}
+        self.phase = str(status.get("phase") or "")
+        self.grants: dict[Key, Grant] = grants_of(cluster)
+        self.reports: dict[str, FenceReport] = reports_of(cluster)
+        is_same = bool(status.get(CONFIRMATION)) and status[CONFIRMATION] == earlier.get(CONFIRMATION)
+        self.confirmed: float = before.confirmed if before and is_same else now
+        """Each confirmation of a short lease that rests on this version or an earlier one had begun by then."""
 
 
 def term_prefix(schedule: Object) -> str:
@@ -102,4 +121,6 @@ def report_on(fence: Fence, nodes: Sequence[Object], pods: Iterable[Object]) -> 
         elif terms[fence.term]:
             errors.append(f"node {name} cannot renew its lease: {terms[fence.term]}"[:MAX_MESSAGE])
     is_outdated = not {*map(_short_uid, nodes)}.issuperset(fence.nodes)
-    return FenceReport(fence.term, next(iter(problems), ""), next(iter(errors), ""), is_outdated)
+    holders = (node for node in nodes if is_node_ready(node) or name_of(node) in hosts)
+    is_short = fence.timers is SHORT and not problems and all(map(has_short_leases, holders))
+    return FenceReport(fence.term, next(iter(problems), ""), next(iter(errors), ""), is_outdated, is_short)

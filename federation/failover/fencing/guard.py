@@ -3,6 +3,7 @@
 import asyncio
 import datetime as dt
 import logging
+import math
 import secrets
 from collections.abc import Callable
 from dataclasses import replace as replace_fields
@@ -13,6 +14,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
 from cluster.fencing.bucket import BucketError
 from cluster.fencing.renewal import RETRIAL_SECONDS, TRIAL_SECONDS, WRITE_TRIAL_SECONDS
+from cluster.fencing.timers import SHORT, SHORT_MARK, STANDARD, Timers, timers_of
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
@@ -20,15 +22,18 @@ from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement
 from federation.failover.fencing.answers import Answers
 from federation.failover.fencing.caches import Caches
-from federation.failover.fencing.grants import SERIAL_DIGITS, FenceReport, Grant, grants_of, reports_of, term_prefix
+from federation.failover.fencing.grants import SERIAL_DIGITS, ClusterVersion, FenceReport, Grant, term_prefix
 from federation.failover.fencing.term_bucket import TermBucket
-from federation.failover.fencing.withdrawal import Withdrawal, must_revoke
+from federation.failover.fencing.withdrawal import Sighting, Withdrawal, must_revoke
 from federation.membership.health import READY, UNREACHABLE
 from federation.membership.remedies import why_data_stays
 
 log = logging.getLogger(__name__)
 
 POLL_SECONDS = 2.0
+LATE_SECONDS = 2.5
+"""The age of a short lease's last confirmation at which the guard reads the lease object, to count from there."""
+_UNKNOWN = FenceReport("", "it has not reported the fence yet, which an agent of Hanse 0.2.0 never does")
 HANDOVER_SECONDS = 60.0
 """How long the nodes may take to report the next term before the status says that they have not."""
 
@@ -41,16 +46,21 @@ class ApplicationGuard:
     ) -> None:
         self._caches, self._schedule, self.cluster, self._replacement = caches, schedule, cluster, replacement
         self._answers = Answers(client, caches, schedule, cluster)
-        self._stored: Object = caches.cluster(cluster) or {"metadata": {"name": cluster}}
+        self._member = ClusterVersion(caches.cluster(cluster) or {"metadata": {"name": cluster}}, None, monotonic())
         """The Cluster, or its last version."""
-        self._grant = grants_of(self._stored).get(schedule) or Grant(*schedule)
+        self._grant = self._member.grants.get(schedule) or Grant(*schedule)
         self._withdrawal: Withdrawal | None = None
-        self._was_enforced = False
+        self._was_enforced, self._short_since = False, math.inf
         self._expiry = 0.0, ""
         self._bucket = TermBucket(caches, schedule, self._grant.region)
         self._retirements: dict[str, Withdrawal] = {}
         self._bucket_error, self._next_trial, self._next_write_trial = "", 0.0, 0.0
         self._handover_ends = 0.0
+        self._lease: Sighting | None = None
+        """The lease object of a short term, before a withdrawal."""
+        self._last_look = self._next_look = 0.0
+        self._needs_bucket, self._needs_probes = asyncio.Event(), asyncio.Event()
+        self._next_probe = 0.0
 
     @property
     def _has_left(self) -> bool:
@@ -58,46 +68,63 @@ class ApplicationGuard:
 
     @property
     def _phase(self) -> str:
-        return UNREACHABLE if self._has_left else str((self._stored.get("status") or {}).get("phase") or "")
+        return UNREACHABLE if self._has_left else self._member.phase
 
     @property
     def _report(self) -> FenceReport:
-        unknown = FenceReport("", "it has not reported the fence yet, which an agent of Hanse 0.2.0 never does")
-        return reports_of(self._stored).get(self._grant.term, unknown)
+        return self._member.reports.get(self._grant.term, _UNKNOWN)
 
-    def next_grant(self, schedule: Object, *, fencing: bool) -> Grant:
-        """Return what the Cluster's status must say. A withdrawal is forgotten before the lease is granted again."""
-        self._stored = self._caches.cluster(self.cluster) or self._stored
-        if not fencing or (self._has_left and not self._grant.term):
+    @property
+    def _is_short(self) -> bool:
+        return self._report.short and timers_of(self._grant.term) is SHORT
+
+    def next_grant(self, schedule: Object, member: ClusterVersion | None, lease: Timers | None) -> Grant:
+        """Return what the Cluster's status must say, and wake the loops. `lease` is None without fencing."""
+        self._member, replacement = member or self._member, self._replacement()
+        if lease is None or (self._has_left and not self._grant.term):
             self._withdrawal, self._grant = None, Grant(*self._schedule)
-            return self._grant
-        is_doubted = self._phase == UNREACHABLE or self._replacement().is_decided
-        is_enforced = not self._report.problem
+        else:
+            self._decide(schedule, lease, is_doubted=self._phase == UNREACHABLE or replacement.is_decided)
+        if self._phase != READY or replacement is not Replacement.NONE or self._is_probe_due():
+            self._needs_probes.set()
+        is_due = self._grant.term and (monotonic() >= self._next_trial or self._is_look_due())
+        if is_due or self._withdrawal or self._grant.retiring:
+            self._needs_bucket.set()
+        return self._grant
+
+    def _decide(self, schedule: Object, lease: Timers, *, is_doubted: bool) -> None:
+        """A withdrawal is forgotten before the lease is granted again."""
+        is_enforced, term, prefix = not self._report.problem, self._grant.term, term_prefix(schedule)
+        self._short_since = min(self._short_since, monotonic()) if self._is_short else math.inf
+        wait = SHORT.wait if self._is_short else STANDARD.wait
         if not is_doubted:
             self._next_trial = 0.0 if self._withdrawal else self._next_trial
             self._withdrawal = None
-        elif self._withdrawal is None or is_enforced > self._was_enforced:
-            self._withdrawal = Withdrawal(secrets.token_hex(6), monotonic())
+        elif self._withdrawal is None or is_enforced > self._was_enforced or wait > self._withdrawal.wait:
+            self._withdrawal = Withdrawal(secrets.token_hex(6), monotonic(), wait)
         self._was_enforced = is_enforced
-        if not self._grant.term or not (is_doubted or self._grant.term.startswith(term_prefix(schedule))):
-            self._begin_term(term_prefix(schedule) + secrets.token_hex(6), retiring=())
+        is_moved = not term.startswith(prefix)
+        if not term or (not is_doubted and (is_moved or timers_of(term) is not lease)):
+            retiring = () if is_moved else (*self._grant.retiring, term)
+            self._begin_term(prefix + SHORT_MARK * (lease is SHORT) + secrets.token_hex(6), retiring)
         elif self._report.outdated and not (is_doubted or self._grant.retiring):
             self._replace_term()
         withdrawn = self._withdrawal.id if self._withdrawal else ""
         self._grant = replace(self._grant, withdrawn=withdrawn, region=self._bucket.region)
-        return self._grant
 
     def _replace_term(self) -> None:
         term = self._grant.term[:-SERIAL_DIGITS] + secrets.token_hex(SERIAL_DIGITS // 2)
         self._begin_term(term, retiring=(*self._grant.retiring, self._grant.term))
-        self._handover_ends = monotonic() + HANDOVER_SECONDS
 
     def _begin_term(self, term: str, retiring: tuple[str, ...]) -> None:
         self._grant = replace(self._grant, term=term, retiring=retiring)
-        self._next_trial = self._next_write_trial = 0.0
+        self._next_trial = self._next_write_trial = self._next_look = 0.0
+        self._lease, self._short_since = None, math.inf
+        if retiring:
+            self._handover_ends = monotonic() + HANDOVER_SECONDS
 
     def evidence(self) -> Evidence:
-        maintenance = "" if self._has_left else why_data_stays(self._stored, utc_now())
+        maintenance = "" if self._has_left else why_data_stays(self._member.cluster, utc_now())
         # DNS sends no client to a cluster that has left, and a stolen one could answer forever.
         evidence = Evidence(answers="" if self._has_left else self._answers.reason, maintenance=maintenance)
         if not self._grant.term:
@@ -118,6 +145,8 @@ class ApplicationGuard:
                 evidence = replace_fields(
                     evidence, not_fenced=not_fenced, fenced_at=fenced_at, cannot_fence=cannot_fence
                 )
+            else:
+                evidence = replace_fields(evidence, is_cut_off=self._withdrawal.is_unused)
         is_handed_over = self._withdrawal is None and monotonic() < self._handover_ends
         if (problem := self._report.problem) and not (self._has_left or is_handed_over):
             return replace_fields(evidence, cannot_fence=f"{self.cluster} cannot fence the application: {problem}")
@@ -138,38 +167,71 @@ class ApplicationGuard:
         if len(times) < len(pending):
             return ""
         if (expires := max(times)) != self._expiry[0]:
-            self._expiry = expires, format_time(utc_now() + dt.timedelta(seconds=expires + POLL_SECONDS - monotonic()))
+            self._expiry = expires, format_time(utc_now() + dt.timedelta(seconds=expires + 1 - monotonic()))
         return self._expiry[1]
 
     async def run(self) -> None:
+        """The loops sleep until `next_grant` finds work for them."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._probe())
-            while True:
-                if self._withdrawal is not None:
-                    await self._watch_lease(self._withdrawal)
+            while await self._needs_bucket.wait():
+                self._needs_bucket.clear()
+                if (withdrawal := self._withdrawal) is not None:
+                    await self._watch_lease(withdrawal)
                 elif self._grant.term and monotonic() >= self._next_trial:
                     await self._try_bucket()
+                elif self._is_look_due():
+                    await self._look_at_lease()
                 await self._retire_terms()
-                await asyncio.sleep(POLL_SECONDS)
+                left = withdrawal.expires - monotonic() if withdrawal and withdrawal.expires else 0
+                await asyncio.sleep(left + 0.01 if 0 < left < 2 * POLL_SECONDS else self._pause())
+                if left > 0:
+                    self._needs_bucket.set()
+
+    def _pause(self) -> float:
+        return POLL_SECONDS if self._withdrawal or self._grant.retiring else 0
+
+    def _is_probe_due(self) -> bool:
+        """A healthy cluster is probed only until the application has answered once."""
+        return bool(self._grant.term) and not self._grant.probed and monotonic() >= self._next_probe
 
     async def _probe(self) -> None:
-        """A healthy cluster is probed only until the application has answered once."""
-        next_trial = 0.0
-        while True:
+        while await self._needs_probes.wait():
+            self._needs_probes.clear()
             is_doubted = self._phase != READY or self._replacement() is not Replacement.NONE
             if self._has_left:
                 self._answers.forget()
-            elif is_doubted or (self._grant.term and not self._grant.probed and monotonic() >= next_trial):
-                next_trial = monotonic() + RETRIAL_SECONDS
+            elif is_doubted or self._is_probe_due():
+                self._next_probe = monotonic() + RETRIAL_SECONDS
                 try:
                     if await self._answers.check() and self._grant.term:
                         self._grant = replace(self._grant, probed=True)
                 except (ApiError, OSError) as error:
                     log.warning("cannot probe the application of %s: %s", self._schedule, error)
                     self._answers.forget()
-            if not is_doubted:
+            if is_doubted:
+                self._needs_probes.set()  # the round after the last doubt forgets the results
+                await asyncio.sleep(POLL_SECONDS)
+            else:
                 self._answers.forget()
-            await asyncio.sleep(POLL_SECONDS)
+
+    def _is_look_due(self) -> bool:
+        now, late = monotonic(), self._member.confirmed + LATE_SECONDS
+        return self._is_short and (now >= self._next_look or self._last_look < late <= now)
+
+    async def _look_at_lease(self) -> None:
+        """The nodes' tests of the bucket change the object, most likely soon after they have got the fence."""
+        term, self._last_look = self._grant.term, monotonic()
+        self._next_look = self._last_look + RETRIAL_SECONDS
+        try:
+            content = await self._bucket.lease(term)
+        except BucketError as error:
+            log.debug("cannot read the lease object of %s: %s", self._schedule, error)  # the trials report it
+            return
+        if self._lease is not None and self._lease[0] == content:
+            self._next_look = self._last_look + TRIAL_SECONDS
+        elif term == self._grant.term:
+            self._lease = content, monotonic()
 
     async def _try_bucket(self) -> None:
         """A canceled failover can leave a revocation in the bucket. The nodes then need a new term to renew there."""
@@ -189,8 +251,10 @@ class ApplicationGuard:
             self._bucket_error, self._next_trial = "", began + TRIAL_SECONDS if term == self._grant.term else 0.0
 
     async def _watch_lease(self, withdrawal: Withdrawal) -> None:
-        stored = grants_of(self._stored).get(self._schedule)
-        if not (self._has_left or (stored and stored.withdrawn == withdrawal.id)):
+        if (stored := self._member.grants.get(self._schedule)) and stored.withdrawn == withdrawal.id:
+            if withdrawal.wait == SHORT.wait:
+                withdrawal.count_from(max(self._member.confirmed, self._short_since), self._lease)
+        elif not self._has_left:
             return
         replacement, is_known = self._replacement(), self._phase == READY or self._has_left
         if withdrawal.is_expired and (withdrawal.is_revoked or not replacement.is_decided):

@@ -7,7 +7,8 @@ It makes no requests while the member has no application's data and no fence.
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+import secrets
+from collections.abc import Awaitable, Callable
 
 import msgspec
 from msgspec.structs import replace
@@ -16,36 +17,27 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
 from cluster.fencing import fences, maintenance
-from cluster.fencing.bucket import BucketError
-from cluster.fencing.fences import RENEW_SECONDS, Fence, config_map_with, fences_in
-from cluster.fencing.witness import signed
+from cluster.fencing.fences import Fence, config_map_with, fences_in
+from cluster.fencing.timers import SHORT, timers_of
 from cluster.machinery.objects import Key, Object, annotations_of
 from cluster.machinery.status_errors import ApiError, NotFound
-from federation.api.refs import placement_key, ref_of_template
 from federation.api.resources import CLUSTERS
-from federation.controllers.assignments import cluster_assignment, tombstones_of
-from federation.failover.fencing.application import fence_for, pod_selector
+from federation.failover.fencing.application import fence_for
 from federation.failover.fencing.caches import Caches, followers, schedule_ref, state_of
-from federation.failover.fencing.grants import (
-    MAX_MESSAGE,
-    FenceReport,
-    Grant,
-    grants_of,
-    report_on,
-    reports_of,
-    with_nodes,
-)
+from federation.failover.fencing.grants import CONFIRMATION, Grant, grants_of, reports_of
+from federation.failover.fencing.survey import FenceSurvey
 from federation.membership.health import LEAVING
 from federation.membership.ownership.mark import is_released
 
 log = logging.getLogger(__name__)
 
-ROUND_SECONDS = 10.0
-"""The timeout of one round."""
-QUICK_SECONDS, QUICK_RENEWALS = 1.0, 3
-"""The first renewals of a fence come faster, because no Pod starts before the third."""
-SURVEY_SECONDS = 15.0
-"""Seconds between lists of the Nodes and Pods."""
+ROUND_SECONDS, SURVEY_TIMEOUT = 10.0, 120.0
+"""The timeouts of one round, and of one survey."""
+RETRY_SECONDS = 1.0
+QUICK_RENEWALS = 3
+"""The first renewals of a fence come this much faster, because no Pod starts before the third."""
+DESCRIBE_SECONDS = 2.9
+"""Seconds between comparisons of the fences with the applications' objects."""
 MAINTENANCE_SECONDS = 2.0
 
 
@@ -57,42 +49,42 @@ class MemberLink:
     ) -> None:
         self._name, self._member, self._federation, self._caches = name, member, federation, caches
         self._blocked = blocked
-        self._has_data, self._has_fences = asyncio.Event(), asyncio.Event()
-        self._surveyed = -SURVEY_SECONDS
-        self._with_nodes: dict[str, Fence] = {}
-        """By term, the fence with what the last list of the Nodes has shown."""
-        self._signing_errors: dict[str, str] = {}
+        self._has_data, self._has_fences, self._needs_survey = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._survey, self._described = FenceSurvey(name, member, caches), -DESCRIBE_SECONDS
         self._received: dict[str, float] = {}
         """When each announcement was first seen."""
 
     def cluster_changed(self, cluster: Object) -> None:
-        grants = grants_of(cluster).values()
-        if grants:
+        status = cluster.get("status") or {}
+        if grants := status.get("applications") or ():
             self._has_data.set()
-        if reports_of(cluster) or any(grant.term for grant in grants):
+        if status.get("fences") or any(grant.get("term") for grant in grants):
             self._has_fences.set()
 
     async def run(self) -> None:
         """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._repeat(self._confirm, self._has_fences))
+            tasks.create_task(self._repeat(self._report_fences, self._needs_survey, SURVEY_TIMEOUT))
             tasks.create_task(self._repeat(self._relay, self._has_data))
 
-    async def _repeat(self, work: Callable[[], Awaitable[float | None]], is_needed: asyncio.Event) -> None:
+    async def _repeat(
+        self, work: Callable[[], Awaitable[float | None]], is_needed: asyncio.Event, seconds: float = ROUND_SECONDS
+    ) -> None:
         """`work` returns the seconds until the next round, or None if there is nothing left to do."""
         while await is_needed.wait():
             is_needed.clear()
             began = monotonic()
-            pause: float | None = QUICK_SECONDS
+            pause: float | None = RETRY_SECONDS
             try:
                 phase = ((self._caches.cluster(self._name) or {}).get("status") or {}).get("phase")
                 if not self._blocked() and phase != LEAVING:
-                    async with asyncio.timeout(ROUND_SECONDS):
+                    async with asyncio.timeout(seconds):
                         pause = await work()
             except (ApiError, TimeoutError) as error:
                 log.debug("cannot sync the fences or announcements of cluster %s, retrying: %s", self._name, error)
             if pause is not None:
-                await asyncio.sleep(max(QUICK_SECONDS, began + pause - monotonic()))
+                await asyncio.sleep(max(pause / 3, began + pause - monotonic()))
                 is_needed.set()
 
     async def _get(self, name: str) -> Object | None:
@@ -119,16 +111,18 @@ class MemberLink:
     async def _confirm(self) -> float | None:
         """The order of the requests is the proof on which the nodes rely: see `cluster.fencing.lease.Lease.read`."""
         stored = await self._get(fences.NAME)
-        cluster = await self._federation.get(CLUSTERS, self._name)
         try:
             before = fences_in(stored)
         except ValueError as error:
             log.warning("cluster %s: %s", self._name, error)
             before = {}
-        grants, is_survey = grants_of(cluster), monotonic() >= self._surveyed + SURVEY_SECONDS
-        after: dict[Key, Fence] = {}
+        cluster = await self._read_grants(is_recorded=any(fence.timers is SHORT for fence in before.values()))
+        grants, after = grants_of(cluster), dict[Key, Fence]()
+        if is_described := monotonic() >= self._described + DESCRIBE_SECONDS:
+            self._described = monotonic()
+        self._survey.begin_round(grants)
         for key in () if is_released(cluster, utc_now()) else before.keys() | grants.keys():
-            if fence := await self._next_fence(before.get(key), grants.get(key), signs=is_survey):
+            if fence := self._next_fence(before.get(key), grants.get(key), is_described=is_described):
                 after[key] = fence
         if stored is not None and not after:
             await self._delete(stored)
@@ -136,68 +130,44 @@ class MemberLink:
             await self._member.create(resources.CONFIG_MAPS, config_map_with(None, after.values()))
         elif after != before:
             await self._member.update(resources.CONFIG_MAPS, config_map_with(stored, after.values()))
-        await self._report_fences(cluster, after, is_survey=is_survey)
-        if not after and not any(grant.term for grant in grants.values()):
+        if self._survey.end_round(after, reports_of(cluster)):
+            self._needs_survey.set()
+        terms = {grant.term for grant in grants.values() if grant.term} | {fence.term for fence in after.values()}
+        if not terms:
             return None
-        return QUICK_SECONDS if any(0 < fence.renewals < QUICK_RENEWALS for fence in after.values()) else RENEW_SECONDS
+        is_new = self._survey.is_signing or any(0 < fence.renewals < QUICK_RENEWALS for fence in after.values())
+        return min(timers_of(term).renewal for term in terms) / (QUICK_RENEWALS if is_new else 1)
 
-    async def _next_fence(self, old: Fence | None, grant: Grant | None, *, signs: bool) -> Fence | None:
+    async def _read_grants(self, *, is_recorded: bool) -> Object:
+        """With a write, a later withdrawal shows when the last confirmation began."""
+        if not is_recorded:
+            return await self._federation.get(CLUSTERS, self._name)
+        change = {"status": {CONFIRMATION: secrets.token_hex(8)}}
+        return await self._federation.patch(CLUSTERS, self._name, change, subresource="status")
+
+    def _next_fence(self, old: Fence | None, grant: Grant | None, *, is_described: bool) -> Fence | None:
         if grant is None:
-            return old if old is not None and await self._is_needed(old) else None
+            return old if old is not None and self._survey.is_needed(old) else None
         if not grant.term:
             return None
         schedule = self._caches.template(schedule_ref(grant.key))
         if grant.withdrawn or schedule is None:
             return old
-        new = fence_for(grant, schedule, followers(self._caches, grant.key), state_of(self._caches, grant.key))
-        new = replace(new, renewals=1, region=grant.region)
-        if old is not None:
-            new = replace(new, renewals=old.renewals + 1, witness=old.witness, has_old_nodes=old.has_old_nodes)
-            new = replace(new, nodes=old.nodes if old.term == new.term else ())
-        if listed := self._with_nodes.get(new.term):
-            new = replace(new, nodes=listed.nodes, has_old_nodes=listed.has_old_nodes)
-        is_signed = old and (old.term, old.region, old.has_old_nodes) == (new.term, new.region, new.has_old_nodes)
-        if is_signed and not signs:
-            return new
-        try:
-            new = await signed(self._member, new)
-        except BucketError as error:
-            self._signing_errors[new.term] = str(error)[:MAX_MESSAGE]
-            return replace(old, renewals=new.renewals) if old else None
-        self._signing_errors.pop(new.term, None)
-        return new
+        if old is not None and (old.term, old.region) == (grant.term, grant.region) and not is_described:
+            new = replace(old, challenge="")
+        else:
+            new = fence_for(grant, schedule, followers(self._caches, grant.key), state_of(self._caches, grant.key))
+            new = replace(new, region=grant.region)
+            if old is not None:
+                new = replace(new, witness=old.witness, has_old_nodes=old.has_old_nodes)
+                new = replace(new, nodes=old.nodes if old.term == new.term else ())
+        fence = self._survey.completed(new, old) or old
+        return fence and replace(fence, renewals=old.renewals + 1 if old else 1)
 
-    async def _is_needed(self, fence: Fence) -> bool:
-        """A fence without a grant stays, and is never confirmed, until the former copy of the application is gone."""
-        placements = self._caches.placements.list(fence.namespace)
-        schedule = self._caches.placements.get(placement_key(schedule_ref(fence.key)))
-        if schedule is None or "data" not in schedule["spec"]:
-            assigned = (p for p in placements if cluster_assignment(p, self._name).assignment is not None)
-            templates = (self._caches.template(ref_of_template(placement)) for placement in assigned)
-            if any(template and pod_selector(template) in fence.selectors for template in templates):
-                return False  # it stays here, without failover
-        if any(tombstones_of(placement, self._name) for placement in placements):
-            return True
-        pods = (await self._member.list(resources.PODS, namespace=fence.namespace))["items"]
-        return any(fence.covers(pod) and pod["metadata"].get("ownerReferences") for pod in pods)
-
-    async def _report_fences(self, cluster: Object, present: Mapping[Key, Fence], *, is_survey: bool) -> None:
-        known, terms = reports_of(cluster), {grant.term for grant in grants_of(cluster).values()}
-        self._signing_errors = {term: error for term, error in self._signing_errors.items() if term in terms}
-        reports = {term: FenceReport(term, error) for term, error in self._signing_errors.items()}
-        self._with_nodes = {term: fence for term, fence in self._with_nodes.items() if term in terms}
-        nodes: list[Object] | None = None
-        for fence in present.values():
-            report = known.get(fence.term)
-            if report is None or (fence.term in terms and (is_survey or report.problem)):
-                nodes = (await self._member.list(resources.NODES))["items"] if nodes is None else nodes
-                pods = (await self._member.list(resources.PODS, namespace=fence.namespace))["items"]
-                report = report_on(fence, nodes, pods)
-                self._with_nodes[fence.term] = with_nodes(fence, nodes)
-            reports[fence.term] = replace(report, warning=self._signing_errors.get(fence.term) or report.warning)
-        await self._report(cluster, "fences", [reports[term].as_json() for term in sorted(reports)])
-        if is_survey:
-            self._surveyed = monotonic()
+    async def _report_fences(self) -> None:
+        """The next confirmation asks for it again if it is due."""
+        reports = await self._survey.run()
+        await self._report(self._caches.cluster(self._name) or {}, "fences", [report.as_json() for report in reports])
 
     # Maintenance.
 

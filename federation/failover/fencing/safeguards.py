@@ -7,6 +7,8 @@ from collections.abc import Callable
 from functools import partial
 
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
+from cluster.fencing.timers import Timers
 from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.process.supervision import restart_on_error
@@ -15,7 +17,7 @@ from federation.api.resources import CLUSTERS
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement
 from federation.failover.fencing.caches import Caches, schedule_ref
-from federation.failover.fencing.grants import Grant, grants_of
+from federation.failover.fencing.grants import ClusterVersion, Grant
 from federation.failover.fencing.guard import ApplicationGuard
 
 log = logging.getLogger(__name__)
@@ -29,7 +31,7 @@ class Safeguards:
     Call `run` in a task. The caller runs the informers.
 
     Args:
-        is_fenced: returns whether the policy of a BackupSchedule, given with its Placement, asks for fencing.
+        lease_of: returns the lease that the policy of a BackupSchedule asks for, or None without fencing.
         replacement: returns what the unfinished operation on a schedule's data is about to do.
         changed: is called for a schedule when the evidence about it changes.
         started: is set once these functions know all policies and operations.
@@ -40,18 +42,26 @@ class Safeguards:
         client: ApiClient,
         caches: Caches,
         *,
-        is_fenced: Callable[[Object, Object], bool],
+        lease_of: Callable[[Key], Timers | None],
         replacement: Callable[[Key], Replacement],
         changed: Callable[[Key], None],
         started: asyncio.Event,
     ) -> None:
         self._client, self._caches, self._started = client, caches, started
-        self._is_fenced, self._replacement, self._changed = is_fenced, replacement, changed
+        self._lease_of, self._replacement, self._changed = lease_of, replacement, changed
         self._guards: dict[Key, tuple[ApplicationGuard, asyncio.Task[None]]] = {}
         self._evidence: dict[Key, Evidence] = {}
         self._has_data = asyncio.Event()
+        self._members: dict[str, ClusterVersion] = {}
+        caches.clusters.add_handler(self._saw, lambda _, new: self._saw(new), self._forget)
         caches.placements.add_index(_INDEX, lambda placement: ["true"] if _data_cluster(placement) else [])
         caches.placements.add_handler(self._placed, lambda _, new: self._placed(new))
+
+    def _saw(self, cluster: Object) -> None:
+        self._members[name_of(cluster)] = ClusterVersion(cluster, self._members.get(name_of(cluster)), monotonic())
+
+    def _forget(self, cluster: Object) -> None:
+        self._members.pop(name_of(cluster), None)
 
     def _placed(self, placement: Object) -> None:
         if _data_cluster(placement):
@@ -75,8 +85,7 @@ class Safeguards:
             while True:
                 self._has_data.clear()
                 grants = self._next_grants(tasks)
-                clusters = self._caches.clusters.list()
-                stored = [await self._store(cluster, grants.get(name_of(cluster), {})) for cluster in clusters]
+                stored = [await self._store(member, grants.get(name, {})) for name, member in [*self._members.items()]]
                 if not self._guards and all(stored):
                     await self._has_data.wait()
                 else:
@@ -95,7 +104,7 @@ class Safeguards:
             else:
                 guard = ApplicationGuard(self._client, self._caches, key, cluster, partial(self._replacement, key))
                 guards[key] = guard, tasks.create_task(restart_on_error(f"fencing of {key}", guard.run))
-            grant = guard.next_grant(schedule, fencing=self._is_fenced(schedule, placement))
+            grant = guard.next_grant(schedule, self._members.get(cluster), self._lease_of(key))
             grants.setdefault(cluster, {})[key], evidence[key] = grant, guard.evidence()
         for _, task in self._guards.values():
             task.cancel()
@@ -104,10 +113,11 @@ class Safeguards:
             self._changed(key)
         return grants
 
-    async def _store(self, cluster: Object, grants: dict[Key, Grant]) -> bool:
+    async def _store(self, member: ClusterVersion, grants: dict[Key, Grant]) -> bool:
         """Return whether the status is as it should be. A conditional write cannot overtake a later withdrawal."""
-        if grants == grants_of(cluster):
+        if grants == member.grants:
             return True
+        cluster = member.cluster
         change = {
             "metadata": {"resourceVersion": cluster["metadata"]["resourceVersion"]},
             "status": {"applications": [grants[key].as_json() for key in sorted(grants)] or None},

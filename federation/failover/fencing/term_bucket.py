@@ -27,6 +27,10 @@ class TermBucket:
         self.region = (await trial.with_region(self._objects(term, ""))).region
         return await self._request(term, "GET", REVOCATION) is not None
 
+    async def lease(self, term: str) -> bytes | None:
+        """Return the lease object. Raises BucketError."""
+        return await self._request(term, "GET", LEASE)
+
     async def try_writes(self, term: str) -> None:
         """Raises BucketError."""
         await trial.try_as_federation(self._objects(term, self.region))
@@ -38,7 +42,7 @@ class TermBucket:
         With `is_final`, an expired lease is revoked too, which stops a machine whose clock was paused.
         """
         try:
-            requested, content = monotonic(), await self._request(term, "GET", LEASE)
+            requested, content = monotonic(), await self.lease(term)
             withdrawal.saw(content, requested, monotonic())
             if (revokes or (is_final and withdrawal.is_expired)) and not withdrawal.is_revoked:
                 await self._request(term, "PUT", REVOCATION, b"revoked\n")

@@ -1,12 +1,14 @@
 """Decides when every lease of a cluster has expired. Pure. All times are on the federation's own clock."""
 
+import math
 from dataclasses import dataclass
 
-from cluster.fencing.fences import LEASE_SECONDS, MARGIN_SECONDS
+from cluster.fencing.timers import STANDARD
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement, why_not_restore
 
-WAIT_SECONDS = LEASE_SECONDS + MARGIN_SECONDS
+Sighting = tuple[bytes | None, float]
+"""An object in the bucket, and when it was first seen."""
 
 
 @dataclass(slots=True)
@@ -15,16 +17,28 @@ class Withdrawal:
 
     id: str
     began: float
+    wait: float = STANDARD.wait
     is_expired: bool = False
     error: str = ""
     """Why the last request to the bucket failed."""
-    _lease: tuple[bytes | None, float] | None = None
-    """The lease object, and when it was first seen."""
+    _lease: Sighting | None = None
+    _earlier: Sighting | None = None
+    """The lease object before the withdrawal."""
+    _confirmed: float = -math.inf
     _is_renewed: bool = False
     is_revoked: bool = False
     """No renewal succeeds while the revocation is in the bucket."""
-    _revocation: tuple[bytes, float] | None = None
-    """The revocation object, and when it was first seen."""
+    _revocation: Sighting | None = None
+
+    def count_from(self, confirmed: float, lease: Sighting | None) -> None:
+        """Count from a time after which no confirmation has begun, if the lease object is still the one from before."""
+        if self._lease is None:
+            self._confirmed, self._lease, self._earlier = confirmed, lease, lease
+
+    @property
+    def is_unused(self) -> bool:
+        """Whether the lease has expired, and no node has written to the bucket since before the withdrawal."""
+        return self.is_expired and self._earlier is not None and self._lease == self._earlier
 
     def saw(self, content: bytes | None, requested: float, answered: float) -> None:
         """
@@ -36,8 +50,8 @@ class Withdrawal:
         if self._lease is None or self._lease[0] != content:
             self._is_renewed, self._lease = self._lease is not None, (content, answered)
         elif content is not None:
-            self._is_renewed &= requested - self._lease[1] < WAIT_SECONDS / 2
-            self.is_expired |= requested - self._lease[1] >= WAIT_SECONDS
+            self._is_renewed &= requested - self._lease[1] < self.wait / 2
+            self.is_expired |= requested - max(self._lease[1], self._confirmed) >= self.wait
 
     def saw_revocation(self, content: bytes | None, requested: float, answered: float) -> None:
         """A revocation that was deleted for a moment has not stopped the nodes, so it must be the same object."""
@@ -45,7 +59,7 @@ class Withdrawal:
             self.is_revoked, self._revocation = False, None
         elif self._revocation is None or self._revocation[0] != content:
             self._revocation = content, answered
-        elif requested - self._revocation[1] >= WAIT_SECONDS:
+        elif requested - self._revocation[1] >= self.wait:
             self.is_expired = True
 
     @property
@@ -53,14 +67,14 @@ class Withdrawal:
         """When every lease will have expired if no object changes, or None if the nodes still renew."""
         first_seen = [self._revocation[1]] if self._revocation else []
         if self._lease and self._lease[0] is not None and not self._is_renewed:
-            first_seen.append(self._lease[1])
-        return min(first_seen) + WAIT_SECONDS if first_seen else None
+            first_seen.append(max(self._lease[1], self._confirmed))
+        return min(first_seen) + self.wait if first_seen else None
 
     def reasons(self, cluster: str, now: float) -> tuple[str, str]:
         """Return why the application may still run, and why waiting may not change that."""
         if self.is_expired:
             return "", ""
-        if self.error and now - self.began >= WAIT_SECONDS:
+        if self.error and now - self.began >= self.wait:
             return "", f"the federation cannot tell whether {cluster} has stopped the application: {self.error}"
         if self._is_renewed and not self.is_revoked:
             return f"the nodes of {cluster} still renew their lease in the bucket", ""

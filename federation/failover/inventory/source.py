@@ -9,6 +9,7 @@ from cluster.backups.history.contents import Contents, contents_of, is_lost, is_
 from cluster.backups.history.continuity import Break
 from cluster.backups.inventory import Inventory, Workload, is_ordinary, why_not_ready
 from cluster.backups.kinds import RESTORED, RESTORING
+from cluster.backups.standby.images import Pull, pull_for
 from cluster.backups.standby.record import STANDBY
 from cluster.backups.workloads import mounted_claims
 from cluster.machinery.objects import Object, annotations_of, is_ready, labels_of, name_of
@@ -36,6 +37,8 @@ class Needs:
     storage_classes: frozenset[str] = frozenset()
     pods: tuple[Object, ...] = ()
     """Those that operators have created."""
+    pulls: tuple[Pull, ...] = ()
+    """Their images."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -106,6 +109,7 @@ def assess(
     is_abandoned = state.takes_over and state.replaces is None
     lost = tuple(sorted({*filter(is_needed, gone), *(restoring if is_abandoned else ())}))
     others = [claim for claim in inventory.other_claims if is_ordinary(claim) and not _is_deleted(claim)]
+    operated = list(_operated_pods(inventory, declared))
     return Source(
         origin=state.origin,
         nodes={name: claim.node for name, claim in inventory.claims.items()},
@@ -126,7 +130,8 @@ def assess(
             storage_classes=frozenset(
                 filter(None, (claim["spec"].get("storageClassName") for claim in claims.values()))
             ),
-            pods=tuple(_operated_pods(inventory, declared)),
+            pods=tuple(map(reduced, operated)),
+            pulls=tuple(sorted({pull_for(pod["spec"]) for pod in operated})),
         ),
         is_outdated=bool(schedule)
         and schedule["spec"].get("origin") == state.origin
@@ -219,4 +224,4 @@ def _operated_pods(inventory: Inventory, declared: Declared) -> Iterator[Object]
     """Yield the Pods with claims, and one Pod of each other workload."""
     for workload in _serving(inventory, declared):
         pods = [pod for pod in workload.pods if workload.owner in declared.operated]
-        yield from map(reduced, [pod for pod in pods if mounted_claims(pod)] or pods[:1])
+        yield from [pod for pod in pods if mounted_claims(pod)] or pods[:1]

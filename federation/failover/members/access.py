@@ -20,6 +20,7 @@ from federation.membership.ownership.mark import hold_of
 FAILURES = (ApiError, BackupError, MemberError, TimeoutError)
 """What work in a member raises when the member cannot be reached, or refuses."""
 READ_TIMEOUT = 30.0  # seconds
+PRIORITY_CLASSES = named("priorityclasses.scheduling.k8s.io")
 _USER_AGENT = "hanse-federation-operations"
 _OFTEN_READ = (
     CLAIMS,
@@ -31,6 +32,7 @@ _OFTEN_READ = (
     SCHEDULES,
     DRILLS,
     DEFINITIONS,
+    PRIORITY_CLASSES,
 )
 
 

@@ -21,6 +21,7 @@ from federation.failover.operations.decider import COMPLETED, FAILED, Decider
 from federation.failover.operations.decisions import GLANCE_SECONDS, Decisions
 from federation.failover.operations.from_point import FromPoint, continued_by, restored_to
 from federation.failover.operations.from_standby import FromStandby, continued_backup, restored_from
+from federation.failover.operations.recovery_queue import RecoveryQueue
 from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import Hold, Kind, Place, Point, ReportedBackup, Restore, Restored, RestoreReport
@@ -34,9 +35,10 @@ Verdict = Outcome | Hold | None
 
 
 class Continuation:
-    def __init__(self, decisions: Decisions) -> None:
+    def __init__(self, decisions: Decisions, queue: RecoveryQueue) -> None:
         self._decisions, self._context, self._findings = decisions, decisions.context, decisions.findings
         self._standby = FromStandby(decisions.data, decisions.standbys, decisions.context)
+        self._queue = queue
         self._last_progress, self._without_preview = monotonic(), set[str]()
 
     async def run(self) -> Outcome:
@@ -160,7 +162,8 @@ class Continuation:
         restored, backup, generation = compared
         await self._context.order(restore=None)
         try:
-            await self._standby.promote(decider, place.cluster, copy, backup)
+            async with self._queue.turn(place.cluster, await self._decisions.priority_in(place.cluster)):
+                await self._standby.promote(decider, place.cluster, copy, backup)
         except FAILURES as error:
             why = f"the copy in {place.cluster} cannot be promoted: {describe_failure(error)}"
             log.warning("%s: %s", decider.operation.title, why)
@@ -201,7 +204,7 @@ class Continuation:
     ) -> tuple[Restored, ReportedBackup, int] | None:
         """Return what the copy loses, the backup that it continues and the highest generation, or choose again."""
         findings, inspection = self._findings, Inspection()
-        if not decider.has_last_writes:
+        if not (decider.has_last_writes or decider.is_nothing_newer(place)):
             await self._context.save(holds=(), message=f"comparing the copy in {place.cluster} with the backups")
             inspection = await self._standby.inspect(decider, place.cluster, copy, findings.skip)
             findings.backup = inspection.backup or findings.backup

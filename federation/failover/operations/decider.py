@@ -42,6 +42,7 @@ COMPLETED, FAILED = "Completed", "Failed"
 """Phases of a VolumeRestore."""
 _FINAL = (Reason.NO_BACKUP, Reason.BACKUP_OUTDATED, Reason.AMBIGUOUS)
 """Reasons of a failed VolumeRestore that another cluster would have too."""
+_FRESH_SECONDS = 30
 NO_STANDBY = Hold(Reason.NO_STANDBY, "no cluster can take the data")
 
 
@@ -84,6 +85,12 @@ class Decider:
         status = self.operation.status
         is_copied = status.is_source_stopped and status.choice is not None and status.choice.uses_copy
         return not self.operation.goes_back and (bool(status.final_backup) or is_copied)
+
+    def is_nothing_newer(self, place: Place) -> bool:
+        """Return whether a backup that the federation does not know could have at most one more lease of writes."""
+        state, contact = self.state, self.operation.status.last_contact
+        is_fresh = bool(contact) and age_at(contact, place.since, state) <= _FRESH_SECONDS
+        return is_fresh and self.situation.evidence.is_cut_off and not state.takes_over
 
     @property
     def known_backup(self) -> ReportedBackup | None:

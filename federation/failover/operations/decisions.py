@@ -3,13 +3,14 @@
 import asyncio
 import logging
 
+from cluster.backups.selection import list_all
 from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.waiting import for_each
 from cluster.clock import monotonic
-from cluster.machinery.objects import Key
+from cluster.machinery.objects import Key, Object, name_of
 from federation.controllers.placement.application_data import ApplicationData
 from federation.failover.choice.places import Findings
-from federation.failover.members.access import FAILURES, READ_TIMEOUT, Members, describe_failure
+from federation.failover.members.access import FAILURES, PRIORITY_CLASSES, READ_TIMEOUT, Members, describe_failure
 from federation.failover.operations.context import Context, Refusal
 from federation.failover.operations.decider import Decider
 from federation.failover.records.state import Hold
@@ -45,14 +46,32 @@ class Decisions:
     async def surveyed(self, *, afresh: bool = False) -> Decider:
         """Read what each cluster that could take the application has and lacks, unless that was just done."""
         if afresh or monotonic() >= self._surveyed + SURVEY_SECONDS:
-            decider = self.now()
-            await for_each(decider.targets(), lambda cluster: self._survey(decider, cluster))
+            decider, is_repeated = self.now(), not afresh and self._surveyed > -SURVEY_SECONDS
+            await for_each(decider.targets(), lambda cluster: self._survey(decider, cluster, cached=is_repeated))
             self._surveyed = monotonic()
         return self.now()
 
-    async def _survey(self, decider: Decider, cluster: str) -> None:
+    async def priority_in(self, cluster: str) -> int:
+        """Return the highest priority that one of the application's Pods would have."""
+        listed: list[Object] = []
+        try:
+            async with asyncio.timeout(GLANCE_SECONDS):
+                listed = await list_all(self.members.client(cluster, cached=True), PRIORITY_CLASSES, "")
+        except FAILURES as error:
+            log.warning("cannot read the PriorityClasses of %s: %s", cluster, describe_failure(error))
+        values = {name_of(each): int(each["value"]) for each in listed}
+        default = next((values[name_of(each)] for each in listed if each.get("globalDefault")), 0)
+        named = [
+            values.get(spec.get("priorityClassName", ""), default) for spec in self.data.pod_specs(self.key, cluster)
+        ]
+        operated = [pod["spec"].get("priority", 0) for pod in self.data.checks_of(self.key).needs.pods]
+        return int(max((*named, *operated), default=default))
+
+    async def _survey(self, decider: Decider, cluster: str, *, cached: bool) -> None:
         state, situation, findings = decider.state, decider.situation, self.findings
-        findings.standbys[cluster] = await what_standby_lacks(self.data, self.members, cluster, state, situation)
+        findings.standbys[cluster] = await what_standby_lacks(
+            self.data, self.members, cluster, state, situation, cached=cached
+        )
         is_expected = state.standby is not None and state.standby.cluster == cluster
         try:
             async with asyncio.timeout(READ_TIMEOUT if is_expected else GLANCE_SECONDS):
@@ -60,13 +79,13 @@ class Decisions:
                     reading = await read_replica(self.members.client(cluster), state, situation)
                     situation.checks.replicas[cluster] = reading
                 if situation.warm_standby is not None and cluster != state.cluster:
-                    findings.copies[cluster] = await self._read_copy(decider, cluster)
+                    findings.copies[cluster] = await self._read_copy(decider, cluster, cached=cached)
         except FAILURES as error:
             log.info("%s cannot read cluster %s: %s", decider.operation.title, cluster, describe_failure(error))
             findings.copies.pop(cluster, None)
 
-    async def _read_copy(self, decider: Decider, cluster: str) -> tuple[StandbyCopy, str] | None:
-        storage, state = self.standbys.storage(self.key, cluster), decider.state
+    async def _read_copy(self, decider: Decider, cluster: str, *, cached: bool) -> tuple[StandbyCopy, str] | None:
+        storage, state = self.standbys.storage(self.key, cluster, cached=cached), decider.state
         if (copy := await storage.read()) is None or (state.cluster and copy.origin != state.origin):
             return None
         return self.standbys.current(copy, state), await storage.why_unusable(copy)

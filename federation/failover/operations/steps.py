@@ -22,6 +22,7 @@ from federation.failover.operations.continuing import Continuation
 from federation.failover.operations.decider import NO_STANDBY, Decider
 from federation.failover.operations.decisions import POLL_SECONDS, Decisions
 from federation.failover.operations.from_point import FromPoint
+from federation.failover.operations.recovery_queue import RecoveryQueue
 from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.operation import Stage, Type
 from federation.failover.records.orders import Switch
@@ -44,7 +45,7 @@ PROBE_SECONDS = 30.0
 
 @contextlib.asynccontextmanager
 async def open_steps(
-    data: ApplicationData, members: Members, standbys: WarmStandbys, context: Context
+    data: ApplicationData, members: Members, standbys: WarmStandbys, queue: RecoveryQueue, context: Context
 ) -> AsyncIterator[Mapping[Stage, Step]]:
     decisions = Decisions(data, members, standbys, context)
     steps = _Steps(decisions)
@@ -53,7 +54,7 @@ async def open_steps(
         Stage.WAITING: steps.wait,
         Stage.STOPPING: steps.stop,
         Stage.BACKING_UP: steps.back_up,
-        Stage.RESTORING: Continuation(decisions).run,
+        Stage.RESTORING: Continuation(decisions, queue).run,
         Stage.SWITCHING: steps.switch,
         Stage.STARTING: steps.start,
     }

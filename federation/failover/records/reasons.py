@@ -69,6 +69,7 @@ class Reason(StrEnum):
     NOT_READY = "NotReady", "Some Pods of a workload are not ready."
     STANDBY_COLD = "StandbyCold", "No standby has a copy, so a failover restores a backup."
     STANDBY_BEHIND = "StandbyBehind", "The warm standby's copy is not updated."
+    IMAGE_NOT_PULLED = "ImageNotPulled", "The warm standby lacks an image, so a failover depends on its registry."
     REPLICA_NOT_FRESH = "ReplicaNotFresh", "A replica lags behind."
     LIVE_BACKUPS = "LiveBackups", "A database may not start from a backup with the consistency Live."
     CLAIMS_NOT_CHECKED = "ClaimsNotChecked", "The federation cannot read the application in its cluster."

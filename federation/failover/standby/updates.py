@@ -64,9 +64,11 @@ class WarmStandbys:
         """Return what excludes other changes to an application's standby claims in a cluster."""
         return self._locks[key, cluster]
 
-    def storage(self, key: Key, cluster: str) -> StandbyStorage:
+    def storage(self, key: Key, cluster: str, *, cached: bool = False) -> StandbyStorage:
         """Raises MemberError."""
-        return StandbyStorage(self._members.client(cluster), *key)
+        return (
+            self._storage(key, cluster, cached=True) if cached else StandbyStorage(self._members.client(cluster), *key)
+        )
 
     def _require_writable(self, *clusters: str) -> None:
         for name in clusters:

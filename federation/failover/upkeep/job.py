@@ -27,6 +27,8 @@ class Job:
 
     needs_data: ClassVar[bool] = True
     """Whether it runs while a cluster has the data, or while none has."""
+    gives_way: ClassVar[bool] = False
+    """Whether its routine runs wait for the moves and failovers of other applications."""
 
     def __init__(self, tools: Tools, key: Key, cluster: str) -> None:
         self.tools, self.data, self.key, self.cluster = tools, tools.data, key, cluster

@@ -11,9 +11,12 @@ import logging
 from typing import NamedTuple
 
 from cluster.machinery.objects import Key
+from federation.failover.choice.situation import Situation
 from federation.failover.members.access import FAILURES, READ_TIMEOUT
+from federation.failover.upkeep.images import PullImages
 from federation.failover.upkeep.job import RETRY, TICK, Job, Tools
 from federation.failover.upkeep.kept_claims import MarkKeptClaims
+from federation.failover.upkeep.precedence import Precedence
 from federation.failover.upkeep.replicas import KeepReplica
 from federation.failover.upkeep.source import FindFirstBackup, ReadSource
 from federation.failover.upkeep.standbys import CheckRepository, CheckStandby, CleanStandby, KeepDrill, UpdateStandby
@@ -22,7 +25,7 @@ log = logging.getLogger(__name__)
 
 JOBS: tuple[type[Job], ...] = (
     *(FindFirstBackup, ReadSource, MarkKeptClaims, CheckStandby, CheckRepository),
-    *(KeepReplica, KeepDrill, UpdateStandby, CleanStandby),
+    *(KeepReplica, KeepDrill, UpdateStandby, CleanStandby, PullImages),
 )
 _Name = tuple[type[Job], Key, str]
 
@@ -37,14 +40,16 @@ class Upkeep:
     """Call `run` in a task."""
 
     def __init__(self, tools: Tools) -> None:
-        self._tools, self._data = tools, tools.data
+        self._tools, self._data, self._precedence = tools, tools.data, Precedence()
 
     async def run(self) -> None:
         running: dict[_Name, _Running] = {}
         async with asyncio.TaskGroup() as tasks:
             while True:
                 schedules = self._data.schedules()
-                wanted = {name: trigger for key in schedules for name, trigger in self._wanted(key).items()}
+                situations = [situation for key in schedules if (situation := self._data.situation(key))]
+                self._precedence.update(operation for each in situations for operation in each.operations)
+                wanted = {name: trigger for each in situations for name, trigger in self._wanted(each).items()}
                 for job, _, task in [running.pop(name) for name in running.keys() - wanted.keys()]:
                     task.cancel()
                     if job.key in schedules:
@@ -60,8 +65,8 @@ class Upkeep:
                         running[name] = _Running(job, trigger, tasks.create_task(self._repeat(job)))
                 await asyncio.sleep(TICK)
 
-    def _wanted(self, key: Key) -> dict[_Name, object]:
-        if (state := self._data.state_of(key)) is None or (situation := self._data.situation(key)) is None:
+    def _wanted(self, situation: Situation) -> dict[_Name, object]:
+        if (state := self._data.state_of(key := situation.key)) is None:
             return {}
         return {
             (kind, key, cluster): trigger
@@ -74,7 +79,7 @@ class Upkeep:
     async def _repeat(self, job: Job) -> None:
         job.is_routine = False
         while True:
-            seconds = RETRY
+            seconds, situation = RETRY, None
             if (state := self._data.state_of(job.key)) and (situation := self._data.situation(job.key)):
                 checks = situation.checks
                 before = {field.name: copy.copy(getattr(checks, field.name)) for field in dataclasses.fields(checks)}
@@ -90,6 +95,8 @@ class Upkeep:
                 if any(getattr(checks, name) != value for name, value in before.items()):
                     self._data.checked(job.key)
             await asyncio.sleep(seconds)
+            if job.gives_way and job.is_routine and state and situation:
+                await self._precedence.give_way(situation, state.cluster, job.cluster)
 
 
 async def _clean_up(job: Job) -> None:

@@ -24,6 +24,8 @@ def _standbys(state: DataState, situation: Situation) -> list[str]:
 
 
 class CheckStandby(Job):
+    gives_way = True
+
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
         trigger = situation.checks.needs, situation.declared, situation.source(state) is None, state.is_busy
@@ -44,6 +46,8 @@ class CheckStandby(Job):
 
 class CheckRepository(Job):
     """Lets the standby open the repository, which takes a Pod."""
+
+    gives_way = True
 
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
@@ -78,6 +82,8 @@ class CheckRepository(Job):
 
 
 class KeepDrill(Job):
+    gives_way = True
+
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
         return [(each.cluster, (each.is_ended, not state.operation)) for each in state.drills]
@@ -110,6 +116,8 @@ def _has_source(state: DataState, situation: Situation) -> bool:
 
 
 class UpdateStandby(Job):
+    gives_way = True
+
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
         warm = warm_cluster(state, situation) if _has_source(state, situation) else ""
@@ -128,6 +136,8 @@ class UpdateStandby(Job):
 
 
 class CleanStandby(Job):
+    gives_way = True
+
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
         if not _has_source(state, situation) or situation.acting or not situation.is_whole(state):

@@ -7,6 +7,7 @@ from cluster.machinery.objects import Object
 from federation.host.protection.claims import ClaimPlan
 from federation.host.protection.objects import COPY_SECONDS, WEEKLY, data_of
 from federation.host.protection.plan import Plan
+from federation.placement.waits import FROM_OBJECTIVE, waits_of
 
 _CONSISTENCY = {"Hooks": "between its Pods' hooks", "Stopped": "while its Pods are stopped"}
 
@@ -51,6 +52,9 @@ def _steps(plan: Plan) -> Iterator[str]:
         yield "Keep a warm standby, with recovery points."
     if data.get("fencing"):
         yield "Stop the application in a site that is cut off, before another one starts it."
+    if data.get("timers") == FROM_OBJECTIVE:
+        seconds, delay = data["objectives"]["recoverySeconds"], waits_of(plan.policy["spec"]["failover"]).delay
+        yield f"Fail over after about {delay} s without contact, to recover within {seconds} s."
     if drill := spec.get("drill"):
         proof = "runs your check" if "check" in drill else "waits for ready Pods"
         when = "weekly" if drill["schedule"] == WEEKLY else _when(drill["schedule"])

@@ -9,6 +9,7 @@ from cluster.machinery.objects import Object, copy_object, labels_of, name_of
 from federation.api.resources import PROPAGATION_POLICIES
 from federation.host.protection.options import Options, rejected
 from federation.placement.policies import EVERYTHING
+from federation.placement.waits import FROM_OBJECTIVE, SHORTEST_RECOVERY
 
 PROTECTION = "federation.hanse.io/protection"
 """Label of the objects that `federate protect` has written."""
@@ -58,6 +59,10 @@ def policy_object(
             standby["intervalSeconds"] = max(1, min(COPY_SECONDS, options.loss_seconds // 3))
     objectives, default = data.setdefault("objectives", {}), _WARM_LOSS_SECONDS if is_warm else _COLD_LOSS_SECONDS
     objectives["lossSeconds"] = options.loss_seconds or objectives.get("lossSeconds", default)
+    if options.recovery_seconds or (is_warm and can_fence and not stored):
+        objectives["recoverySeconds"] = options.recovery_seconds or SHORTEST_RECOVERY
+        data["timers"] = FROM_OBJECTIVE
+        spec["failover"].pop("tolerationSeconds", None)
     return own_object(PROPAGATION_POLICIES, options.namespace, options.namespace, spec=spec)
 
 

@@ -20,6 +20,7 @@ class Options:
     receivers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The URL for each key of the notifications' Secret."""
     loss_seconds: int = 0
+    recovery_seconds: int = 0
     consistency: str = ""
     drills: bool | None = None
     check: str = ""

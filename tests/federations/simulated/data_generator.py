@@ -63,6 +63,8 @@ EVENTS = {
 }  # fmt: skip
 """The methods of Generator, with their weights."""
 WARM_EVENTS = EVENTS | {"full_disk": 3, "standby_outage": 4, "drill": 7}
+QUICK_EVENTS = {"idle": 6, "flap": 6}
+"""Further events of a policy whose timers follow its objective."""
 EVENTS_PER_HISTORY = 6
 END_SECONDS, OPERATOR_SECONDS, ELECTION_SECONDS = 240, 20, 20
 
@@ -100,6 +102,15 @@ class Generator(Faults):
                         self._properties.has_maintenance.add(name)
                         asyncio.get_running_loop().call_later(100, self._properties.has_maintenance.discard, name)
                     await self.power_loss(name, seconds)
+
+    async def idle(self, seconds: str = "") -> None:
+        site = self._sites[self._properties.owner]
+        site.is_idle = True
+        self._for_a_while(f"no writes in {site.name}", seconds, lambda: setattr(site, "is_idle", False))
+
+    async def flap(self) -> None:
+        """The link returns about when a short lease ends."""
+        await self.partition(self._properties.owner, str(self._chance.randint(8, 28)))
 
     async def lose_volume(self) -> None:
         site = self._sites[self._properties.owner]
@@ -363,13 +374,19 @@ def run_data_history(seed: int, script: Sequence[str] = (), **settings: bool) ->
     chance = random.Random(seed)
     drawn = {"fencing": seed % 2 == 1, "has_probes": seed % 4 < 2, "pulls": seed % 5 == 0, "warm": seed % 3 != 1}
     settings = drawn | settings
+    is_quick = settings.pop("is_quick", not script and seed % 8 in (1, 7))
 
     schedule = {**SCHEDULE, "schedule": "@every 15s", "retention": {"last": 2}}
     metadata = {"annotations": {DATA_IN: "east"}}
     manifests = application(
-        fencing=settings["fencing"], warm=settings["warm"], has_web=False, metadata=metadata, spec=schedule
+        fencing=settings["fencing"],
+        warm=settings["warm"],
+        has_web=False,
+        is_quick=is_quick,
+        metadata=metadata,
+        spec=schedule,
     )
-    events = WARM_EVENTS if settings["warm"] else EVENTS
+    events = (WARM_EVENTS if settings["warm"] else EVENTS) | (QUICK_EVENTS if is_quick else {})
 
     async def live_through(home: Path) -> list[str]:
         async with running_application(home, seed, manifests=manifests, **settings) as history:

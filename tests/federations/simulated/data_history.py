@@ -308,13 +308,16 @@ class DataHistory:
 
 
 def application(
-    *, fencing: bool, warm: bool = False, has_web: bool = True, **schedule: object
+    *, fencing: bool, warm: bool = False, has_web: bool = True, is_quick: bool = False, **schedule: object
 ) -> Iterator[tuple[Resource, Object]]:
     policy, database = copy_object(POLICY), copy_object(stateful_set(NAME, 1)["spec"])
     if warm:
         policy["failover"]["data"]["warmStandby"] = {"bytesPerSecond": 2048}
         database["volumeClaimTemplates"][0]["spec"]["storageClassName"] = CLASS["metadata"]["name"]
     policy["failover"]["data"] |= {"fencing": True} if fencing else {}
+    if is_quick:
+        del policy["failover"]["tolerationSeconds"]
+        policy["failover"]["data"] |= {"timers": "FromObjective", "objectives": {"recoverySeconds": 45}}
     yield PROPAGATION_POLICIES, {"spec": policy}
     keys = dict.fromkeys(CREDENTIALS, base64.b64encode(b"secret").decode())
     yield SECRETS, {"metadata": {"name": "repository"}, "data": keys}

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from cluster.api import resources
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
-from cluster.fencing import lease, node as fenced_node
+from cluster.fencing import node as fenced_node, timers
 from cluster.fencing.fences import Fence, config_map_with, enforced_by
 from cluster.kubelet.kubelet import Kubelet
 from cluster.kubelet.runtime.cri import CriRuntime
@@ -23,7 +23,7 @@ SLEEPER = "containers: [{name: main, command: [sleep, '600']}]"
 
 
 async def test_a_pod_runs_only_while_its_node_has_the_lease(api, host, monkeypatch):
-    monkeypatch.setattr(lease, "LEASE_SECONDS", 3600)
+    monkeypatch.setattr(timers, "STANDARD", timers.STANDARD._replace(lease=3600))
     await api.namespace("fenced")
     fence = Fence(namespace="fenced", name="db", term="one", selectors=("app=db",))
     async with running_node(api, host, "fenced") as node:

@@ -3,15 +3,18 @@
 import random
 
 import pytest
+from msgspec.structs import replace
 
-from cluster.fencing.fences import LEASE_SECONDS, Fence, fences_in
+from cluster.fencing.fences import Fence, fences_in
 from cluster.fencing.lease import Lease
+from cluster.fencing.timers import SHORT, STANDARD
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement, why_not_restore, why_not_switch
 from federation.failover.fencing.application import fence_for, serves
-from federation.failover.fencing.grants import FenceReport, Grant, report_on, reports_of, with_nodes
-from federation.failover.fencing.withdrawal import WAIT_SECONDS, Withdrawal, must_revoke
+from federation.failover.fencing.grants import ClusterVersion, FenceReport, Grant, report_on, reports_of, with_nodes
+from federation.failover.fencing.withdrawal import Withdrawal, must_revoke
 from federation.failover.records.state import DataState
+from federation.placement.waits import waits_of
 from tests.federations.templates import stateful_set
 
 SCHEDULE = {"spec": {"repository": {"url": "s3:https://s3.example.com/backups", "secretName": "keys"}}}
@@ -34,9 +37,9 @@ def test_only_the_second_renewal_after_a_read_confirms_and_from_the_time_of_that
     assert not lease.is_held(500), "that write may have been on its way since before the withdrawal"
 
     lease.read(fence(9), 503)
-    assert lease.deadline == 103 + LEASE_SECONDS
+    assert lease.deadline == 103 + STANDARD.lease
     lease.read(fence(10), 506)
-    assert lease.deadline == 500 + LEASE_SECONDS
+    assert lease.deadline == 500 + STANDARD.lease
 
 
 def test_a_restored_store_that_counts_again_confirms_nothing():
@@ -60,7 +63,7 @@ def test_no_lease_is_held_once_the_withdrawal_has_expired(seed):
     """Each step of a request takes any time, and the bucket refuses writes now and then. Another writer deletes and
     replays objects, and the server stamps each write."""
     chance, now, objects = random.Random(seed), 0.0, {}
-    lease, withdrawal = Lease(fence(), deadline=LEASE_SECONDS), Withdrawal("id", now)
+    lease, withdrawal = Lease(fence(), deadline=STANDARD.lease), Withdrawal("id", now)
     revokes = chance.random() < 0.5
 
     def node():
@@ -103,18 +106,93 @@ def test_no_lease_is_held_once_the_withdrawal_has_expired(seed):
         assert not (withdrawal.is_expired and lease.is_held(now))
 
 
+@pytest.mark.parametrize("seed", range(200))
+def test_a_short_lease_is_counted_from_the_last_confirmation_whatever_is_delayed(seed):
+    """Two syncs confirm, as when the leader changes. The node also writes to the bucket. Each step takes any time."""
+    chance, now, short = random.Random(seed), 0.0, replace(fence(), term="db-aaaaaa-s1")
+    member, status, objects = [0], {"confirmation": "first"}, {"lease": b"first"}
+    lease, withdrawal = Lease(short, deadline=SHORT.lease), Withdrawal("id", 0, SHORT.wait)
+
+    def sync():
+        while True:
+            renewals = member[0]
+            yield
+            status["confirmation"], is_withdrawn = chance.randbytes(8).hex(), "withdrawn" in status
+            yield
+            member[0] += not is_withdrawn and member[0] == renewals
+            yield
+
+    def node():
+        while True:
+            requested = now
+            yield
+            renewals = member[0]
+            yield
+            lease.read(replace(short, renewals=renewals), requested)
+            if chance.random() < 0.05:
+                objects["lease"] = chance.randbytes(8)
+                yield
+                lease.renewed_in_bucket(requested, now)
+
+    def guard():
+        seen, earlier = ClusterVersion({"status": dict(status)}, None, now), (objects["lease"], now)
+        while chance.random() < 0.97:
+            seen = ClusterVersion({"status": dict(status)}, seen, now)
+            yield
+        status["withdrawn"] = "id"
+        yield
+        withdrawal.count_from(ClusterVersion({"status": dict(status)}, seen, now).confirmed, earlier)
+        while True:
+            requested = now
+            yield
+            content = objects["lease"]
+            yield
+            withdrawal.saw(content, requested, now)
+
+    actors, weights, has_expired = (sync(), sync(), node(), guard()), (1, 1, 1, 1), False
+    for _ in range(1500):
+        now += chance.expovariate(5)
+        weights = (*(chance.randint(0, 1) for _ in range(3)), 1) if chance.random() < 0.02 else weights
+        next(chance.choices(actors, weights)[0])
+        has_expired |= withdrawal.is_expired
+        assert not (has_expired and lease.is_held(now - SHORT.margin))
+
+
+def test_a_short_term_ends_a_longer_lease_and_counts_only_if_every_node_knows_it():
+    short, lease = replace(fence(), term="db-aaaaaa-s1"), Lease(fence(), deadline=STANDARD.lease)
+    lease.read(short, 1)
+    assert lease.deadline == 1 + SHORT.lease
+
+    new, released = reporting("a", short.term), reporting("b", short.term)
+    new["metadata"]["annotations"]["hanse.io/short-leases"] = "true"
+    assert [report_on(short, nodes, []).short for nodes in ([new], [new, released])] == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("data", "expected"),
+    [
+        ({"objectives": {"recoverySeconds": 45}}, (30, STANDARD)),
+        ({"objectives": {"recoverySeconds": 1}, "timers": "FromObjective"}, (10, SHORT)),
+        ({"objectives": {"recoverySeconds": 99}, "timers": "FromObjective"}, (37, SHORT)),
+        ({"objectives": {"recoverySeconds": 300}, "timers": "FromObjective"}, (138, STANDARD)),
+    ],
+)
+def test_the_timers_follow_the_objective_only_on_request(data, expected):
+    assert waits_of({"data": {"fencing": True, **data}}) == expected
+
+
 def test_a_withdrawal_expires_without_a_write_and_says_what_it_waits_for():
     withdrawal = Withdrawal("id", 0)
     withdrawal.saw(b"a", 0, 1)
-    assert withdrawal.expires == 1 + WAIT_SECONDS
+    assert withdrawal.expires == 1 + STANDARD.wait
     withdrawal.saw(b"b", 20, 21)
     assert withdrawal.expires is None
     assert withdrawal.reasons("east", 21) == ("the nodes of east still renew their lease in the bucket", "")
-    withdrawal.saw(b"b", 20 + WAIT_SECONDS, 70)
-    assert (withdrawal.expires, withdrawal.is_expired) == (21 + WAIT_SECONDS, False)
+    withdrawal.saw(b"b", 20 + STANDARD.wait, 70)
+    assert (withdrawal.expires, withdrawal.is_expired) == (21 + STANDARD.wait, False)
     withdrawal.error = "no answer"
     assert "cannot tell whether east has stopped" in withdrawal.reasons("east", 70)[1]
-    withdrawal.saw(b"b", 21 + WAIT_SECONDS, 71)
+    withdrawal.saw(b"b", 21 + STANDARD.wait, 71)
     assert withdrawal.reasons("east", 71) == ("", "")
 
 

@@ -24,11 +24,12 @@ from msgspec.structs import replace
 from cluster.api.resources import CONFIG_MAPS, NODES, PODS, SECRETS
 from cluster.clock import monotonic
 from cluster.fencing import bucket
-from cluster.fencing.fences import LEASE_SECONDS, NAME, NAMESPACE, Fence, config_map_with, enforced_by, fences_in
+from cluster.fencing.fences import NAME, NAMESPACE, Fence, config_map_with, enforced_by, fences_in
 from cluster.fencing.lease import Lease
 from cluster.fencing.node import FREEZE_SECONDS, NodeFences
 from cluster.fencing.renewal import Renewal
 from cluster.fencing.stand_in import StandIn
+from cluster.fencing.timers import SHORT, STANDARD
 from cluster.fencing.witness import signed
 from cluster.machinery.status_errors import Conflict, NotFound
 from federation.failover.fencing.withdrawal import Withdrawal
@@ -203,9 +204,10 @@ def test_only_nodes_with_pods_use_the_bucket_and_they_share_their_writes(tmp_pat
 
 
 @pytest.mark.parametrize("seconds", [300, pytest.param(DAY, marks=(long_run, pytest.mark.timeout(600)))])
-def test_twenty_nodes_keep_their_leases_without_an_api_server(tmp_path, seconds):
+@pytest.mark.parametrize(("term", "timers"), [("one", STANDARD), ("db-s1", SHORT)], ids=["standard", "short"])
+def test_twenty_nodes_keep_their_leases_without_an_api_server(tmp_path, seconds, term, timers):
     async def hold(fence) -> float:
-        lease, renewal, least = Lease(fence, deadline=LEASE_SECONDS, confirmed=0), Renewal(monotonic), LEASE_SECONDS
+        lease, renewal, least = Lease(fence, deadline=timers.lease, confirmed=0), Renewal(monotonic), timers.lease
         while monotonic() < seconds:
             deadline = lease.deadline
             if renewal.is_due(lease):
@@ -216,11 +218,11 @@ def test_twenty_nodes_keep_their_leases_without_an_api_server(tmp_path, seconds)
 
     async def story(member):
         await member.stop("stand-in")
-        fence = await signed(member.client, FENCE)
+        fence = await signed(member.client, replace(FENCE, term=term))
         least = min(await asyncio.gather(*(hold(fence) for _ in range(20))))
         print(f"{member.bucket.writes} writes; at least {least:.1f} s of a lease were left")
         assert least > 5
-        assert member.bucket.writes < seconds / 4
+        assert member.bucket.writes < 2 * seconds / timers.bucket_write
 
     play(tmp_path, story, ())
 

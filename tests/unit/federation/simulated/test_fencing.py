@@ -1,6 +1,7 @@
 """The federation gives up an application's writes only when it is silent, not under maintenance, and has stopped."""
 
 import asyncio
+import random
 
 import pytest
 
@@ -8,10 +9,10 @@ from cluster.api.resources import CONFIG_MAPS, NODES
 from cluster.client.rest import ApiClient
 from cluster.fencing import fences, maintenance
 from cluster.fencing.node import NodeFences
-from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
+from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLICIES
 from federation.failover.fencing import guard
 from federation.failover.records.requests import RESTORE_IN
-from tests.federations.simulated.data_history import POLICY, DataHistory, running_application
+from tests.federations.simulated.data_history import POLICY, DataHistory, application, running_application
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.staged_application import put
 from tests.long_runs import long_run
@@ -24,11 +25,13 @@ async def wait(condition, what: str) -> None:
     await until(condition, what, timeout=200, interval=1)
 
 
-async def wait_for_fence(history: DataHistory, name: str = "east") -> str:
+async def wait_for_fence(history: DataHistory, name: str = "east", **short: bool) -> str:
     async def term() -> str:
         status = (await history.stack.api.get(CLUSTERS, name))["status"]
         [grant] = status.get("applications") or [{"withdrawn": "none"}]
-        return "withdrawn" not in grant and {"term": grant["term"]} in status.get("fences", ()) and grant["term"]
+        return (
+            "withdrawn" not in grant and {"term": grant["term"], **short} in status.get("fences", ()) and grant["term"]
+        )
 
     return await until(term, f"{name} enforces the fence", timeout=200, interval=1)
 
@@ -200,3 +203,58 @@ async def test_announced_maintenance_delays_a_failover_until_it_expires(tmp_path
         assert history.data["cluster"] == name
         assert "(new disks)" in str(history.data["holds"])
         await wait(lambda: history.data["cluster"] != name, "the announcement has expired")
+
+
+def quick_application(home, **settings):
+    manifests = application(fencing=True, warm=True, is_quick=True)
+    return running_application(home, warm=True, has_probes=True, manifests=manifests, **settings)
+
+
+@pytest.mark.parametrize("fault", ["power", pytest.param("link", marks=long_run)])
+async def test_with_short_timers_the_standby_runs_within_30_seconds(tmp_path, fault):
+    async with quick_application(tmp_path) as history:
+        await wait_for_fence(history, short=True)
+        await asyncio.sleep(35)  # the application answers a probe, and the standby has a copy
+        history.bucket.cut_off_nodes.add("east")
+        await history.sites["east"].change(**{fault: False})
+        began = asyncio.get_running_loop().time()
+        await wait_for_failover(history)
+
+        assert 20 < asyncio.get_running_loop().time() - began <= 30
+        assert "copyTime" in history.data["restored"]
+        await asyncio.sleep(2)
+        assert_one_writer(history)
+
+
+@long_run
+@pytest.mark.timeout(600)
+async def test_short_timers_ride_out_an_hour_of_lost_links_and_restarts(tmp_path):
+    async with quick_application(tmp_path) as history:
+        east, chance = history.sites["east"], random.Random(1)
+        await wait_for_fence(history, short=True)
+        end = asyncio.get_running_loop().time() + 3600
+        while asyncio.get_running_loop().time() < end:
+            match fault := chance.choice(("link", "link", "api", "kubelet", "controller", "federation")):
+                case "link" | "api":
+                    history.bucket.cut_off_nodes |= {"east"} if fault == "link" else set()
+                    await east.change(**{fault: False})
+                    await assert_keeps_running(history, 10)
+                    history.bucket.cut_off_nodes.clear()
+                    await east.change(**{fault: True})
+                case "federation":
+                    await history.restart()
+                case _:
+                    await east.restart(fault)
+            await assert_keeps_running(history, chance.randint(10, 30))
+        assert len(east.started) == len(east.processes())
+        assert not (await history.stack.api.list(DATA_OPERATIONS))["items"]
+
+
+@long_run
+async def test_changing_the_timers_stops_nothing(tmp_path):
+    async with running_application(tmp_path, fencing=True) as history:
+        for is_quick in (True, False):
+            _, policy = next(application(fencing=True, is_quick=is_quick))
+            await put(history.stack.tenant, PROPAGATION_POLICIES, NAMESPACE, NAME, **policy)
+            await assert_keeps_running(history)
+            await wait_for_fence(history, **({"short": True} if is_quick else {}))

@@ -1,0 +1,62 @@
+"""Pulls an application's images in its warm standby, so that a failover needs no registry."""
+
+from collections.abc import Iterable
+
+from cluster.api.resources import NODES
+from cluster.backups.standby.images import Pull, missing_images, pull_for, pull_images
+from cluster.clock import monotonic
+from cluster.machinery.objects import Key, Object, name_of
+from federation.failover.choice.situation import Checks, Situation
+from federation.failover.members.access import FAILURES, describe_failure
+from federation.failover.records.reasons import Reason
+from federation.failover.records.state import DataState, Hold
+from federation.failover.upkeep.job import Job, Tools
+
+IMAGE_SECONDS, PULL_SECONDS = 300.0, 6 * 3600.0
+"""Seconds between checks, and between pulls of an image that a Node does not list."""
+
+
+class PullImages(Job):
+    """Keeps the application's images on the nodes that have the warm standby's claims."""
+
+    gives_way = True
+
+    def __init__(self, tools: Tools, key: Key, cluster: str) -> None:
+        super().__init__(tools, key, cluster)
+        self._pulled: dict[tuple[str, str], float] = {}
+        """When each node has pulled an image. A Node lists only its largest ones."""
+
+    @classmethod
+    def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
+        if (standby := state.standby) is None or not standby.time or standby.obstacle or situation.operations:
+            return []
+        return [(standby.cluster, (situation.images, situation.checks.needs.pulls, tuple(standby.contents)))]
+
+    async def run(self, state: DataState, situation: Situation) -> float:
+        if self.tools.members.why_read_only(self.cluster):
+            return IMAGE_SECONDS
+        storage, problems = self.tools.standbys.storage(self.key, self.cluster, cached=True), list[str]()
+        self._pulled = {entry: time for entry, time in self._pulled.items() if monotonic() < time + PULL_SECONDS}
+        pulls = {*self.checks.needs.pulls, *map(pull_for, self.data.pod_specs(self.key, self.cluster))}
+        for name in sorted({await storage.copies.node_of(claim) for claim in await storage.claims()}):
+            node = await storage.client.get(NODES, name)
+            problems += filter(None, [await self._pull(node, pull) for pull in sorted(pulls)])
+        self.checks.images = Hold(Reason.IMAGE_NOT_PULLED, problems[0]) if problems else None
+        return IMAGE_SECONDS
+
+    async def _pull(self, node: Object, pull: Pull) -> str:
+        """Return why the node lacks an image."""
+        name, member = name_of(node), self.tools.members.client(self.cluster)
+        if not (
+            images := tuple(each for each in missing_images(node, pull.images) if (name, each) not in self._pulled)
+        ):
+            return ""
+        try:
+            why = await pull_images(member, self.key, name, pull._replace(images=images))
+        except FAILURES as error:
+            why = f"cannot pull {', '.join(images)}: {describe_failure(error)}"
+        self._pulled |= {(name, image): monotonic() for image in images if not why}
+        return why and f"in standby {self.cluster}, node {name} {why}"
+
+    def forget(self, checks: Checks) -> None:
+        checks.images = None
