@@ -121,6 +121,23 @@ async def test_files_go_to_the_standby_and_back_as_differences(east, west):
     assert (await east.take(["data"], "b")).time == taken.time == (await west.complete(["data"]))[1].time
 
 
+async def test_an_earlier_copy_of_a_database_is_sent_as_the_pages_that_have_changed(east, west):
+    """The kernel alone sends each of its large extents in full."""
+    files = await east.make("data", 256 * MIB)
+    await west.make("data", 256 * MIB)
+    sh("head -c 50000001 /dev/urandom > table; head -c 1M /dev/urandom > program; chmod u+s program", files)
+    await east.take(["data"], "earlier")
+    pages = "for n in $(seq 0 61 6100); do dd if=/dev/urandom of=table bs=8k seek=$n count=1 conv=notrunc; done"
+    sh(f"{pages}; echo more >> table; mv table renamed; echo x | dd of=program conv=notrunc", files)
+    await east.take(["data"], "later")
+    await Relay(east, west).send("data", "data", "later")
+
+    await (relay := Relay(east, west)).send("data", "data", "earlier")
+
+    assert described(west, "earlier") == described(east, "earlier")
+    assert relay.sent < 3 * MIB
+
+
 async def test_every_kind_of_write_counts_as_a_change(east):
     sh("head -c 64K /dev/urandom > file; touch raw; chattr +C raw; cat file > raw", files := await east.make("data"))
     neighbour = await east.make("other")

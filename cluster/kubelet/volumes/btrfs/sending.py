@@ -13,13 +13,14 @@ import zlib
 from collections import deque
 from collections.abc import AsyncGenerator, Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import TypeVar
 
 import msgspec
 
 from cluster.clock import monotonic
-from cluster.kubelet.volumes.btrfs import frames, subvolumes
+from cluster.kubelet.volumes.btrfs import backward, frames, subvolumes
 from cluster.kubelet.volumes.btrfs.checkpoints import LEAST_BYTES, Position
 from cluster.kubelet.volumes.btrfs.store import Store
 from cluster.kubelet.volumes.btrfs.transfers import Header, Transfer, base_files, base_id
@@ -34,7 +35,7 @@ Result = TypeVar("Result")
 class _Stream:
     """It has its own threads, because it can take hours. Call the blocking methods through `call`."""
 
-    def __init__(self, files: Path, base: Path | None) -> None:
+    def __init__(self, files: AbstractContextManager[Path], base: Path | None) -> None:
         self.end, self.readers, self.is_read_at = Position(), 0, monotonic()
         self.kept_blocks = _LEAST_BLOCKS
         self._recent: deque[tuple[Position, bytes]] = deque()
@@ -45,10 +46,11 @@ class _Stream:
         self._pipe = open(reading, "rb")  # noqa: SIM115 - `close` closes it
         threading.Thread(target=self._produce, args=(files, base, writing), name="btrfs send", daemon=True).start()
 
-    def _produce(self, files: Path, base: Path | None, output: int) -> None:
+    def _produce(self, files: AbstractContextManager[Path], base: Path | None, output: int) -> None:
         try:
-            subvolumes.send(files, base, output)
-        except OSError as error:
+            with files as path:
+                subvolumes.send(path, base, output)
+        except (VolumeError, OSError) as error:
             self._sent.set_exception(error)
         else:
             self._sent.set_result(None)
@@ -154,7 +156,12 @@ class Sender:
                 return stream
             if not stream.readers:
                 self._close(stream)
-        stream = _Stream(self._store.copy_files(transfer.volume, transfer.name), base_files(self._store, transfer))
+        store, (volume, copy, base_copy) = self._store, name
+        files, base = store.copy_files(volume, copy), base_files(store, transfer)
+        if base is not None and store.record(volume, base_copy).time > store.record(volume, copy).time:
+            stream = _Stream(backward.aligned(store, files, base), base)
+        else:
+            stream = _Stream(contextlib.nullcontext(files), base)
         self._streams[stream] = name
         self._store.transfers += 1
         return stream
