@@ -63,8 +63,8 @@ class Stream:
         finally:
             for task in (inward, outward):
                 task.cancel()
+            writer.transport.abort()  # first, because a tunnel that closes after a reset cancels this again
             await asyncio.gather(inward, outward, return_exceptions=True)
-            writer.transport.abort()
 
     async def _copy_to_tunnel(self, reader: asyncio.StreamReader) -> None:
         while chunk := await reader.read(CHUNK):
