@@ -35,7 +35,7 @@ from tests.bench import (
 )
 from tests.bench.figures import Figures
 from tests.bench.paired import suite as paired
-from tests.bench.recovery import applications, going_back, suite as recovery
+from tests.bench.recovery import applications, broken_link, going_back, suite as recovery
 from tests.bench.simulated_hosts import suite as provisioning_at_size
 
 SUITES = {
@@ -66,6 +66,7 @@ SUITES = {
     "recovery": recovery.measure,
     "going-back": going_back.measure,
     "applications": applications.measure,
+    "broken-link": broken_link.measure,
 }
 PARTS = {"provisioning-ratios": provisioning_ratios.measure}
 """Parts of suites that can also run alone."""

@@ -222,6 +222,7 @@ POOL = {
     "versioned-buckets": _soak("versioned_buckets", covers=(*_VERSIONS, *_FENCING, "provisioner/cli/backup/")),
     "emptied-bucket": _soak("emptied_bucket", covers=(*_DATA, *_VERSIONS), on_hosts=True),
     "fencing": _soak("fencing", covers=_DATA, on_hosts=True),
+    "short-timers": _soak("short_timers", covers=_DATA, on_hosts=True),
     "deletions": _soak("deletions", covers=(*_DATA, "federation/membership/retention/"), on_hosts=True),
     "several-workers": _soak("several_workers", covers=_DATA, on_hosts=True),
     "operator-fencing": _soak("operator_fencing", covers=_DATA, on_hosts=True),

@@ -7,14 +7,16 @@ from dataclasses import dataclass
 from cluster.api.resources import NODES
 from cluster.backups.dead_nodes import claims_on_dead_nodes
 from cluster.backups.errors import BackupError
-from cluster.backups.instant.copies import InstantCopies, common_base
+from cluster.backups.instant.copies import InstantCopies, Unreachable, common_base
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import standby_names
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import name_of
+from cluster.waiting import Wait
 
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
+_KUBELET_SECONDS = 60
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,13 +40,24 @@ async def find_seeds(client: ApiClient, namespace: str, wanted: Mapping[str, Seq
         for other in present if names else ():
             if name in (other, other.rpartition("-before-")[0]) or other in standby_names(name):
                 with contextlib.suppress(BackupError):  # it has no instant copies, or its node is down
-                    if base := common_base(names, await copies.names(other)):
+                    if base := common_base(names, await _copies_of(copies, other)):
                         found.append(Seed(other, base, await copies.node_of(other)))
         for seed in sorted(found, key=lambda seed: -names.index(seed.copy)):
             if all(other.node == seed.node for other in seeds.values()) and await _takes_pods(client, seed.node):
                 seeds[name] = seed
                 break
     return seeds
+
+
+async def _copies_of(copies: InstantCopies, claim: str) -> list[str]:
+    """In a site that has just got its power back, a Node is still Ready although its kubelet has not started yet."""
+    wait = Wait(_KUBELET_SECONDS)
+    while True:
+        try:
+            return await copies.names(claim)
+        except Unreachable:
+            if not await wait.pause():
+                raise
 
 
 async def _takes_pods(client: ApiClient, node: str) -> bool:

@@ -8,6 +8,7 @@ import concurrent.futures
 import json
 import os
 import time
+from collections.abc import Sequence
 
 from cluster.machinery.timestamps import parse_time
 from tests.bench.figures import Figures, machine_cpu_seconds
@@ -16,19 +17,19 @@ from tests.s3_server import ENVIRONMENT
 from tests.soak.guestbook import Site
 from tests.soak.postgresql import IMAGE
 
-SETTLE_SECONDS, MEASURED_SECONDS = 15, 60
+SETTLE_SECONDS, MEASURED_SECONDS = 10, 40
 _SCRIPT = """
 use IO::Handle;
 $SIG{TERM} = sub { exit };
 while (1) {
   sleep 5 until -e "/tmp/write";
-  open(F, ">>", "/data/log"); print F time; F->flush; F->sync; close F;
+  open(F, ">>", "/data/log"); print F time, "\\n"; F->flush; F->sync; close F;
   select(undef, undef, undef, 0.1);
 }
 """
 
 
-def _manifest() -> str:
+def _manifest(namespace: str) -> str:
     container = {"name": "app", "image": IMAGE, "command": ["perl", "-e", _SCRIPT]}
     pod = {"containers": [{**container, "volumeMounts": [{"name": "data", "mountPath": "/data"}]}]}
     claim = {
@@ -41,70 +42,107 @@ def _manifest() -> str:
         "template": {"metadata": {"labels": {"app": "app"}}, "spec": pod},
         "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}],
     }
-    return json.dumps({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "app"}, "spec": spec})
+    metadata = {"name": "app", "namespace": namespace, "labels": {"app": "app"}}
+    return json.dumps({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec})
 
 
 def measure(figures: Figures) -> None:
     """A cost is the difference from the same Pods before they were protected."""
     counts, done = sorted(map(int, os.environ.get("HANSE_APPLICATIONS", "1 5 50").split())), 0
-    namespaces = [f"app-{number}" for number in range(counts[-1])]
     with running_sites() as sites:
-        os.environ.update(ENVIRONMENT)
-        for namespace in namespaces:
-            sites.east.kubectl("create", "namespace", namespace)
-            sites.east.kubectl("create", "-n", namespace, "-f-", stdin=_manifest())
-        wait_for(lambda: len(_start_times(sites.east)) == len(namespaces), "all Pods run")
-        unprotected = {is_writing: _cost(sites, namespaces[: counts[-1] * is_writing]) for is_writing in (False, True)}
-        writing = (unprotected[True][0] - unprotected[False][0]) / len(namespaces)
+        applications = Applications(sites, counts[-1])
+        names = applications.namespaces
+        figures.add(f"{len(names)}: starting the Pods by itself", applications.restart(), "s")
+        idle, idle_writes = applications.cost([])
+        writing = (applications.cost(names)[0] - idle) / len(names)
+        figures.add("0: CPU of the machine", idle, "% of a core")
         for count in counts:
-            _protect(sites, namespaces[done:count])
-            (cpu, writes), done = _cost(sites, []), count
-            figures.add(f"{count} idle: CPU for each", (cpu - unprotected[False][0]) / count, "% of a core")
-            figures.add(f"{count} idle: writes to etcd in all", writes - unprotected[False][1], "a minute")
-            cpu, _ = _cost(sites, namespaces[:count])
-            figures.add(
-                f"{count} writing: CPU for each", (cpu - unprotected[False][0]) / count - writing, "% of a core"
-            )
-        sites.power("kill", sites.east)
-        lost = time.time()
-        wait_for(lambda: len(_start_times(sites.west)) == len(namespaces), "all Pods run in the standby")
-        for title, choose in (("first", min), ("last", max)):
-            figures.add(f"{done}: from a power loss to the {title} Pod", choose(_start_times(sites.west)) - lost, "s")
+            applications.protect(names[done:count])
+            (cpu, writes), done = applications.cost([]), count
+            figures.add(f"{count} idle: CPU for each", (cpu - idle) / count, "% of a core")
+            figures.add(f"{count} idle: writes to etcd in all", writes - idle_writes, "a minute")
+            cpu, _ = applications.cost(names[:count])
+            figures.add(f"{count} writing: CPU for each", (cpu - idle) / count - writing, "% of a core")
+        first, last, lost = applications.lose_power()
+        figures.add(f"{done}: from a power loss to the first Pod", first, "s")
+        figures.add(f"{done}: from a power loss to the last Pod", last, "s")
+        figures.add(f"{done}: writes lost by the one that writes", lost, "s")
 
 
-def _protect(sites: Sites, namespaces: list[str]) -> None:
-    def protect(namespace: str) -> None:
-        sites.federate("protect", namespace, f"--bucket={sites.repository}", f"--federation={NAME}")
+class Applications:
+    """They begin in `east`, and write nothing."""
 
-    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+    def __init__(self, sites: Sites, count: int) -> None:
+        self.sites, self.namespaces = sites, [f"app-{number}" for number in range(count)]
+        os.environ.update(ENVIRONMENT)
+        namespaces = ({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": each}} for each in self.namespaces)
+        for manifests in (map(json.dumps, namespaces), map(_manifest, self.namespaces)):
+            sites.east.kubectl("create", "-f-", stdin="\n".join(manifests))
+        self._wait_for_pods(sites.east)
+
+    def containers(self, site: Site) -> list[dict]:
+        """Return the status of each running container, without those of drills."""
+        pods = site.get("pods", "--all-namespaces", "--selector=app=app")["items"]
+        own = (pod for pod in pods if pod["metadata"]["namespace"] in self.namespaces)
+        return [
+            each for pod in own for each in pod["status"].get("containerStatuses", ()) if "running" in each["state"]
+        ]
+
+    def _wait_for_pods(self, site: Site) -> list[float]:
+        """Return when each has started, in whole seconds."""
+        wait_for(lambda: len(self.containers(site)) == len(self.namespaces) or time.sleep(3), f"{site.name} runs all")
+        return [parse_time(each["state"]["running"]["startedAt"]).timestamp() for each in self.containers(site)]
+
+    def restart(self) -> float:
+        """Return the seconds in which the Pods start on their claims."""
+        east = self.sites.east
+        east.kubectl("delete", "statefulsets", "--all-namespaces", "--selector=app=app", "--wait=false")
+        wait_for(lambda: not east.get("pods", "--all-namespaces", "--selector=app=app")["items"], "no Pod is left")
+        time.sleep(SETTLE_SECONDS)
+        began = time.time()
+        east.kubectl("create", "-f-", stdin="\n".join(map(_manifest, self.namespaces)))
+        return max(self._wait_for_pods(east)) - began
+
+    def protect(self, namespaces: Sequence[str], *options: str) -> None:
+        def protect(namespace: str) -> None:
+            bucket = f"--bucket={self.sites.repository}"
+            self.sites.federate("protect", namespace, bucket, f"--federation={NAME}", *options)
+
         protect(namespaces[0])
-        list(pool.map(protect, namespaces[1:]))
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            list(pool.map(protect, namespaces[1:]))
 
+    def set_writing(self, namespaces: Sequence[str], command: str) -> None:
+        """The command is `touch` or `rm`."""
 
-def _start_times(site: Site) -> list[float]:
-    time.sleep(1)
-    pods = site.get("pods", "--all-namespaces", "--selector=app=app")["items"]
-    own = (pod for pod in pods if pod["metadata"]["namespace"].removeprefix("app-").isdecimal())  # not a drill's
-    states = (status["state"] for pod in own for status in pod["status"].get("containerStatuses", ()))
-    return [parse_time(state["running"]["startedAt"]).timestamp() for state in states if "running" in state]
+        def run(namespace: str) -> None:
+            self.sites.east.kubectl("exec", "app-0", "-n", namespace, "--", command, "/tmp/write")
 
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            list(pool.map(run, namespaces))
 
-def _cost(sites: Sites, writers: list[str]) -> tuple[float, float]:
-    """Return the machine's CPU use in percent of a core, and the writes a minute to the three stores."""
+    def cost(self, writers: Sequence[str]) -> tuple[float, float]:
+        """Return the machine's CPU use in percent of a core, and the writes a minute to the three stores."""
 
-    def revisions() -> int:
-        apis = sites.federation, sites.east, sites.west
-        return sum(
-            int(json.loads(api.kubectl("get", "--raw=/api/v1/namespaces?limit=1"))["metadata"]["resourceVersion"])
-            for api in apis
-        )
+        def revisions() -> int:
+            apis = self.sites.federation, self.sites.east, self.sites.west
+            lists = (json.loads(api.kubectl("get", "--raw=/api/v1/namespaces?limit=1")) for api in apis)
+            return sum(int(each["metadata"]["resourceVersion"]) for each in lists)
 
-    for namespace in writers:
-        sites.east.kubectl("exec", "app-0", "-n", namespace, "--", "touch", "/tmp/write")
-    time.sleep(SETTLE_SECONDS)
-    first, before = revisions(), machine_cpu_seconds()
-    time.sleep(MEASURED_SECONDS)
-    cpu, writes = machine_cpu_seconds() - before, revisions() - first
-    for namespace in writers:
-        sites.east.kubectl("exec", "app-0", "-n", namespace, "--", "rm", "/tmp/write")
-    return 100 * cpu / MEASURED_SECONDS, 60 * writes / MEASURED_SECONDS
+        self.set_writing(writers, "touch")
+        time.sleep(SETTLE_SECONDS)
+        first, before = revisions(), machine_cpu_seconds()
+        time.sleep(MEASURED_SECONDS)
+        cpu, writes = machine_cpu_seconds() - before, revisions() - first
+        self.set_writing(writers, "rm")
+        return 100 * cpu / MEASURED_SECONDS, 60 * writes / MEASURED_SECONDS
+
+    def lose_power(self) -> tuple[float, float, float]:
+        """Return the seconds until the first and the last Pod run, and those of writes that the first one loses."""
+        self.set_writing(self.namespaces[:1], "touch")
+        time.sleep(3 * SETTLE_SECONDS)
+        self.sites.power("kill", self.sites.east)
+        ended = time.time()
+        started = self._wait_for_pods(self.sites.west)
+        last_write = self.sites.west.kubectl("exec", "app-0", "-n", self.namespaces[0], "--", "tail", "-1", "/data/log")
+        return min(started) - ended, max(started) - ended, ended - int(last_write)

@@ -8,11 +8,13 @@ import uuid
 import pytest
 
 from cluster.api import resources
+from cluster.backups.standby.images import Pull, pull_images
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.images.manager import ImageError, ImagePuller
 from cluster.kubelet.images.pull_secrets import Login
 from cluster.kubelet.images.verification import CredentialSource
 from cluster.kubelet.runtime.cri import CriRuntime
+from cluster.machinery.objects import Key
 from tests.fakes.oci_images import BUSYBOX, busybox_image, image_archive
 from tests.fakes.private_registry import PASSWORD, USER, private_registry
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE
@@ -90,6 +92,21 @@ async def test_pods_of_another_namespace_cannot_use_the_image(api, host, registr
             await node.until_event(name, "ErrImageNeverPull" if name == "never" else "Failed", registry.host)
             assert "running" not in state(await node.get(name)), name
         assert is_running(await dataclasses.replace(node, namespace="owner").get("app"))
+
+
+async def test_a_standby_pulls_images_without_running_them(api, host, registry):
+    registry.push("team/app", unique_image(), "1")
+    await api.namespace("standby")
+    async with running_node(api, host, "standby") as node:
+        await node.client.create(resources.SECRETS, registry.secret("standby"), namespace="standby")
+        schedule, pull = Key("standby", "db"), Pull((f"{registry.host}/team/app:1", SHELL_IMAGE), ("login",), "absent")
+
+        refused = await pull_images(node.client, schedule, "standby", pull._replace(secrets=()))
+        assert refused.startswith(f"cannot pull {registry.host}/team/app:1: ")
+        assert await pull_images(node.client, schedule, "standby", pull) == ""
+
+    async with CriRuntime(host.endpoint) as runtime:
+        assert await runtime.image_status(pull.images[0]) is not None
 
 
 async def test_every_name_of_a_private_image_needs_credentials(images, registry):

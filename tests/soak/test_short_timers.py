@@ -1,0 +1,90 @@
+"""
+Applications with the defaults of `federate protect` ride out short faults on a busy machine, and then lose their site.
+
+$HANSE_FAULT_MINUTES is how long the faults last.
+"""
+
+import contextlib
+import itertools
+import os
+import pathlib
+import random
+import signal
+import subprocess
+import time
+
+import pytest
+
+from tests.bench.recovery.applications import Applications
+from tests.bench.recovery.sites import NAME, note, running_sites
+from tests.soak.guestbook import blocked
+
+MINUTES = float(os.environ.get("HANSE_FAULT_MINUTES", "8"))
+SERVICES = ("kubelet", "kube-apiserver", "etcd", "kube-controller-manager", "containerd", "kube-scheduler")
+pytestmark = pytest.mark.timeout(60 * MINUTES + 1200)
+
+
+@pytest.fixture(scope="module")
+def applications():
+    with running_sites() as sites:
+        applications = Applications(sites, 5)
+        applications.protect(applications.namespaces, "--no-drill")
+        yield applications
+
+
+@contextlib.contextmanager
+def busy_machine():
+    loops = [subprocess.Popen(["sh", "-c", "while :; do :; done"]) for _ in range(10 * os.cpu_count())]
+    try:
+        yield
+    finally:
+        for loop in loops:
+            loop.kill()
+            loop.wait()
+
+
+def kill_federation_service(sites, module):
+    """Its supervisor starts it again."""
+    home = str(sites.operator.home / "federations" / NAME)
+    for process in pathlib.Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if module in (argv := (process / "cmdline").read_text()).split("\0") and home in argv:
+                return os.kill(int(process.name), signal.SIGKILL)
+    raise AssertionError(f"{module} does not run")
+
+
+def ride_out(applications, minutes):
+    sites, chance, end = applications.sites, random.Random(os.environ.get("HANSE_SEED")), time.time() + 60 * minutes
+    services = itertools.cycle((*SERVICES[:3], "federation.controller_manager", "federation.apiserver", *SERVICES[3:]))
+    while time.time() < end:
+        note(f"the link is lost for {(seconds := chance.choice((5, 10, 10)))} s")
+        with blocked(sites.east.network):
+            time.sleep(seconds)
+        time.sleep(chance.uniform(10, 15))
+        note(f"{(service := next(services))} restarts")
+        if service in SERVICES:
+            sites.east.shell(f"systemctl restart {service}")
+        else:
+            kill_federation_service(sites, service)
+        time.sleep(chance.uniform(25, 30))
+
+
+def test_short_faults_on_a_busy_machine_stop_nothing(applications):
+    sites = applications.sites
+    before = {container["containerID"] for container in applications.containers(sites.east)}
+    applications.set_writing(applications.namespaces[-1:], "touch")
+
+    with busy_machine():
+        ride_out(applications, MINUTES)
+
+    assert "there is no lease" not in sites.east.shell("journalctl -u kubelet")
+    assert {container["containerID"] for container in applications.containers(sites.east)} == before
+    assert sites.federation.get("dataoperations", "--all-namespaces")["items"] == []
+
+
+def test_all_applications_fail_over_from_their_copies(applications):
+    print("first Pod after {:.0f} s, last after {:.0f} s, {:.0f} s of writes lost".format(*applications.lose_power()))
+
+    operations = applications.sites.federation.get("dataoperations", "--all-namespaces")["items"]
+    restored = [each for each in operations if "copyTime" in each["status"].get("restored", {})]
+    assert sorted(each["metadata"]["namespace"] for each in restored) == applications.namespaces
