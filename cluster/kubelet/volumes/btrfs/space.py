@@ -19,7 +19,7 @@ from cluster.kubelet.volumes.mounts import read_mounts
 log = logging.getLogger(__name__)
 
 SHRINK_AFTER_SECONDS = 300.0
-_REPORTED_SECONDS = 3600.0
+_REPORTED_SECONDS, _SHARED_SECONDS = 3600.0, 1.0
 _MIB = 2**20
 _WORTH_DELETING, _FULL = 32 * _MIB, 16 * _MIB
 
@@ -34,6 +34,8 @@ class Space:
         self.streamed: dict[str, int] = {}
         """What running streams have written, by volume."""
         self._reserved = 0
+        self._unclaimed = 0.0, 0
+        """Until when the last measurement for a stream counts, and what is left of it."""
         self._merged_at = 0
         """What was allocated when merging chunks last gained nothing."""
         self._shrink_at = self._deleted_at = -float("inf")
@@ -42,7 +44,7 @@ class Space:
 
     def provide(self, name: str, size: int) -> None:
         """Make room for a volume that is about to reserve `size`."""
-        reserved = self._usage.reserved_in_btrfs()
+        reserved, self._unclaimed = self._usage.reserved_in_btrfs(), (0.0, 0)
         self._pool.provide(sizing.least_size(sum((reserved | {name: size}).values())))
         if name in self._store.volumes():
             self.limits.expand(name, size - reserved.get(name, size))
@@ -56,7 +58,7 @@ class Space:
         """Grow the image as its volumes need, or delete it with the last one."""
         self.limits.count()
         if self._pool.is_native:
-            self.limits.share(list(self._unfitted()), self.spare())
+            self._share()
             return
         demand, now = self._demand(), monotonic()
         if not demand.reserved and self._store.is_empty():
@@ -69,7 +71,11 @@ class Space:
             self._shrink_at = now + SHRINK_AFTER_SECONDS
         if wanted > size and (room := self._room_on_disk(self._available()) // sizing.STEP * sizing.STEP):
             self._pool.provide(min(wanted, size + room))
-        self.limits.share(list(self._unfitted()), self.spare())
+        self._share()
+
+    def _share(self) -> None:
+        if unfitted := list(self._unfitted()):
+            self.limits.share(unfitted, self.spare())
 
     def shrink(self) -> bool:
         """Give some space back to the host, if the volumes have not needed it for a while. Return whether it did."""
@@ -98,6 +104,20 @@ class Space:
         demand = self._demand(own)
         return self._pool.free_bytes() - demand.promised - demand.cushion
 
+    def room_for(self, volume: str, credit: int) -> int:
+        """
+        Return what a stream into the volume may write, of which it is about to get `credit`.
+
+        Measuring reads all volumes. So while there is plenty of room, streams share a recent measurement.
+        """
+        until, spare = self._unclaimed
+        if monotonic() < until and spare > credit * (4 + 2 * self._store.transfers):
+            self._unclaimed = until, spare - credit
+            return spare
+        self.fit()
+        self._unclaimed = monotonic() + _SHARED_SECONDS, self.spare() - credit
+        return self.spare(volume)
+
     def is_short(self) -> bool:
         """Return whether an application would soon fail to write, or be evicted."""
         if self._pool.is_native:
@@ -108,7 +128,10 @@ class Space:
 
     def is_overdrawn(self) -> bool:
         """Return whether the image lacks room for what its volumes have reserved."""
-        return not self._pool.is_native and self.spare() < -self._demand().cushion // 2
+        if self._pool.is_native:
+            return False
+        demand = self._demand()
+        return self._pool.free_bytes() - demand.promised - demand.cushion < -demand.cushion // 2
 
     def give_way(self) -> None:
         """
@@ -168,7 +191,7 @@ class Space:
 
     def _demand(self, own: str = "") -> sizing.Demand:
         reserved = self._usage.reserved() if self._pool.is_native else self._usage.reserved_in_btrfs()
-        volumes, promised, excess = self._store.volumes(), 0, 0
+        volumes, promised, excess = set(self._store.volumes()), 0, 0
         for name, size in reserved.items():
             used = size if name.startswith("snap-") else self.limits.used(name)
             excess += max(used - size, 0)

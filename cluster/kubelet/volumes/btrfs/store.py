@@ -76,6 +76,8 @@ class Store:
         self._volumes, self._work = pool.path / "volumes", pool.path / "work"
         self._in_progress: set[str] = set()
         self._lock = threading.RLock()
+        self._records: dict[str, tuple[tuple[int, int], list[Record]]] = {}
+        """By volume, with the version of their directory. Its time is too coarse for this process's own changes."""
         self.transfers = 0
         """The number of running streams. Older kernels cannot move data during one."""
 
@@ -136,8 +138,13 @@ class Store:
         return next((record for record in self.copies(volume) if record.name == name), None)
 
     def copies(self, volume: str) -> list[Record]:
+        """Each measurement of the free space reads those of all volumes."""
         with self._lock:
-            return sorted(map(_read, (self._volume(volume) / "copies").iterdir()), key=lambda record: record.order)
+            status = (directory := self._volume(volume) / "copies").stat()
+            version = status.st_ino, status.st_mtime_ns
+            if (known := self._records.get(volume)) is None or known[0] != version:
+                known = self._records[volume] = version, sorted(map(_read, directory.iterdir()), key=lambda r: r.order)
+            return list(known[1])
 
     def begin(self) -> Path:
         """Return a new directory, in which the caller creates the subvolume FILES. `end` must follow."""
@@ -183,7 +190,9 @@ class Store:
 
     def delete(self, volume: str) -> None:
         if self.pool.open():
-            self._discard(self._volumes / volume)
+            with self._lock:
+                self._records.pop(volume, None)
+                self._discard(self._volumes / volume)
 
     def require_place(self, volume: str) -> None:
         if len(self.copies(volume)) >= MAX_COPIES:
@@ -198,6 +207,7 @@ class Store:
             order = 1 + max((each.order for each in self.copies(volume)), default=0)
             _write(work, msgspec.structs.replace(record, order=order, space_percent=0))
             copies = self._volume(volume) / "copies"
+            self._records.pop(volume, None)
             work.rename(copies / record.name)
         sync_path(copies)
 
@@ -212,10 +222,13 @@ class Store:
         with self._lock:
             if (record := self.record(volume, name)).space_percent != space_percent:
                 changed = msgspec.structs.replace(record, space_percent=space_percent)
+                self._records.pop(volume, None)
                 write_atomically(self.copy_files(volume, name).with_name(_RECORD), msgspec.json.encode(changed))
 
     def drop(self, volume: str, name: str) -> None:
-        self._discard(self._volume(volume) / "copies" / name)
+        with self._lock:
+            self._records.pop(volume, None)
+            self._discard(self._volume(volume) / "copies" / name)
 
     def share(self, source: str, name: str, target: str) -> None:
         if self.has_copy(target, record := self.record(source, name)):

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from cluster.clock import monotonic
-from cluster.kubelet.volumes.btrfs import checkpoints, expendable, sizing, subvolumes, transfers
+from cluster.kubelet.volumes.btrfs import checkpoints, expendable, receiver, sizing, subvolumes, transfers
 from cluster.kubelet.volumes.btrfs.pool import Pool
 from cluster.kubelet.volumes.btrfs.scrubbing import Scrubbing
 from cluster.kubelet.volumes.btrfs.sending import Sender
@@ -27,6 +27,8 @@ CHECK_SECONDS, CARE_SECONDS = 2.0, 10.0
 _CLEANING_SECONDS = 10.0
 """How long the kernel gets to free the space of deleted copies."""
 _RETRY_SECONDS = 120.0
+_REST = 20
+"""A check reads all volumes, so changes bring the next one forward only after this many times its duration."""
 _SLACK = 2**30
 """Small claims from before sizes were enforced are often exceeded many times."""
 
@@ -79,8 +81,7 @@ class BtrfsVolumes:
 
         def measure_room(written: int) -> int:
             self.space.streamed[volume] = written
-            self.space.fit()
-            return self.space.spare(volume)
+            return self.space.room_for(volume, receiver.CREDIT)
 
         async def room(written: int) -> int:
             return await self._locked(partial(measure_room, written))
@@ -112,6 +113,7 @@ class BtrfsVolumes:
     async def _keep_space(self) -> None:
         while True:
             self.changed.clear()
+            began = monotonic()
             try:
                 seconds = CHECK_SECONDS if await self._check_space() else CARE_SECONDS
             except (VolumeError, OSError) as error:
@@ -119,6 +121,7 @@ class BtrfsVolumes:
                 seconds = CARE_SECONDS
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(seconds):
+                    await asyncio.sleep((monotonic() - began) * _REST)
                     await self.changed.wait()
 
     async def _check_space(self) -> bool:
