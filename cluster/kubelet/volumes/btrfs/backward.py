@@ -23,6 +23,8 @@ log = logging.getLogger(__name__)
 
 _LEAST_BYTES = 256 * 1024
 """Smaller files and extents are not split."""
+_READ_AHEAD_BYTES = 512 * 2**20
+"""The kernel reads the scattered parts one by one, so this much of them is requested from the disk beforehand."""
 _MAP, _CLONE_RANGE = 0xC020660B, 0x4020940D
 _MAP_HEAD, _EXTENT, _CLONE = struct.Struct("=QQIIII"), struct.Struct("=QQQ32x"), struct.Struct("=qQQQ")
 _EXTENTS_PER_CALL = 4096
@@ -62,10 +64,11 @@ def aligned(store: Store, files: Path, base: Path) -> Iterator[Path]:
         try:
             writable_copy(files, work / FILES)
             later = {status.st_ino: (name, status) for name, status in _large_files(base)}
+            unread = _READ_AHEAD_BYTES
             for name, status in _large_files(files):
                 other, changed = later.get(status.st_ino, (name, status))
                 if changed.st_ctime_ns != status.st_ctime_ns:
-                    _split(files / name, base / other, work / FILES / name, status)
+                    unread -= _split(files / name, base / other, work / FILES / name, status, unread)
             subvolumes.make_read_only(work / FILES)
             files = work / FILES
         except OSError as error:
@@ -84,16 +87,20 @@ def _large_files(root: Path) -> Iterator[tuple[Path, os.stat_result]]:
                     yield directory / entry.name, status
 
 
-def _split(path: Path, base: Path, target: Path, status: os.stat_result) -> None:
-    """A clone counts as a write, which removes privileges and sets the time."""
+def _split(path: Path, base: Path, target: Path, status: os.stat_result, read_ahead: int) -> int:
+    """Return the bytes that differ. A clone counts as a write, which removes privileges and sets the time."""
     if status.st_mode & (stat.S_ISUID | stat.S_ISGID) or "security.capability" in os.listxattr(path):
-        return
+        return 0
     with path.open("rb") as source, base.open("rb") as later, target.open("r+b") as copy:
-        for start, end in replaced(_extents(source.fileno()), list(_extents(later.fileno()))):
-            if start < status.st_size:
-                length = min(end, status.st_size) - start
-                fcntl.ioctl(copy, _CLONE_RANGE, _CLONE.pack(source.fileno(), start, length, start))
+        ranges = replaced(_extents(source.fileno()), list(_extents(later.fileno())))
+        parts = [(start, min(end, status.st_size) - start) for start, end in ranges if start < status.st_size]
+        for start, length in parts:
+            fcntl.ioctl(copy, _CLONE_RANGE, _CLONE.pack(source.fileno(), start, length, start))
         os.utime(copy.fileno(), ns=(status.st_atime_ns, status.st_mtime_ns))
+        for start, length in parts:
+            if (read_ahead := read_ahead - length) > 0:
+                os.posix_fadvise(copy.fileno(), start, length, os.POSIX_FADV_WILLNEED)
+    return sum(length for _, length in parts)
 
 
 def _extents(file: int) -> Iterator[Extent]:
