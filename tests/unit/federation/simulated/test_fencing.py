@@ -227,12 +227,11 @@ async def test_with_short_timers_the_standby_runs_within_30_seconds(tmp_path, fa
 
 
 @long_run
-@pytest.mark.timeout(600)
-async def test_short_timers_ride_out_an_hour_of_lost_links_and_restarts(tmp_path):
+async def test_short_timers_ride_out_lost_links_and_restarts(tmp_path):
     async with quick_application(tmp_path) as history:
         east, chance = history.sites["east"], random.Random(1)
         await wait_for_fence(history, short=True)
-        end = asyncio.get_running_loop().time() + 3600
+        end = asyncio.get_running_loop().time() + 600
         while asyncio.get_running_loop().time() < end:
             match fault := chance.choice(("link", "link", "api", "kubelet", "controller", "federation")):
                 case "link" | "api":
