@@ -28,7 +28,7 @@ pytestmark = pytest.mark.timeout(60 * MINUTES + 1200)
 def applications():
     with running_sites() as sites:
         applications = Applications(sites, 5)
-        applications.protect(applications.namespaces, "--no-drill")
+        applications.protect(applications.namespaces)
         yield applications
 
 

@@ -1,7 +1,8 @@
 """
 Benchmark what the protection of many applications costs, idle and writing, and how long they take to fail over.
 
-Each is one Pod with one claim, under `federate protect`. HANSE_APPLICATIONS has the numbers, by default "1 5 50".
+Each is one Pod with one claim, under `federate protect` without its weekly drill.
+HANSE_APPLICATIONS has the numbers, by default "1 5 50".
 """
 
 import concurrent.futures
@@ -12,7 +13,7 @@ from collections.abc import Sequence
 
 from cluster.machinery.timestamps import parse_time
 from tests.bench.figures import Figures, machine_cpu_seconds
-from tests.bench.recovery.sites import NAME, Sites, running_sites, wait_for
+from tests.bench.recovery.sites import NAME, Sites, note, running_sites, wait_for
 from tests.s3_server import ENVIRONMENT
 from tests.soak.guestbook import Site
 from tests.soak.postgresql import IMAGE
@@ -103,10 +104,10 @@ class Applications:
         east.kubectl("create", "-f-", stdin="\n".join(map(_manifest, self.namespaces)))
         return max(self._wait_for_pods(east)) - began
 
-    def protect(self, namespaces: Sequence[str], *options: str) -> None:
+    def protect(self, namespaces: Sequence[str]) -> None:
         def protect(namespace: str) -> None:
             bucket = f"--bucket={self.sites.repository}"
-            self.sites.federate("protect", namespace, bucket, f"--federation={NAME}", *options)
+            self.sites.federate("protect", namespace, bucket, f"--federation={NAME}", "--no-drill")
 
         protect(namespaces[0])
         with concurrent.futures.ThreadPoolExecutor(4) as pool:
@@ -131,6 +132,7 @@ class Applications:
 
         self.set_writing(writers, "touch")
         time.sleep(SETTLE_SECONDS)
+        note(f"measuring with {len(writers)} that write")
         first, before = revisions(), machine_cpu_seconds()
         time.sleep(MEASURED_SECONDS)
         cpu, writes = machine_cpu_seconds() - before, revisions() - first
