@@ -17,11 +17,11 @@ from federation.failover.choice.places import describe_place
 from federation.failover.choice.points import describe_point
 from federation.failover.choice.situation import Inspection
 from federation.failover.members.access import FAILURES, describe_failure
+from federation.failover.members.turns import ClusterTurns
 from federation.failover.operations.decider import COMPLETED, FAILED, Decider
 from federation.failover.operations.decisions import GLANCE_SECONDS, Decisions
 from federation.failover.operations.from_point import FromPoint, continued_by, restored_to
 from federation.failover.operations.from_standby import FromStandby, continued_backup, restored_from
-from federation.failover.operations.recovery_queue import RecoveryQueue
 from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import Hold, Kind, Place, Point, ReportedBackup, Restore, Restored, RestoreReport
@@ -34,8 +34,13 @@ Verdict = Outcome | Hold | None
 """None while the work continues."""
 
 
+def recovery_turns() -> ClusterTurns:
+    """The leases of a lost site end together, but each failover notices that by itself."""
+    return ClusterTurns(width=8, longest=20.0, gather=0.25)
+
+
 class Continuation:
-    def __init__(self, decisions: Decisions, queue: RecoveryQueue) -> None:
+    def __init__(self, decisions: Decisions, queue: ClusterTurns) -> None:
         self._decisions, self._context, self._findings = decisions, decisions.context, decisions.findings
         self._standby = FromStandby(decisions.data, decisions.standbys, decisions.context)
         self._queue = queue

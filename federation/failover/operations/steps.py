@@ -17,12 +17,12 @@ from federation.failover.choice.transitions import needs_failover
 from federation.failover.inventory.patterns import missing_claims
 from federation.failover.members.access import FAILURES, Members, describe_failure
 from federation.failover.members.requests import accept_partial_restores, inspect_repository, why_running
+from federation.failover.members.turns import ClusterTurns
 from federation.failover.operations.context import Context, Refusal, Step
 from federation.failover.operations.continuing import Continuation
 from federation.failover.operations.decider import NO_STANDBY, Decider
 from federation.failover.operations.decisions import POLL_SECONDS, Decisions
 from federation.failover.operations.from_point import FromPoint
-from federation.failover.operations.recovery_queue import RecoveryQueue
 from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.operation import Stage, Type
 from federation.failover.records.orders import Switch
@@ -45,7 +45,7 @@ PROBE_SECONDS = 30.0
 
 @contextlib.asynccontextmanager
 async def open_steps(
-    data: ApplicationData, members: Members, standbys: WarmStandbys, queue: RecoveryQueue, context: Context
+    data: ApplicationData, members: Members, standbys: WarmStandbys, queue: ClusterTurns, context: Context
 ) -> AsyncIterator[Mapping[Stage, Step]]:
     decisions = Decisions(data, members, standbys, context)
     steps = _Steps(decisions)

@@ -6,6 +6,7 @@ or an operation begins. See federation/decisions/0041-warm-standby.md.
 """
 
 import asyncio
+import contextlib
 import dataclasses
 import logging
 from collections import defaultdict
@@ -30,6 +31,7 @@ from federation.controllers.placement.application_data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.choice.standby import warm_cluster
 from federation.failover.members.access import FAILURES, Members, describe_failure
+from federation.failover.members.turns import ClusterTurns
 from federation.failover.records.state import DataState, Standby
 from federation.failover.standby.confirmations import Confirmations
 from federation.failover.standby.leftovers import retire
@@ -50,6 +52,8 @@ class WarmStandbys:
     def __init__(self, data: ApplicationData, members: Members, confirmations: Confirmations) -> None:
         self._data, self._members, self._confirmations = data, members, confirmations
         self._exchanges = Exchanges()
+        self._turns = ClusterTurns(width=3, longest=10.0)
+        """If all busy applications were copied at once, probes and leases would wait behind them."""
         self._locks: dict[tuple[Key, str], asyncio.Lock] = defaultdict(asyncio.Lock)
         self._emptied: dict[Key, dict[str, int]] = defaultdict(dict)
         self._fitness: dict[Key, tuple[str, Fitness, float]] = {}
@@ -89,7 +93,8 @@ class WarmStandbys:
                 if is_routine and await self._confirm(transfer):
                     # All such applications ask at the same time, so that each node gets one request.
                     return settings.interval_seconds - monotonic() % settings.interval_seconds
-                await self._update(transfer)
+                async with self._turns.turn(cluster) if is_routine else contextlib.nullcontext():
+                    await self._update(transfer)
         except FAILURES as error:
             message = _describe(error)
             if before is None or before.message != message:

@@ -9,10 +9,12 @@ from cluster.backups.standby.images import missing_images
 from cluster.clock import monotonic
 from cluster.controller_manager.backups.runs import Shares
 from cluster.machinery.objects import Key
-from federation.failover.operations.recovery_queue import LONGEST_TURN, WIDTH, RecoveryQueue
+from federation.failover.members.turns import ClusterTurns
 from federation.failover.records.operation import Operation, Spec, Stage, Status, Type
 from federation.failover.upkeep.precedence import LONGEST_DELAY, URGENT_SECONDS, Precedence
 from tests.fakes import virtual_time
+
+WIDTH, LONGEST_TURN = 8, 20
 
 
 async def duration(work) -> float:
@@ -23,7 +25,7 @@ async def duration(work) -> float:
 
 @pytest.mark.parametrize(("seconds", "turn"), [(1, 1), (1000, LONGEST_TURN)], ids=["quick", "stuck"])
 def test_applications_take_over_a_few_at_a_time_and_the_highest_priority_first(seconds, turn):
-    queue, admitted = RecoveryQueue(), {}
+    queue, admitted = ClusterTurns(width=WIDTH, longest=LONGEST_TURN, gather=0.25), {}
 
     async def recover(cluster, priority):
         async with queue.turn(cluster, priority):
