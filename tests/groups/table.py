@@ -121,11 +121,13 @@ _ONLY_IN_POOL = _named(
     "undone_deletions protect",
 )
 """Simulations whose quick tests, if they have any, do not fit into the budget of `make test`."""
+_SLOW_UNIT = ("unit/provisioner/test_operator_histories.py",)
+"""The group `properties` runs them."""
 _LONG_INTEGRATION = ("integration/test_strict_buckets.py", "integration/federation/test_stolen_host.py")
 _SHARES, _STREAMS = _named("unit/federation/simulated/", "fair_shares streams")
 
 FIXED = {
-    "unit": Group(("unit", "docs"), options=("--timeout=60", "-n2", *_BY_FILE), excluded=_SIMULATIONS),
+    "unit": Group(("unit", "docs"), options=("--timeout=60", "-n2", *_BY_FILE), excluded=(*_SIMULATIONS, *_SLOW_UNIT)),
     "simulations": Group(_SIMULATIONS, options=("--timeout=60", "-n2", *_BY_FILE), excluded=_ONLY_IN_POOL),
     "integration": Group(
         ("integration",),

@@ -53,7 +53,7 @@ class WarmStandbys:
         self._data, self._members, self._confirmations = data, members, confirmations
         self._exchanges = Exchanges()
         self._turns = ClusterTurns(width=3, longest=10.0)
-        """If all busy applications were copied at once, probes and leases would wait behind them."""
+        """If all busy applications were copied concurrently, probes and leases would wait behind them."""
         self._locks: dict[tuple[Key, str], asyncio.Lock] = defaultdict(asyncio.Lock)
         self._emptied: dict[Key, dict[str, int]] = defaultdict(dict)
         self._fitness: dict[Key, tuple[str, Fitness, float]] = {}
