@@ -95,8 +95,8 @@ class Sites:
         specs = (with_current_copy(placement, clusters["items"])["spec"] for placement in placements["items"])
         return next((spec["data"].get("standby", {}).get("time", "") for spec in specs if "data" in spec), "")
 
-    def power(self, verb: str, site: Site) -> None:
-        done = self.operator.provision("machines", verb, site.name, f"{site.name}-1")
+    def power(self, verb: str, site: Site, number: int = 1) -> None:
+        done = self.operator.provision("machines", verb, site.name, f"{site.name}-{number}")
         assert done.code == 0, done.out + done.err
 
     @contextlib.contextmanager
@@ -142,7 +142,7 @@ def application(sites: Sites, data: str = "") -> str:
 
 
 @contextlib.contextmanager
-def running_sites() -> Iterator[Sites]:
+def running_sites(east_nodes: int = 1) -> Iterator[Sites]:
     home = pathlib.Path(os.environ.get("HANSE_TEST_HOME", HOME))
     home.mkdir(parents=True, exist_ok=True)
     operator = Operator(home, str(BIN / "kubectl"))
@@ -154,7 +154,8 @@ def running_sites() -> Iterator[Sites]:
         (folder / "inventory.yaml").write_text(f"image_archives: [{folder}/postgresql.tar, {folder}/rsync.tar]\n")
 
         def create(name: str) -> Site:
-            done = operator.provision("cluster", name, "--nodes=1", f"--inventory={folder / 'inventory.yaml'}")
+            nodes = f"--nodes={east_nodes if name == EAST else 1}"
+            done = operator.provision("cluster", name, nodes, f"--inventory={folder / 'inventory.yaml'}")
             assert done.code == 0, done.out + done.err
             cluster = Kubectl(home / "clusters" / name / "kubeconfig")
             cluster.kubectl("apply", "-f", "-", stdin=_CLASS)
