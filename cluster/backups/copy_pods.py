@@ -14,7 +14,7 @@ from cluster.machinery.quantity import parse_quantity
 
 CONTAINER = "restic"
 SCRATCH, REPOSITORY = "/tmp", "/repository"  # noqa: S108 - the container's own
-_DEFAULT_USER = 65532
+DEFAULT_USER = 65532
 _TO_READ = ["DAC_OVERRIDE"]
 _TO_WRITE = [*_TO_READ, "CHOWN", "FOWNER", "FSETID", "MKNOD", "SETFCAP"]
 """The Pod Security level `baseline` allows these."""
@@ -119,7 +119,7 @@ class CopyPod:
         if self.as_root:
             return security | {"runAsUser": 0}
         groups = [*group.supplemental_groups, *([] if group.fs_group is None else [group.fs_group])]
-        security |= {"runAsNonRoot": True, "runAsUser": group.user or _DEFAULT_USER, "supplementalGroups": groups}
+        security |= {"runAsNonRoot": True, "runAsUser": group.user or DEFAULT_USER, "supplementalGroups": groups}
         if group.group is not None:
             security["runAsGroup"] = group.group
         # fsGroup changes the modes of files, so it must not be applied under a running workload.

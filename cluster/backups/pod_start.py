@@ -30,7 +30,7 @@ UPSTREAM_IMAGE = "docker.io/restic/restic:0.19.1"
 _START_SECONDS = 180
 _GROWTH_SECONDS = 900
 """For a Pod that may have to wait for a new node."""
-_IMAGE_ERRORS = ("ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull")
+IMAGE_ERRORS = ("ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull")
 
 
 def is_exclusive(claim: Object) -> bool:
@@ -159,7 +159,7 @@ async def _wait_until_running(client: ApiClient, pod: Key, seconds: float, read_
         states = [state for entry in status.get("containerStatuses") or () for state in entry["state"].values()]
         message = next((part["message"] for part in (status, *states) if part.get("message")), "")
         why = f"Pod {pod.name}, which copies the files, has not started"
-        if any(state.get("reason") in _IMAGE_ERRORS for state in states):
+        if any(state.get("reason") in IMAGE_ERRORS for state in states):
             raise BackupError(f"{why}: {message}", "Specify an image with restic and a shell that the nodes can pull.")
         if status.get("phase") in ("Failed", "Succeeded"):
             raise BackupError(f"{why}: {message or 'its container has exited'}")

@@ -40,6 +40,9 @@ CERTIFICATE_HOSTS = Limit(5000, "hosts in requested certificates")
 OPEN_ORDERS = Limit(10, "open orders of certificates")
 ORDERS_PER_HOUR = Limit(50, "orders of certificates per hour")
 
+ROUTINE_COPIES = Limit(2, "running routine copies to one warm standby")
+PROMOTIONS = Limit(8, "applications that take over their copies in one cluster")
+
 GATEWAY_IMPORTS = Limit(500, "ports that one Service gateway imports")
 GATEWAY_EXPORTS = Limit(500, "TCP ports that one Service gateway exports")
 TUNNEL_STREAMS = Limit(64, "streams and watches in the tunnel of one member")

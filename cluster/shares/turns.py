@@ -81,13 +81,21 @@ class FairQueue(asyncio.Queue[T]):
 
 
 class Slots:
-    """Limits concurrent operations, for each namespace and in total. Waiting namespaces take turns."""
+    """Limits concurrent operations, for each namespace and in total. Namespaces of equal priority take turns."""
 
-    def __init__(self, limit: Limit, total: int) -> None:
-        self.limit, self._free = limit, total
+    def __init__(self, limit: Limit, total: int, *, longest: float | None = None, gather: float = 0.0) -> None:
+        """
+        Create free slots.
+
+        Args:
+            longest: the seconds after which an operation that is slow or stuck gives up its slot, and continues.
+            gather: the seconds for which an operation waits for others that may have a higher priority.
+        """
+        self.limit, self._free, self._longest, self._gather = limit, total, longest, gather
         self._running: Counter[str] = Counter()
         self._full: set[str] = set()
-        self._waiting: Turns[asyncio.Future[None]] = Turns()
+        self._waiting: dict[int, Turns[asyncio.Future[None]]] = {}
+        """By priority."""
 
     @property
     def is_idle(self) -> bool:
@@ -100,26 +108,44 @@ class Slots:
         return self.limit.refusal(self._running[namespace] + 1)
 
     @contextlib.asynccontextmanager
-    async def slot(self, namespace: str) -> AsyncIterator[None]:
+    async def slot(self, namespace: str, priority: int = 0) -> AsyncIterator[None]:
         """Wait for a slot, and keep it during the block."""
-        granted: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting.add(namespace, granted)
-        self._grant()
-        try:
-            await granted
-            yield
-        finally:
-            self._waiting.discard(namespace, granted)
-            if granted.done() and not granted.cancelled():
+        loop, is_released = asyncio.get_running_loop(), False
+        granted: asyncio.Future[None] = loop.create_future()
+
+        def release() -> None:
+            nonlocal is_released
+            if granted.done() and not granted.cancelled() and not is_released:
+                is_released = True
                 self._count(namespace, -1)
                 self._grant()
 
+        self._waiting.setdefault(priority, Turns()).add(namespace, granted)
+        with contextlib.ExitStack() as cleanup:
+            cleanup.callback(release)
+            cleanup.callback(self._stop_waiting, priority, namespace, granted)
+            if self._gather:
+                cleanup.callback(loop.call_later(self._gather, self._grant).cancel)
+            else:
+                self._grant()
+            await granted
+            if self._longest is not None:
+                cleanup.callback(loop.call_later(self._longest, release).cancel)
+            yield
+
+    def _stop_waiting(self, priority: int, namespace: str, granted: asyncio.Future[None]) -> None:
+        if (waiting := self._waiting.get(priority)) is not None:
+            waiting.discard(namespace, granted)
+            if not waiting:
+                del self._waiting[priority]
+
     def _grant(self) -> None:
-        while self._free and (waiter := self._waiting.take(self._full)):
-            namespace, granted = waiter
-            if not granted.cancelled():
-                granted.set_result(None)
-                self._count(namespace, 1)
+        for priority in sorted(self._waiting, reverse=True):
+            while self._free and (waiter := self._waiting[priority].take(self._full)):
+                namespace, granted = waiter
+                if not granted.cancelled():
+                    granted.set_result(None)
+                    self._count(namespace, 1)
 
     def _count(self, namespace: str, change: int) -> None:
         self._free -= change

@@ -13,7 +13,7 @@ from federation.failover.members.access import Members
 from federation.failover.moves import steps as moves
 from federation.failover.operations import previews
 from federation.failover.operations.context import Environment, OpenSteps
-from federation.failover.operations.continuing import recovery_turns
+from federation.failover.operations.continuing import promotion_slots
 from federation.failover.operations.controller import OperationController
 from federation.failover.operations.requests import RequestController
 from federation.failover.operations.steps import open_steps
@@ -38,7 +38,7 @@ async def run_operations(
     access = Members(client.config, members.clusters, members.secrets)
     environment = Environment(federation=client, member=access.client, data=data.state_of, directory=directory)
     standbys = WarmStandbys(data, access, confirmations := Confirmations(client, data))
-    recover = partial(open_steps, data, access, standbys, recovery_turns())
+    recover = partial(open_steps, data, access, standbys, promotion_slots())
     steps: dict[Type, OpenSteps] = dict.fromkeys((Type.FAILOVER, Type.RESTORE, Type.DECLARE), recover)
     steps[Type.MOVE] = moves.open_steps
     steps[Type.PREVIEW] = partial(previews.open_steps, data, access, standbys)

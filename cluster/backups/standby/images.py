@@ -4,7 +4,10 @@ import hashlib
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from cluster.api.image_references import stored_name
 from cluster.api.resources import PODS, SERVICE_ACCOUNTS
+from cluster.backups.copy_pods import DEFAULT_USER
+from cluster.backups.pod_start import IMAGE_ERRORS
 from cluster.backups.session import open_session
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, name_of
@@ -12,10 +15,9 @@ from cluster.machinery.status_errors import NotFound
 from cluster.waiting import Wait
 
 _PULL_SECONDS = 1800
-_ERRORS = ("ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull", "ImageInspectError")
+_ERRORS = (*IMAGE_ERRORS, "ErrImagePull", "ImageInspectError")
 _NO_PROGRAM = "/hanse-only-pulls-this-image"
 _RESOURCES = {"cpu": "10m", "memory": "16Mi"}
-_USER = 65532
 
 
 class Pull(NamedTuple):
@@ -35,14 +37,8 @@ def pull_for(spec: Object) -> Pull:
 
 def missing_images(node: Object, images: Iterable[str]) -> list[str]:
     """Return those that the Node does not list. A Node that lists none tells nothing."""
-    names = {_short(name) for entry in node["status"].get("images") or () for name in entry.get("names") or ()}
-    return [image for image in images if names and _short(image) not in names]
-
-
-def _short(image: str) -> str:
-    name, _, digest = image.removeprefix("docker.io/").removeprefix("library/").partition("@")
-    repository, _, tag = name.rpartition(":") if name.rfind(":") > name.rfind("/") else (name, "", "latest")
-    return f"{repository}@{digest}" if digest else f"{repository}:{tag}"
+    names = {stored_name(name) for entry in node["status"].get("images") or () for name in entry.get("names") or ()}
+    return [image for image in images if names and stored_name(image) not in names]
 
 
 async def pull_images(client: ApiClient, schedule: Key, node: str, pull: Pull) -> str:
@@ -89,6 +85,10 @@ def _manifest(metadata: Object, node: str, pull: Pull) -> Object:
         "restartPolicy": "Never",
         "terminationGracePeriodSeconds": 1,
         "enableServiceLinks": False,
-        "securityContext": {"runAsNonRoot": True, "runAsUser": _USER, "seccompProfile": {"type": "RuntimeDefault"}},
+        "securityContext": {
+            "runAsNonRoot": True,
+            "runAsUser": DEFAULT_USER,
+            "seccompProfile": {"type": "RuntimeDefault"},
+        },
     }
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}

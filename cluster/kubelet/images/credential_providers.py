@@ -15,11 +15,11 @@ from dataclasses import dataclass, replace
 import orjson
 
 from cluster.api import resources
+from cluster.api.image_references import qualified_name, registry_of, without_version
 from cluster.clock import monotonic
 from cluster.kubelet.configuration import SettingsError, seconds
 from cluster.kubelet.images.credential_provider_config import CredentialProvider, TokenAttributes
 from cluster.kubelet.images.pull_secrets import Login, matches_image, matching_credentials
-from cluster.kubelet.images.references import qualified_name, registry_of, without_version
 from cluster.kubelet.images.verification import CredentialSource
 from cluster.kubelet.pods.api_objects import ApiObjects, Reference
 from cluster.machinery.objects import Object

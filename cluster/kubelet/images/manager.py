@@ -11,12 +11,12 @@ import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 
+from cluster.api.image_references import MAX_REFERENCE_LENGTH, name_error, repository_of, stored_name
 from cluster.clock import unix_time
 from cluster.kubelet.backoff import FORGET_AFTER_SECONDS, BackOff
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.images.pull_records import UNKNOWN_OUTCOME, PullRecords
 from cluster.kubelet.images.pull_secrets import Login, PullSecretError, credentials_for
-from cluster.kubelet.images.references import MAX_REFERENCE_LENGTH, name_error, repository_of, stored_name
 from cluster.kubelet.images.verification import MAX_MATCHED_SOURCES, VerificationPolicy, matching_source
 from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError, Image
 from cluster.machinery.objects import Object

@@ -19,7 +19,7 @@ from typing import TypeVar
 import orjson
 
 from cluster import stored_formats
-from cluster.kubelet.images.references import repository_of, stored_name
+from cluster.api.image_references import repository_of, stored_name
 from cluster.kubelet.images.verification import CredentialSource, PulledImage
 from cluster.kubelet.runtime.interface import ContainerRuntimeError, Image
 from cluster.process.atomic_file import write_atomically

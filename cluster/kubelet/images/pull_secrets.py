@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any
 
-from cluster.kubelet.images.references import DOCKER_HUB, qualified_name, registry_of
+from cluster.api.image_references import DOCKER_HUB, qualified_name, registry_of
 from cluster.kubelet.images.verification import CredentialSource
 from cluster.kubelet.runtime.interface import RegistryCredentials
 from cluster.machinery.objects import Object

@@ -7,7 +7,7 @@ No I/O. Source: kubernetes, pkg/kubelet/images/pullmanager.
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from cluster.kubelet.images.references import name_error, without_version
+from cluster.api.image_references import name_error, without_version
 
 NEVER, PRELOADED, ALLOWLISTED, ALWAYS = POLICIES = (
     "NeverVerify",

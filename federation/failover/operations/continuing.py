@@ -6,6 +6,8 @@ The source's lease is revoked only when the data is ready in the target, so a fa
 
 import asyncio
 import logging
+from collections import defaultdict
+from collections.abc import Mapping
 
 from msgspec.structs import replace
 
@@ -13,11 +15,12 @@ from cluster.backups.drills.preview import end_preview
 from cluster.backups.standby.record import StandbyCopy
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.timestamps import format_time
+from cluster.shares.limits import PROMOTIONS
+from cluster.shares.turns import Slots
 from federation.failover.choice.places import describe_place
 from federation.failover.choice.points import describe_point
 from federation.failover.choice.situation import Inspection
 from federation.failover.members.access import FAILURES, describe_failure
-from federation.failover.members.turns import ClusterTurns
 from federation.failover.operations.decider import COMPLETED, FAILED, Decider
 from federation.failover.operations.decisions import GLANCE_SECONDS, Decisions
 from federation.failover.operations.from_point import FromPoint, continued_by, restored_to
@@ -34,16 +37,16 @@ Verdict = Outcome | Hold | None
 """None while the work continues."""
 
 
-def recovery_turns() -> ClusterTurns:
-    """The leases of a lost site end together, but each failover notices that by itself."""
-    return ClusterTurns(width=8, longest=20.0, gather=0.25)
+def promotion_slots() -> Mapping[str, Slots]:
+    """Return those of each cluster. The leases of a lost site end together, but each failover notices that by itself."""
+    return defaultdict(lambda: Slots(PROMOTIONS, PROMOTIONS.amount, longest=20.0, gather=0.25))
 
 
 class Continuation:
-    def __init__(self, decisions: Decisions, queue: ClusterTurns) -> None:
+    def __init__(self, decisions: Decisions, slots: Mapping[str, Slots]) -> None:
         self._decisions, self._context, self._findings = decisions, decisions.context, decisions.findings
         self._standby = FromStandby(decisions.data, decisions.standbys, decisions.context)
-        self._queue = queue
+        self._slots = slots
         self._last_progress, self._without_preview = monotonic(), set[str]()
 
     async def run(self) -> Outcome:
@@ -166,19 +169,26 @@ class Continuation:
             return None
         restored, backup, generation = compared
         await self._context.order(restore=None)
+        priority = await self._decisions.priority_in(place.cluster)
         try:
-            async with self._queue.turn(place.cluster, await self._decisions.priority_in(place.cluster)):
+            async with self._slots[place.cluster].slot(self._decisions.key.namespace, priority):
+                if outcome := self._why_not_needed():  # the source may have returned during the wait
+                    return outcome
                 await self._standby.promote(decider, place.cluster, copy, backup)
         except FAILURES as error:
             why = f"the copy in {place.cluster} cannot be promoted: {describe_failure(error)}"
             log.warning("%s: %s", decider.operation.title, why)
             self._findings.failures[Kind.COPY, place.cluster] = Hold(Reason.COPY_UNUSABLE, why)
             return None
-        if outcome := self._decisions.now().interruption() or self._decisions.now().why_back():
+        if outcome := self._why_not_needed():
             return outcome
         restored = replace(restored, time=format_time(utc_now()))
         await self._context.save(restored=restored, backup=backup, generation=generation)
         return DONE
+
+    def _why_not_needed(self) -> Outcome | None:
+        decider = self._decisions.now()
+        return decider.interruption() or decider.why_back()
 
     async def _from_point(self, decider: Decider, point: Point, cluster: str) -> Verdict:
         """No other place will do, because a person has chosen this one."""
@@ -198,7 +208,7 @@ class Continuation:
             await self._standby.promote(decider, cluster, copy, backup)
         except FAILURES as error:
             return Hold(Reason.COPY_UNUSABLE, f"the claims in {cluster} cannot be replaced: {describe_failure(error)}")
-        if outcome := self._decisions.now().interruption() or self._decisions.now().why_back():
+        if outcome := self._why_not_needed():
             return outcome
         restored = restored_to(self._decisions.now(), copy, await points.replaced_copy(point, cluster))
         await context.save(restored=restored, backup=backup)

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Mapping
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
+from cluster.shares.turns import Slots
 from federation.api.resources import DATA_OPERATIONS
 from federation.controllers.placement.application_data import ApplicationData
 from federation.failover.choice.availability import describe_node, why_not_started
@@ -17,7 +18,6 @@ from federation.failover.choice.transitions import needs_failover
 from federation.failover.inventory.patterns import missing_claims
 from federation.failover.members.access import FAILURES, Members, describe_failure
 from federation.failover.members.requests import accept_partial_restores, inspect_repository, why_running
-from federation.failover.members.turns import ClusterTurns
 from federation.failover.operations.context import Context, Refusal, Step
 from federation.failover.operations.continuing import Continuation
 from federation.failover.operations.decider import NO_STANDBY, Decider
@@ -45,7 +45,7 @@ PROBE_SECONDS = 30.0
 
 @contextlib.asynccontextmanager
 async def open_steps(
-    data: ApplicationData, members: Members, standbys: WarmStandbys, queue: ClusterTurns, context: Context
+    data: ApplicationData, members: Members, standbys: WarmStandbys, slots: Mapping[str, Slots], context: Context
 ) -> AsyncIterator[Mapping[Stage, Step]]:
     decisions = Decisions(data, members, standbys, context)
     steps = _Steps(decisions)
@@ -54,7 +54,7 @@ async def open_steps(
         Stage.WAITING: steps.wait,
         Stage.STOPPING: steps.stop,
         Stage.BACKING_UP: steps.back_up,
-        Stage.RESTORING: Continuation(decisions, queue).run,
+        Stage.RESTORING: Continuation(decisions, slots).run,
         Stage.SWITCHING: steps.switch,
         Stage.STARTING: steps.start,
     }

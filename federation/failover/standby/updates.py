@@ -27,11 +27,12 @@ from cluster.backups.standby.storage import Fitness, StandbyStorage
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.timestamps import format_time, parse_time
+from cluster.shares.limits import ROUTINE_COPIES
+from cluster.shares.turns import Slots
 from federation.controllers.placement.application_data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.choice.standby import warm_cluster
 from federation.failover.members.access import FAILURES, Members, describe_failure
-from federation.failover.members.turns import ClusterTurns
 from federation.failover.records.state import DataState, Standby
 from federation.failover.standby.confirmations import Confirmations
 from federation.failover.standby.leftovers import retire
@@ -52,7 +53,7 @@ class WarmStandbys:
     def __init__(self, data: ApplicationData, members: Members, confirmations: Confirmations) -> None:
         self._data, self._members, self._confirmations = data, members, confirmations
         self._exchanges = Exchanges()
-        self._turns = ClusterTurns(width=3, longest=10.0)
+        self._slots: dict[str, Slots] = defaultdict(lambda: Slots(ROUTINE_COPIES, 3, longest=10.0))
         """If all busy applications were copied concurrently, probes and leases would wait behind them."""
         self._locks: dict[tuple[Key, str], asyncio.Lock] = defaultdict(asyncio.Lock)
         self._emptied: dict[Key, dict[str, int]] = defaultdict(dict)
@@ -70,9 +71,8 @@ class WarmStandbys:
 
     def storage(self, key: Key, cluster: str, *, cached: bool = False) -> StandbyStorage:
         """Raises MemberError."""
-        return (
-            self._storage(key, cluster, cached=True) if cached else StandbyStorage(self._members.client(cluster), *key)
-        )
+        client = self._members.client(cluster, cached=cached)
+        return StandbyStorage(client, *key, *((self._readers[cluster], self._exchanges) if cached else ()))
 
     def _require_writable(self, *clusters: str) -> None:
         for name in clusters:
@@ -93,7 +93,7 @@ class WarmStandbys:
                 if is_routine and await self._confirm(transfer):
                     # All such applications ask at the same time, so that each node gets one request.
                     return settings.interval_seconds - monotonic() % settings.interval_seconds
-                async with self._turns.turn(cluster) if is_routine else contextlib.nullcontext():
+                async with self._slots[cluster].slot(key.namespace) if is_routine else contextlib.nullcontext():
                     await self._update(transfer)
         except FAILURES as error:
             message = _describe(error)
@@ -112,7 +112,7 @@ class WarmStandbys:
             uncached_source=self._members.client(state.cluster),
             exchanges=self._exchanges,
             cluster=cluster,
-            storage=self._storage(situation.key, cluster, cached=cached),
+            storage=self.storage(situation.key, cluster, cached=cached),
             series=[],
             emptied=self._emptied[situation.key],
         )
@@ -170,10 +170,6 @@ class WarmStandbys:
         finally:
             examiner.cancel()
 
-    def _storage(self, key: Key, cluster: str, *, cached: bool = False) -> StandbyStorage:
-        client = self._members.client(cluster, cached=cached)
-        return StandbyStorage(client, *key, self._readers[cluster], self._exchanges if cached else None)
-
     async def _examine(
         self,
         key: Key,
@@ -186,7 +182,7 @@ class WarmStandbys:
         """Report the standby's last complete copy, and whether the application could start from it now."""
         cold = Standby(state.origin, cluster, message=message)
         try:
-            storage = storage or self._storage(key, cluster)
+            storage = storage or self.storage(key, cluster)
             copy = copy or await storage.read()
             fitness = await storage.examine(copy) if copy else Fitness(exists=False)
         except BackupError as error:

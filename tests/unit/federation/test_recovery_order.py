@@ -9,7 +9,7 @@ from cluster.backups.standby.images import missing_images
 from cluster.clock import monotonic
 from cluster.controller_manager.backups.runs import Shares
 from cluster.machinery.objects import Key
-from federation.failover.members.turns import ClusterTurns
+from federation.failover.operations.continuing import promotion_slots
 from federation.failover.records.operation import Operation, Spec, Stage, Status, Type
 from federation.failover.upkeep.precedence import LONGEST_DELAY, URGENT_SECONDS, Precedence
 from tests.fakes import virtual_time
@@ -25,10 +25,10 @@ async def duration(work) -> float:
 
 @pytest.mark.parametrize(("seconds", "turn"), [(1, 1), (1000, LONGEST_TURN)], ids=["quick", "stuck"])
 def test_applications_take_over_a_few_at_a_time_and_the_highest_priority_first(seconds, turn):
-    queue, admitted = ClusterTurns(width=WIDTH, longest=LONGEST_TURN, gather=0.25), {}
+    slots, admitted = promotion_slots(), {}
 
     async def recover(cluster, priority):
-        async with queue.turn(cluster, priority):
+        async with slots[cluster].slot(f"team-{priority % 2}", priority):
             admitted[cluster, priority] = int(monotonic() // turn)
             await asyncio.sleep(seconds)
 

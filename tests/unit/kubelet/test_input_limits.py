@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from hypothesis import given, strategies as st
 
+from cluster.api.image_references import name_error
 from cluster.kubelet.containers import env_files
 from cluster.kubelet.containers.environment import (
     MissingReference,
@@ -16,7 +17,6 @@ from cluster.kubelet.containers.environment import (
     expand_all,
 )
 from cluster.kubelet.containers.logs import parse_line
-from cluster.kubelet.images.references import name_error
 from cluster.kubelet.size_budget import MEBIBYTE, TooLarge
 from cluster.kubelet.volumes.mounts import parse_mounts
 from cluster.kubelet.volumes.projections import FileSources, volume_files

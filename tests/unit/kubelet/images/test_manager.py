@@ -2,8 +2,8 @@
 
 import pytest
 
+from cluster.api.image_references import name_error, registry_of
 from cluster.kubelet.images.manager import pull_policy
-from cluster.kubelet.images.references import name_error, registry_of
 
 
 @pytest.mark.parametrize(

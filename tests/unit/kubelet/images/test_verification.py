@@ -2,8 +2,8 @@
 
 import pytest
 
+from cluster.api.image_references import stored_name
 from cluster.kubelet.configuration import SettingsError, from_configuration
-from cluster.kubelet.images.references import stored_name
 
 POLICY, ALLOWLIST = "imagePullCredentialsVerificationPolicy", "preloadedImagesVerificationAllowlist"
 GATE_OFF = {"featureGates": {"KubeletEnsureSecretPulledImages": False}}
