@@ -20,7 +20,8 @@ from cluster.apiserver.proxy import headers
 from cluster.apiserver.proxy.forwarding import ProxyOptions, Target, forward
 from cluster.dns.server import DnsServer
 from cluster.kubelet.runtime.interface import ContainerState
-from cluster.kubelet.server import app, instant_copies, node_logs
+from cluster.kubelet.server import app, node_logs
+from cluster.kubelet.volumes.btrfs.sending import Sender
 from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.net.grpc import frames
 from cluster.net.grpc.headers import request_block
@@ -193,13 +194,13 @@ async def endless_message(site):
 
 @contextlib.asynccontextmanager
 async def instant_copy(site):
-    async def send(store, transfer):
+    async def send(sender, transfer, position):
         while True:
             yield DATA
             await asyncio.sleep(0)
 
     head = request(f"/hanse/volumes/pvc-{uuid.uuid4()}/copies/a/send", *websocket("a")) + message(b"00" * 16, 0x81)
-    with mock.patch.object(instant_copies.transfers, "send", send):
+    with mock.patch.object(Sender, "send", send):
         async with kubelet(site) as port:
             yield Route(
                 port, head, SWITCHING, message(DATA), produce=mock.AsyncMock(), is_endless=True, tls=site.client_tls()

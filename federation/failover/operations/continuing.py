@@ -38,7 +38,7 @@ Verdict = Outcome | Hold | None
 
 
 def promotion_slots() -> Mapping[str, Slots]:
-    """Return those of each cluster. The leases of a lost site end together, but each failover notices that by itself."""
+    """Return those of each cluster. The leases of a lost site end together, but each failover notices that alone."""
     return defaultdict(lambda: Slots(PROMOTIONS, PROMOTIONS.amount, longest=20.0, gather=0.25))
 
 
