@@ -7,7 +7,7 @@ Pods and claims are found without any knowledge of the operator.
 
 import contextlib
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from cluster.api import resources
@@ -131,10 +131,22 @@ class InventoryReader:
         lineages = {obj["metadata"]["uid"]: await self._lineage(client, obj, owners, known) for obj in (*claims, *pods)}
         return members_of(claims, pods, lineages, owners, includes)
 
-    async def read(self, client: ApiClient, owners: Collection[Owner], includes: Callable[[Object], bool]) -> Inventory:
-        """`owners` are the application's objects, and `includes` selects the claims that it names. Raises ApiError."""
+    async def read(
+        self,
+        client: ApiClient,
+        owners: Collection[Owner],
+        includes: Callable[[Object], bool],
+        silent: Collection[str] = (),
+    ) -> Inventory:
+        """
+        `owners` are the application's objects, and `includes` selects the claims that it names. Raises ApiError.
+
+        The `silent` nodes and their Pods count as not ready, although the cluster may not have noticed that yet.
+        """
         claims = as_moved(await list_all(client, CLAIMS, self._namespace))
         own, workloads = await self._members(client, claims, owners, includes)
+        if silent:
+            workloads = tuple(replace(each, pods=tuple(_seen(pod, silent) for pod in each.pods)) for each in workloads)
         hosts = {name_of(claim): await self._host(client, claim) for claim in own}
         self._hosts = {claim["metadata"]["uid"]: hosts[name_of(claim)] for claim in own if _is_bound(claim)}
         users = [pod for workload in workloads for pod in workload.pods]
@@ -152,7 +164,11 @@ class InventoryReader:
             },
             workloads,
             tuple(claim for claim in claims if name_of(claim) not in hosts),
-            {named[host]: node is not None for host, node in nodes.items() if node is None or not is_ready(node)},
+            {
+                named[host]: node is not None
+                for host, node in nodes.items()
+                if node is None or not is_ready(node) or named[host] in silent
+            },
         )
 
     async def _lineage(
@@ -195,6 +211,11 @@ class InventoryReader:
             return host_of_volume(await client.get(_VOLUMES, claim["spec"]["volumeName"]))
         except NotFound:
             return ""
+
+
+def _seen(pod: Object, silent: Collection[str]) -> Object:
+    is_silent = pod["spec"].get("nodeName") in silent
+    return {**pod, "status": {**(pod.get("status") or {}), "conditions": []}} if is_silent else pod
 
 
 def _is_bound(claim: Object) -> bool:

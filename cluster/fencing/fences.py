@@ -47,6 +47,8 @@ class Fence(msgspec.Struct, frozen=True, rename="camel", kw_only=True):
     """Names the objects in the bucket. A revocation ends a term forever."""
     renewals: int = 0
     """The federation or its stand-in adds one to confirm the lease, on condition that nothing else has changed."""
+    pauses: int = 0
+    """The federation adds one instead while it leaves the lease to the nodes, so that the stand-in does not begin."""
     selectors: tuple[str, ...] = ()
     claims: tuple[str, ...] = ()
     """Names or patterns. A Pod that mounts one belongs to the application, unless it has `exempt_label`."""

@@ -126,7 +126,8 @@ class _Holder:
         self._error = ""
 
     def read(self, fence: Fence, requested: float) -> None:
-        if fence.renewals not in (self._lease.fence.renewals, self._written):
+        before = self._lease.fence
+        if fence.renewals not in (before.renewals, self._written) or fence.pauses != before.pauses:
             self._heard = self._clock()
         self._lease.read(fence, requested)
 

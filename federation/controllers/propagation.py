@@ -30,7 +30,7 @@ from federation.controllers.status.history import RevisionHistory
 from federation.controllers.status.kind_rules import KindRuleStatuses
 from federation.controllers.templates import MAX_BACKOFF, Templates
 from federation.controllers.watch_members import ClusterStatusController
-from federation.failover.choice.gate import Replacement, replacement_by
+from federation.failover.choice.gate import Replacement, replacement_of
 from federation.failover.fencing.caches import schedule_ref
 from federation.failover.fencing.safeguards import Safeguards
 
@@ -105,10 +105,10 @@ def _safeguards(client: ApiClient, sources: Sources, placer: PlacementController
         return placer.data.failover_of(schedule).lease
 
     def replacement(schedule: Key) -> Replacement:
-        if (state := placer.data.state_of(schedule)) is None or state.operation is None:
-            return Replacement.CONSIDERED if state and state.dead_nodes else Replacement.NONE
-        holding = (op for op in placer.data.operations.on(schedule_ref(schedule)) if op.uid == state.operation.uid)
-        return replacement_by(next(holding, None), state.cluster)
+        if (state := placer.data.state_of(schedule)) is None:
+            return Replacement.NONE
+        operations = placer.data.operations.on(schedule_ref(schedule))
+        return replacement_of(state, operations, placer.data.checks_of(schedule).silence)
 
     return Safeguards(
         client,

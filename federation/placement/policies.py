@@ -267,17 +267,17 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
         suspended=bool(spec.get("suspend")),
         suspended_in=tuple(sorted(set(spec.get("suspendIn") or ()))),
         failover=Failover(
-            waits_of(failover).toleration,
+            (waits := waits_of(failover)).toleration,
             failover.get("gracePeriodSeconds"),
             failover.get("failback", True),
             failover.get("unreadySeconds"),
             failover.get("purge") or GRACEFULLY,
             (failover.get("data") or {}).get("backupSchedule") or "",
             (failover.get("data") or {}).get("maxAgeSeconds"),
-            waits_of(failover).lease,
+            waits.lease,
             _warm_standby((failover.get("data") or {}).get("warmStandby")),
             replication,
-            _objectives(failover),
+            _objectives(failover, waits.delay),
             (failover.get("data") or {}).get("keepDeletedSeconds"),
         ),
         rights=rights_of(policy),
@@ -285,11 +285,11 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
     )
 
 
-def _objectives(failover: Object) -> Objectives | None:
+def _objectives(failover: Object, delay: int) -> Objectives | None:
     data = failover.get("data") or {}
     if (spec := data.get("objectives")) is None:
         return None
-    return Objectives(spec.get("lossSeconds"), spec.get("recoverySeconds"), waits_of(failover).delay)
+    return Objectives(spec.get("lossSeconds"), spec.get("recoverySeconds"), delay)
 
 
 def _warm_standby(spec: Object | None) -> WarmStandby | None:

@@ -6,6 +6,7 @@ Source: upstream pkg/kubelet/kubelet_node_status.go and component-helpers/lease.
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from cluster.api import resources
@@ -38,6 +39,7 @@ LEASE_NAMESPACE = "kube-node-lease"
 EAGER_SECONDS = 0.5
 """Status check interval while the node is not Ready."""
 SHUTDOWN_REPORT_SECONDS = 5.0
+_LAST_RETRY_SECONDS = 7.0
 _NOT_READY = "node.kubernetes.io/not-ready"
 
 
@@ -237,16 +239,18 @@ class NodeRegistration:
     async def _lease_loop(self, client: ApiClient) -> None:
         lease: Object | None = None
         await self.registered.wait()
+        failures = 0
         while True:
             try:
-                lease = await self._renew(client, lease)
+                lease, failures = await self._renew(client, lease), 0
             except Conflict:
                 lease = None
                 continue
             except ApiError as error:
                 log.warning("cannot renew the Lease of node %s: %s", self._settings.node_name, error)
-                lease = None
-            await asyncio.sleep(self._settings.lease_interval)
+                lease, failures = None, min(failures + 1, 6)
+            retry = min(0.2 * 2**failures, _LAST_RETRY_SECONDS) if failures else math.inf
+            await asyncio.sleep(min(self._settings.lease_interval, retry))
 
     async def _renew(self, client: ApiClient, lease: Object | None) -> Object:
         name = self._settings.node_name

@@ -288,6 +288,7 @@ spec:
                     name: {type: string, maxLength: 253}
                     term: {type: string, maxLength: 253, description: With fencing the name of the lease in the bucket.}
                     withdrawn: {type: string, maxLength: 32, description: Set while the federation does not confirm the lease.}
+                    onlyNodes: {type: boolean, description: Only the nodes that run the Pods may renew the withdrawn lease.}
                     probed: {type: boolean, description: The application has answered the federation's probes.}
                     retiring:
                       type: array

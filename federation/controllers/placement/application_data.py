@@ -15,7 +15,7 @@ from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
-from cluster.machinery.objects import Key, Object, key_of, name_of
+from cluster.machinery.objects import Key, Object, name_of
 from federation.api.refs import Ref, ref_of, ref_of_template
 from federation.controllers.assignments import PENDING
 from federation.controllers.kind_rule_index import KindRuleIndex
@@ -135,8 +135,6 @@ class ApplicationData:
     _checks: dict[Key, Checks] = field(default_factory=dict)
     """Has an entry for each BackupSchedule whose Placement has `spec.data`."""
     _gathered: dict[Key, _Gathered] = field(default_factory=dict)
-    _parsed: dict[Key, tuple[Object, Record]] = field(default_factory=dict)
-    """Each schedule's Placement, which several loops read every second."""
     _readers: dict[Key, InventoryReader] = field(default_factory=dict)
 
     def start(self) -> None:
@@ -157,7 +155,6 @@ class ApplicationData:
             else:
                 self._checks.pop(Key(ref.namespace, ref.name), None)
                 self._gathered.pop(Key(ref.namespace, ref.name), None)
-                self._parsed.pop(Key(ref.namespace, ref.name), None)
                 self._readers.pop(Key(ref.namespace, ref.name), None)
             self.enqueue(ref)
             for template in self.templates.list(ref.namespace) if _followed(before) != _followed(after) else ():
@@ -193,6 +190,9 @@ class ApplicationData:
         """Return the settings of an existing schedule's policy."""
         template = self.templates.get(_ref(schedule)) or {}
         return self.policies.of(_ref(schedule), template, self._record(template)).failover
+
+    def nodes_in(self, cluster: str) -> int:
+        return int(self._status(cluster).get("nodes", {}).get("total") or 0)
 
     def claims_in(self, namespace: str) -> set[str]:
         """Return the patterns of the claims of all applications in the namespace."""
@@ -233,7 +233,10 @@ class ApplicationData:
         reader = self._readers.setdefault(schedule, InventoryReader(schedule.namespace))
         taken = self.claims_in(schedule.namespace).difference(state.claims)
         return await reader.read(
-            member, situation.declared.owners, lambda claim: is_named(claim, state, situation.schedule, taken)
+            member,
+            situation.declared.owners,
+            lambda claim: is_named(claim, state, situation.schedule, taken),
+            silent=situation.silence(state).dead,
         )
 
     def essential_pods(self, schedule: Key, cluster: str) -> list[Object]:
@@ -487,14 +490,8 @@ class ApplicationData:
                     yield read
 
     def _record(self, template: Object | None) -> Record | None:
-        if template is None or (stored := self.store.get(ref_of(template))) is None:
+        if template is None or (record := self.store.record(ref_of(template))) is None:
             return None
-        if template["kind"] != SCHEDULES.kind or (key := key_of(template)) not in self._checks:
-            record = record_of(stored)
-        elif (parsed := self._parsed.get(key)) is not None and parsed[0] is stored:
-            record = parsed[1]
-        else:
-            self._parsed[key] = stored, (record := record_of(stored))
         return record if record.uid == template["metadata"]["uid"] else None
 
 

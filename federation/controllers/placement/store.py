@@ -42,6 +42,8 @@ class PlacementStore:
         """Gone reports that predate their tombstone, by cluster and UID, with the time until which they are ignored."""
         self._decided: dict[Key, Object] = {}
         """The last written specs, kept until their watch event arrives."""
+        self._parsed: dict[Key, tuple[Object, Record]] = {}
+        """The Placements of applications with data, which several loops read every second."""
         for informer in (placements, cluster_placements):
             informer.add_handler(self._on_observed, lambda _, new: self._on_observed(new), self._on_deleted)
 
@@ -55,6 +57,16 @@ class PlacementStore:
 
     def get(self, ref: Ref) -> Object | None:
         return self._get_newest(placement_key(ref))
+
+    def record(self, ref: Ref) -> Record | None:
+        if (stored := self._get_newest(key := placement_key(ref))) is None:
+            return None
+        if (parsed := self._parsed.get(key)) is not None and parsed[0] is stored:
+            return parsed[1]
+        record = record_of(stored)
+        if record.data is not None or record.follows is not None:
+            self._parsed[key] = stored, record
+        return record
 
     def outliving(self, ref: Ref) -> Object | None:
         """Return the ClusterPlacement with the tombstones of an object whose namespace was deleted."""
@@ -189,6 +201,7 @@ class PlacementStore:
         key = key_of(placement)
         self._stale_reports.pop(key, None)
         self._decided.pop(key, None)
+        self._parsed.pop(key, None)
         if self._deleted.get(key) == placement["metadata"]["uid"]:
             del self._deleted[key]
         newest = self._newest.get(key)

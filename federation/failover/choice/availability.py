@@ -40,7 +40,8 @@ def _dead_nodes(state: DataState, situation: Situation) -> tuple[DeadNode, ...]:
         return ()
     if (source := situation.source(state)) is None or source.error:
         return state.dead_nodes
-    since, wanted = {node.name: node.since for node in state.dead_nodes}, _wanted(situation)
+    since = {**situation.silence(state).dead, **{node.name: node.since for node in state.dead_nodes}}
+    wanted = _wanted(situation)
     return tuple(
         replace(node, since=since.get(node.name) or format_time(situation.now))
         for node in source.dead_nodes

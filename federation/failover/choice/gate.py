@@ -1,15 +1,20 @@
 """Decides whether an application may be replaced by a backup, which loses the writes since then. Pure."""
 
+from collections.abc import Iterable
 from enum import Enum
 
 from federation.failover.choice.evidence import Evidence
+from federation.failover.choice.heartbeats import Silence
 from federation.failover.records.operation import Operation, Stage, Type
+from federation.failover.records.state import DataState
 
 
 class Replacement(Enum):
     """Whether an operation is about to replace the data of the cluster that runs the application."""
 
     NONE = "None"
+    SUSPECTED = "Suspected"
+    """A node with its claims has missed a heartbeat, so the lease is left to those nodes that are alive."""
     CONSIDERED = "Considered"
     """A failover has not chosen a place to continue from, so the application is only probed."""
     AUTOMATIC = "Automatic"
@@ -19,6 +24,16 @@ class Replacement(Enum):
     @property
     def is_decided(self) -> bool:
         return self in (Replacement.AUTOMATIC, Replacement.REQUESTED)
+
+
+def replacement_of(state: DataState, operations: Iterable[Operation], silence: Silence) -> Replacement:
+    if state.operation is None:
+        replacement = Replacement.CONSIDERED if state.dead_nodes else Replacement.NONE
+    else:
+        holding = (operation for operation in operations if operation.uid == state.operation.uid)
+        replacement = replacement_by(next(holding, None), state.cluster)
+    is_late = silence.is_late and silence.origin == state.origin
+    return Replacement.SUSPECTED if is_late and not replacement.is_decided else replacement
 
 
 def replacement_by(operation: Operation | None, cluster: str) -> Replacement:

@@ -9,6 +9,7 @@ import msgspec
 
 from cluster.machinery.objects import Key, Object
 from federation.failover.choice.evidence import Evidence
+from federation.failover.choice.heartbeats import Silence
 from federation.failover.inventory.patterns import Declared
 from federation.failover.inventory.source import Needs, Source
 from federation.failover.records.operation import Operation
@@ -96,6 +97,7 @@ class Checks:
     """The results of reading the members. They are not stored, so a new leader begins without any."""
 
     source: Source | None = None
+    silence: Silence = field(default_factory=Silence)
     first: dict[str, Inspection] = field(default_factory=dict)
     """By cluster, while none has the data."""
     standbys: dict[str, Hold | None] = field(default_factory=dict)
@@ -214,6 +216,9 @@ class Situation:
     def source(self, state: DataState) -> Source | None:
         source = self.checks.source
         return source if source is not None and source.origin == state.origin else None
+
+    def silence(self, state: DataState) -> Silence:
+        return self.checks.silence if self.checks.silence.origin == state.origin else Silence()
 
     def has_lost_claims(self, state: DataState) -> bool:
         """Return whether nothing is left of the data. If only a part is gone, a restore would lose more."""

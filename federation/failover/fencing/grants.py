@@ -32,6 +32,8 @@ class Grant(Stored, frozen=True):
     """Empty without fencing."""
     withdrawn: str = ""
     """Identifies the withdrawal, during which the member's lease is not confirmed."""
+    only_nodes: bool = False
+    """The withdrawal is for a node that may be dead. The member's stand-in must not renew the lease in its place."""
     probed: bool = False
     """The application has answered a probe, so that its silence means something."""
     retiring: tuple[str, ...] = ()

@@ -78,13 +78,25 @@ class ApplicationGuard:
     def _is_short(self) -> bool:
         return self._report.short and timers_of(self._grant.term) is SHORT
 
+    @property
+    def _can_renew_in_bucket(self) -> bool:
+        """Whether a withdrawal stops no node that is alive."""
+        has_problem = self._bucket_error or self._report.warning or self._report.problem
+        return self._is_short and not (has_problem or why_data_stays(self._member.cluster, utc_now()))
+
     def next_grant(self, schedule: Object, member: ClusterVersion | None, lease: Timers | None) -> Grant:
         """Return what the Cluster's status must say, and wake the loops. `lease` is None without fencing."""
         self._member, replacement = member or self._member, self._replacement()
         if lease is None or (self._has_left and not self._grant.term):
             self._withdrawal, self._grant = None, Grant(*self._schedule)
         else:
-            self._decide(schedule, lease, is_doubted=self._phase == UNREACHABLE or replacement.is_decided)
+            is_suspected = replacement is Replacement.SUSPECTED and self._can_renew_in_bucket
+            self._decide(
+                schedule, lease, is_doubted=self._phase == UNREACHABLE or replacement.is_decided or is_suspected
+            )
+            self._grant = replace(
+                self._grant, only_nodes=is_suspected or (self._grant.only_nodes and replacement.is_decided)
+            )
         if self._phase != READY or replacement is not Replacement.NONE or self._is_probe_due():
             self._needs_probes.set()
         is_due = self._grant.term and (monotonic() >= self._next_trial or self._is_look_due())

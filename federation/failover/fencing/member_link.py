@@ -152,7 +152,7 @@ class MemberLink:
             return None
         schedule = self._caches.template(schedule_ref(grant.key))
         if grant.withdrawn or schedule is None:
-            return old
+            return replace(old, pauses=old.pauses + 1) if old and grant.only_nodes else old
         if old is not None and (old.term, old.region) == (grant.term, grant.region) and not is_described:
             new = replace(old, challenge="")
         else:

@@ -58,7 +58,8 @@ class ReadSource(Job):
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
         """The member's reports are prompt, so a change in them is a reason to read it immediately."""
-        return [(state.cluster, (state.origin, state.claims, [each.ready for each in situation.workloads]))]
+        ready = [each.ready for each in situation.workloads]
+        return [(state.cluster, (state.origin, state.claims, ready, situation.silence(state).dead))]
 
     async def run(self, state: DataState, situation: Situation) -> float:
         try:

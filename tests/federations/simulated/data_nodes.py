@@ -9,7 +9,7 @@ import msgspec
 
 from cluster.api.node_pools import autoscaler_status
 from cluster.api.quota import is_terminal
-from cluster.api.resources import CONFIG_MAPS, LEASES, NODES, PODS, REPLICA_SETS, by_kind
+from cluster.api.resources import CONFIG_MAPS, LEASES, NAMESPACES, NODES, PODS, REPLICA_SETS, by_kind
 from cluster.api.storage.annotations import BIND_COMPLETED, PROVISIONED_BY, SELECTED_NODE
 from cluster.api.storage.classes import LOCAL_PROVISIONER, LOCAL_SUBVOLUME
 from cluster.api.storage.local_volumes import HOSTNAME
@@ -18,6 +18,7 @@ from cluster.backups.kinds import CLAIMS
 from cluster.backups.workloads import mounted_claims
 from cluster.clock import unix_time
 from cluster.controller_manager.context import ManagerSettings
+from cluster.controller_manager.nodes.node_lifecycle import LEASES_NAMESPACE
 from cluster.machinery.objects import Key, Object, annotations_of, key_of, name_of
 from cluster.scheduler.cycle import Unschedulable
 from tests.fakes.fake_member import FakeMember
@@ -49,6 +50,7 @@ class Nodes(StoreUser):
         self._booting, self._is_behind = 0, True
         self._silence = Counter[str]()
         self._store.listeners.append(self._changed)
+        self.create(NAMESPACES, {"name": LEASES_NAMESPACE})
 
     def _changed(self, change: Change) -> None:
         self._is_behind |= change.place[1] in _WATCHED or (change.place[1], change.type) == ("leases", "DELETED")
@@ -93,8 +95,12 @@ class Nodes(StoreUser):
         self.change(NODES, node, "spec", taints=taints or None)
 
     def _monitor_nodes(self) -> None:
-        for name in [stored.key.name for stored in self._store.objects(NODES)]:
+        names = [stored.key.name for stored in self._store.objects(NODES)]
+        for name in names:
             if name not in self._storage.silent_nodes:
+                if len(names) > 1 and (name in self._silence or int(unix_time()) % 10 == 0):
+                    spec = {"leaseDurationSeconds": 40, "renewTime": stamp().replace("Z", ".000000Z")}
+                    self.create(LEASES, {"name": name, "namespace": LEASES_NAMESPACE}, spec=spec)
                 if self._silence.pop(name, 0) >= GRACE_SECONDS:
                     self._set_ready(name, "True", "KubeletReady", "kubelet is posting ready status")
                     self.taint(name, UNREACHABLE)

@@ -13,6 +13,7 @@ from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLI
 from federation.failover.fencing import guard
 from federation.failover.records.requests import RESTORE_IN
 from tests.federations.simulated.data_history import POLICY, DataHistory, application, running_application
+from tests.federations.simulated.data_nodes import GRACE_SECONDS
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.staged_application import put
 from tests.long_runs import long_run
@@ -223,6 +224,26 @@ async def test_with_short_timers_the_standby_runs_within_30_seconds(tmp_path, fa
         assert 20 < asyncio.get_running_loop().time() - began <= 30
         assert "copyTime" in history.data["restored"]
         await asyncio.sleep(2)
+        assert_one_writer(history)
+
+
+async def test_with_short_timers_a_dead_node_is_replaced_before_its_cluster_notices(tmp_path):
+    async with quick_application(tmp_path, nodes={"east": 2}) as history:
+        east = history.sites["east"]
+        await wait_for_fence(history, short=True)
+        await asyncio.sleep(35)
+        await east.change_node(east.node_of(), link=False)
+        await assert_keeps_running(history, 15)
+        await east.change_node(east.node_of(), link=True)
+        await assert_keeps_running(history, 15)
+        assert not (await history.stack.api.list(DATA_OPERATIONS))["items"]
+
+        await east.change_node(east.node_of(), power=False)
+        began = asyncio.get_running_loop().time()
+        await wait_for_failover(history)
+
+        assert 20 < asyncio.get_running_loop().time() - began < GRACE_SECONDS
+        assert "copyTime" in history.data["restored"]
         assert_one_writer(history)
 
 
