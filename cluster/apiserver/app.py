@@ -374,6 +374,7 @@ class Apiserver:
                 await self.webhooks.close()
             if self.prometheus is not None:
                 await self.prometheus.close()
+            await self.kubelets.close()
             await self.security.close()
             if self.audit is not None:
                 await self.audit.close()

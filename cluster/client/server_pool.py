@@ -55,7 +55,7 @@ DISCONNECTED = (aiohttp.ClientConnectionError, aiohttp.ClientPayloadError, Conne
 """Errors that mean the connection to a server was lost."""
 
 
-def _tcp_socket(address: Any) -> socket.socket:
+def tcp_socket(address: Any) -> socket.socket:
     """Return a socket that detects a dead peer in about ten seconds. Otherwise a watch could hang forever."""
     family, kind, protocol, _, _ = address
     created = socket.socket(family, kind, protocol)
@@ -348,7 +348,7 @@ class ServerPool:
                 self.config.proxy_url,
                 limit=limit,
                 keepalive_timeout=KEEPALIVE,
-                socket_factory=_tcp_socket,
+                socket_factory=tcp_socket,
                 resolver=NameLookup(),
             )
         session = self._sessions[streaming] = aiohttp.ClientSession(

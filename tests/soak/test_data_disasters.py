@@ -71,7 +71,7 @@ SAFEGUARDS = {
         Shape(has_operator=True, fencing=True),
         ["isolate_site bucket"],
     ),
-    "federation.controllers.propagation.replacement_by": (
+    "federation.failover.choice.gate.replacement_by": (
         lambda operation, _: Replacement.AUTOMATIC if operation else Replacement.NONE,
         "a healthy application was stopped",
         Shape(fencing=True, has_probes=True, schedule=DAILY, max_age=60),

@@ -11,7 +11,7 @@ import ssl
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Protocol
+from typing import Any, Protocol
 
 import aiohttp
 from aiohttp import web
@@ -129,11 +129,11 @@ async def _forward(
         return await _exchange(session, request, target, headers, options)
 
 
-def new_session(dial: Dial | None = None, proxy: str = "") -> aiohttp.ClientSession:
-    """Create a session for `forward`. It stores no cookies, so they cannot leak between clients."""
+def new_session(dial: Dial | None = None, proxy: str = "", **options: Any) -> aiohttp.ClientSession:
+    """Create a session for `forward`, with options for its connector. No cookies can leak between its clients."""
     return aiohttp.ClientSession(
         # No connection limit: watches hold connections and would block other requests.
-        connector=connector_through(proxy, limit=0) if dial is None else DialledConnector(dial),
+        connector=connector_through(proxy, limit=0, **options) if dial is None else DialledConnector(dial),
         auto_decompress=False,
         cookie_jar=aiohttp.DummyCookieJar(),
         skip_auto_headers=("User-Agent", "Accept", "Accept-Encoding", "Content-Type"),

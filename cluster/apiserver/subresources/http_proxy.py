@@ -108,6 +108,9 @@ class HttpProxy:
             moved = {"Location": f"{raw_path}/{query_suffix}"}
             return web.Response(status=301, headers=moved)
         prefix = raw_path.removesuffix(rest)
+        # Each copy to a warm standby takes several requests to the kubelet, which the TLS context identifies.
+        is_frequent = tls is not None and rest.startswith("/hanse/") and not request.can_read_body
+        session = self._kubelets.session() if is_frequent else None
         if scheme == "https" and tls is None:
             tls = unverified_context()  # the CAs of Pods' certificates are unknown
         outer = request.headers.get("Host", "")
@@ -115,7 +118,7 @@ class HttpProxy:
         onward = headers.onward(request.headers, request.remote or "")
         onward["X-Forwarded-Uri"] = raw_path
         links = Links(prefix, outer, target.authority)
-        return await forward(request, target, onward, ProxyOptions(_unreachable, rewriter=links))
+        return await forward(request, target, onward, ProxyOptions(_unreachable, rewriter=links, session=session))
 
 
 def split_scheme_name_port(text: str, noun: str) -> SchemeNamePort:

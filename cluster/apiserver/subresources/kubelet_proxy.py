@@ -6,6 +6,7 @@ Source: k8s.io/kubernetes, pkg/registry/core/pod/rest and pkg/kubelet/client.
 
 import ssl
 
+import aiohttp
 from aiohttp import web
 
 from cluster.api import resources
@@ -13,11 +14,12 @@ from cluster.api.pod_stream_options import STREAMS, PodLogOptions
 from cluster.apiserver.call import Call
 from cluster.apiserver.flags.options import Options
 from cluster.apiserver.proxy import headers
-from cluster.apiserver.proxy.forwarding import ProxyOptions, Target, forward
+from cluster.apiserver.proxy.forwarding import ProxyOptions, Target, forward, new_session
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.router import Route
 from cluster.apiserver.subresources import pod_log
 from cluster.apiserver.verbs import Verbs
+from cluster.client.server_pool import tcp_socket
 from cluster.machinery.go_compat.url_query import Query
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, BadRequest, InternalError, not_found
@@ -31,6 +33,17 @@ class KubeletProxy:
         self._options = options
         self._registry = registry
         self._tls: ssl.SSLContext | None = None
+        self._session: aiohttp.ClientSession | None = None
+
+    def session(self) -> aiohttp.ClientSession:
+        """Return the connections for frequent and short requests. One to a dead node fails within seconds."""
+        if self._session is None:
+            self._session = new_session(socket_factory=tcp_socket)
+        return self._session
+
+    async def close(self) -> None:
+        if self._session is not None:
+            await self._session.close()
 
     def context(self) -> ssl.SSLContext:
         """Return the TLS context with the client certificate. Kubelets are verified only if a CA file is configured."""

@@ -27,13 +27,14 @@ from cluster.backups.instant.exchanges import Exchanges, Survey
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.waiting import for_each
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.machinery.objects import is_ready, name_of
 from cluster.machinery.status_errors import ApiError, Forbidden, NotFound, ServiceUnavailable
 from cluster.machinery.url_paths import url_path
 
 T = TypeVar("T")
 USE_BTRFS = "a StorageClass of local.hanse.io with the parameter backing: btrfs"
-_REQUEST_SECONDS = 120
+_REQUEST_SECONDS, _LISTING_SECONDS = 120, 2.0
 _REASONS = {HTTPStatus.LOCKED: Reason.CLAIM_IN_USE, HTTPStatus.PRECONDITION_FAILED: Reason.EXISTING_DATA}
 
 
@@ -103,7 +104,9 @@ def common_base(source: Sequence[str], target: Collection[str]) -> str:
 
 class InstantCopies:
     def __init__(self, client: ApiClient, namespace: str, exchanges: Exchanges | None = None) -> None:
+        """`exchanges` is for a routine update. That also remembers each listing for a moment, until it changes it."""
         self._client, self._namespace, self._exchanges = client, namespace, exchanges
+        self._listings: dict[str, tuple[float, Listing]] = {}
 
     async def why_unavailable(self, claims: Iterable[str]) -> str:
         """Return why one of the claims cannot have instant copies, or "". A node that is down is an error."""
@@ -138,7 +141,7 @@ class InstantCopies:
             by_node.setdefault(volume.node, {})[volume.name] = claim
 
         async def on_node(node: str) -> Taken:
-            return await self._request("PUT", _path(node, "copies", name), Taken, volumes=",".join(by_node[node]))
+            return await self._change("PUT", _path(node, "copies", name), Taken, volumes=",".join(by_node[node]))
 
         results = dict(zip(by_node, await for_each(by_node, on_node), strict=True))
         if not results:
@@ -157,11 +160,17 @@ class InstantCopies:
         return (await self.listing(claim)).copies
 
     async def listing(self, claim: str) -> Listing:
-        return await self._request("GET", (await self._volume(claim)).path(), Listing)
+        if (known := self._listings.get(claim)) is not None and monotonic() < known[0]:
+            return known[1]
+        listings, began = self._listings, monotonic()
+        listing = await self._request("GET", (await self._volume(claim)).path(), Listing)
+        if self._exchanges is not None:
+            listings[claim] = began + _LISTING_SECONDS, listing
+        return listing
 
     async def interrupt(self, claim: str, name: str) -> Checkpoint:
         """End the stream of an incomplete copy, whose sender may be gone."""
-        return await self._request("PUT", (await self._volume(claim)).path(name, "interrupt"), Checkpoint)
+        return await self._change("PUT", (await self._volume(claim)).path(name, "interrupt"), Checkpoint)
 
     async def names(self, claim: str) -> list[str]:
         return [copy.name for copy in await self.copies(claim)]
@@ -210,7 +219,10 @@ class InstantCopies:
 
     async def receive(self, claim: str, name: str, base: str, chunks: AsyncIterable[bytes], *, key: bytes) -> None:
         """Add a copy from an untrusted stream. The claim's files and its other copies are never touched."""
-        await streams.upload(self._client, (await self._volume(claim)).path(name, "receive"), base, key, chunks)
+        try:
+            await streams.upload(self._client, (await self._volume(claim)).path(name, "receive"), base, key, chunks)
+        finally:
+            self._listings = {}
 
     async def activate(self, claim: str, name: str, *, replace: bool = False) -> None:
         """
@@ -219,23 +231,23 @@ class InstantCopies:
         With `replace`, the files that the claim has are deleted. Otherwise it must be empty, or come from this copy.
         """
         path = (await self._volume(claim)).path(name, "activate")
-        await self._request("PUT", path, dict, replace="yes" if replace else "no")
+        await self._change("PUT", path, dict, replace="yes" if replace else "no")
 
     async def share(self, claim: str, name: str, to_claim: str, to_namespace: str = "") -> None:
         """Give another volume on the same node the same copy. No data is copied."""
         source, target = await self._volume(claim), await self._volume(to_claim, to_namespace)
         if source.node != target.node:
             raise BackupError(f"claim {claim} is on node {source.node}, and claim {to_claim} on node {target.node}")
-        await self._request("PUT", target.path(name), dict, source=source.name)
+        await self._change("PUT", target.path(name), dict, source=source.name)
 
     async def make_expendable(self, claim: str, name: str, space_percent: int) -> None:
         """Let the kubelet delete the copy when space is short, or all copies exceed this share of the claim's size."""
-        await self._request(
+        await self._change(
             "PUT", (await self._volume(claim)).path(name, "expendable"), dict, percent=str(space_percent)
         )
 
     async def drop(self, claim: str, name: str) -> None:
-        await self._request("DELETE", (await self._volume(claim)).path(name), dict)
+        await self._change("DELETE", (await self._volume(claim)).path(name), dict)
 
     async def prune(
         self, claims: Iterable[str], prefix: str, keep: Collection[str] = (), points: Collection[str] = ()
@@ -243,14 +255,13 @@ class InstantCopies:
         """Delete the copies whose names begin with `prefix`, except for those in `keep` and the expendable `points`."""
 
         async def prune_claim(claim: str) -> None:
-            volume = await self._volume(claim)
-            for copy in (await self._request("GET", volume.path(), Listing)).copies:
+            for copy in await self.copies(claim):
                 if (
                     copy.name.startswith(prefix)
                     and copy.name not in keep
                     and not (copy.space_percent and copy.name in points)
                 ):
-                    await self._request("DELETE", volume.path(copy.name), dict)
+                    await self.drop(claim, copy.name)
 
         await for_each(claims, prune_claim)
 
@@ -279,6 +290,12 @@ class InstantCopies:
                 return False
             found = True
         return found
+
+    async def _change(self, method: str, path: str, kind: type[T], **params: str) -> T:
+        try:
+            return await self._request(method, path, kind, **params)
+        finally:
+            self._listings = {}
 
     async def _request(self, method: str, path: str, kind: type[T], **params: str) -> T:
         node = path.split("/")[4]

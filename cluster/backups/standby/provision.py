@@ -1,6 +1,5 @@
 """Create a standby's claims on nodes where all of the application's Pods can run. Raises BackupError or ApiError."""
 
-import contextlib
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,7 +18,7 @@ from cluster.backups.repository import Directory, Repository
 from cluster.backups.session import open_session
 from cluster.backups.standby.arrangement import arrange, each_alone
 from cluster.backups.standby.record import FORMER_COPY, standby_metadata, standby_names
-from cluster.backups.standby.seeds import Seed, find_seeds, select_node
+from cluster.backups.standby.seeds import Seed, begin_with, find_seeds, select_node
 from cluster.backups.standby.storage import StandbyStorage, wait_until_bound
 from cluster.backups.volumes import Volumes
 from cluster.backups.waiting import for_each
@@ -140,8 +139,7 @@ class _Provision:
         else:
             await self._bind_with_pods(self._names | {name: name_of(claim) for name, claim in staying.items()}, nodes)
         for name in nodes.keys() & seeds.keys():
-            with contextlib.suppress(BackupError):  # the volume is on another disk, so all files are sent
-                await self._storage.copies.share(seeds[name].claim, seeds[name].copy, self._names[name])
+            await begin_with(self._storage.copies, seeds[name], self._names[name])
 
     async def _bind_with_pods(self, names: Mapping[str, str], new: Collection[str]) -> None:
         """The node autoscaler adds a node only for a pending Pod."""

@@ -1,8 +1,11 @@
 """Begin a new claim with an instant copy that its cluster already has, so that only a difference has to be sent."""
 
 import contextlib
-from collections.abc import Iterable, Mapping, Sequence
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
+from typing import TypeVar
 
 from cluster.api.resources import NODES
 from cluster.backups.dead_nodes import claims_on_dead_nodes
@@ -15,6 +18,9 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import name_of
 from cluster.waiting import Wait
 
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 _KUBELET_SECONDS = 60
 
@@ -40,7 +46,7 @@ async def find_seeds(client: ApiClient, namespace: str, wanted: Mapping[str, Seq
         for other in present if names else ():
             if name in (other, other.rpartition("-before-")[0]) or other in standby_names(name):
                 with contextlib.suppress(BackupError):  # it has no instant copies, or its node is down
-                    if base := common_base(names, await _copies_of(copies, other)):
+                    if base := common_base(names, await _patiently(partial(copies.names, other))):
                         found.append(Seed(other, base, await copies.node_of(other)))
         for seed in sorted(found, key=lambda seed: -names.index(seed.copy)):
             if all(other.node == seed.node for other in seeds.values()) and await _takes_pods(client, seed.node):
@@ -49,12 +55,20 @@ async def find_seeds(client: ApiClient, namespace: str, wanted: Mapping[str, Seq
     return seeds
 
 
-async def _copies_of(copies: InstantCopies, claim: str) -> list[str]:
+async def begin_with(copies: InstantCopies, seed: Seed, claim: str) -> None:
+    """If that fails, as it does for a volume on another node, all files are sent. Raises ApiError."""
+    try:
+        await _patiently(partial(copies.share, seed.claim, seed.copy, claim))
+    except BackupError as error:
+        log.warning("claim %s cannot begin with a copy of claim %s, so it gets all files: %s", claim, seed.claim, error)
+
+
+async def _patiently(request: Callable[[], Awaitable[T]]) -> T:
     """In a site that has just got its power back, a Node is still Ready although its kubelet has not started yet."""
     wait = Wait(_KUBELET_SECONDS)
     while True:
         try:
-            return await copies.names(claim)
+            return await request()
         except Unreachable:
             if not await wait.pause():
                 raise

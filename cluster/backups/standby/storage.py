@@ -190,6 +190,17 @@ class StandbyStorage:
             )
         return Fitness(silence, is_passing=bool(silence))
 
+    async def still_has(self, copy: StandbyCopy) -> bool:
+        """Return whether the kubelets confirm that they have the copy. Otherwise `examine` says why not."""
+        holders = await self.holders(copy)
+        with contextlib.suppress(BackupError, TimeoutError):
+            async with asyncio.timeout(_KUBELET_SECONDS):
+                present = await for_each(
+                    holders, lambda name: self.copies.has(name_of(holders[name]), copy.copy_of(name))
+                )
+                return all(present) and holders.keys() == copy.claims.keys()
+        return False
+
     async def why_unusable(self, copy: StandbyCopy) -> str:
         """Return why the application cannot start from the copy now."""
         return (await self.examine(copy)).obstacle

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import zlib
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any
 
@@ -23,6 +24,11 @@ _Subject = tuple[str, str, str]
 """A resource, a namespace and a name. The name of a list is empty."""
 _Responses = dict[object, bytes | str]
 """By the options of the request. A text is the message of NotFound."""
+_COUNTERS = 1024
+
+
+def _counter(namespace: str) -> int:
+    return 1 + zlib.crc32(namespace.encode()) % (_COUNTERS - 1) if namespace else 0
 
 
 class CachedReads(ApiClient):
@@ -40,6 +46,14 @@ class CachedReads(ApiClient):
         self._watches: dict[str, asyncio.Task[None]] = {}
         self._watched: set[str] = set()
         self._is_read: set[str] = set()
+        self._changes = [0] * _COUNTERS
+        """By a hash of the namespace."""
+
+    def version(self, namespace: str) -> object:
+        """Return a value that stays equal while the cached objects in the namespace and outside of any do."""
+        if not self._watched or len(self._watched) < len(self._watches):
+            return object()
+        return self, self._changes[_counter("")], self._changes[_counter(namespace)]
 
     async def get(self, resource: Resource, name: str, *, namespace: str = "", subresource: str = "") -> Object:
         def read() -> Awaitable[Object]:
@@ -100,6 +114,7 @@ class CachedReads(ApiClient):
             self._responses.put(subject, responses, size_of(subject, responses))
 
     def _forget(self, kind: str, namespace: str, name: str) -> None:
+        self._changes[_counter(namespace)] += 1
         for subject in ((kind, namespace, name), (kind, namespace, ""), (kind, "", "")):
             self._responses.pop(subject)
 
@@ -126,6 +141,7 @@ class CachedReads(ApiClient):
                 if plural == kind.plural and (names or method == "POST"):
                     self._forget(kind.qualified, namespace, names[0] if names else body["metadata"].get("name", ""))
                 elif plural == kind.plural:
+                    self._changes[_counter("")] += 1
                     self._responses.clear()
 
     def _follow(self, kind: str) -> bool:
@@ -145,6 +161,7 @@ class CachedReads(ApiClient):
                 log.debug("cannot watch %s, so they are read each time: %s", kind, error)
             finally:
                 self._watched.discard(kind)
+                self._changes[_counter("")] += 1
                 for subject, _ in self._responses.entries():
                     if subject[0] == kind:
                         self._responses.pop(subject)
@@ -163,11 +180,15 @@ class CachedReads(ApiClient):
                     resource_version=version,
                     timeout_seconds=WATCH_SECONDS,
                     metadata_only=True,
-                    on_open=lambda: self._watched.add(kind),
+                    on_open=lambda: self._opened(kind),
                 ):
                     version = event.object["metadata"]["resourceVersion"]
                     if event.type != "BOOKMARK":
                         self._forget(kind, *key_of(event.object))
+
+    def _opened(self, kind: str) -> None:
+        self._changes[_counter("")] += kind not in self._watched
+        self._watched.add(kind)
 
     async def close(self) -> None:
         watches = [*self._watches.values()]

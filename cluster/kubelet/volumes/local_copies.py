@@ -19,9 +19,10 @@ RESERVATIONS = ".promised"
 """The directory that stores each volume's reserved size, its lock and incomplete volumes."""
 
 
-def reserved_bytes(reservation: Path) -> int:
+def reserved_bytes(reservation: Path | str) -> int:
     try:
-        text = reservation.read_text()
+        with open(reservation, "rb", buffering=0) as file:
+            text = file.read(64)
     except FileNotFoundError:
         return 0
     return int(text) if text.isdigit() else 0

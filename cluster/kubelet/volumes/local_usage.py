@@ -1,7 +1,7 @@
 """What this node's `local` volumes have reserved, and what their files use. Blocking. Methods raise OSError."""
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -58,11 +58,20 @@ class LocalUsage:
         return (self.root / RESERVATIONS / f"{name}.btrfs").exists()
 
     def reserved(self) -> dict[str, int]:
-        return {file.name: reserved_bytes(file) for file in (self.root / RESERVATIONS).glob("*") if not file.suffix}
+        return self._sizes(name for name in self._entries() if "." not in name[1:])
 
     def reserved_in_btrfs(self) -> dict[str, int]:
-        marks = (self.root / RESERVATIONS).glob("*.btrfs")
-        return {mark.stem: reserved_bytes(mark.with_suffix("")) for mark in marks}
+        return self._sizes(name.removesuffix(".btrfs") for name in self._entries() if name.endswith(".btrfs"))
+
+    def _entries(self) -> list[str]:
+        try:
+            return os.listdir(self.root / RESERVATIONS)
+        except FileNotFoundError:
+            return []
+
+    def _sizes(self, names: Iterable[str]) -> dict[str, int]:
+        directory = str(self.root / RESERVATIONS)
+        return {name: reserved_bytes(f"{directory}/{name}") for name in names}
 
     def size(self, name: str) -> int:
         return reserved_bytes(self.root / RESERVATIONS / name)

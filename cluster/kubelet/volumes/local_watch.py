@@ -64,7 +64,7 @@ class LocalWatch:
         self._holds: dict[str, _Hold] = {}
         self._free = (0.0, 0)
         """When the disk was last measured, and what it had free or had given to images."""
-        self._pool_free, self._active_until = 0, 0.0
+        self._pool_free, self._active_until, self._quiet_until = 0, 0.0, 0.0
 
     def problems(self) -> list[VolumeProblem]:
         return self._problems
@@ -77,10 +77,16 @@ class LocalWatch:
     async def run(self) -> None:
         while True:
             with contextlib.suppress(Missing, FileNotFoundError):  # a volume or the image was deleted meanwhile
-                await asyncio.to_thread(self.check)
+                await asyncio.to_thread(self._check_if_due)
             if pods := {uid for hold in self._holds.values() for uid in hold.pods}:
                 await self._stop(pods)
             await asyncio.sleep(CHECK_SECONDS if self._found else IDLE_SECONDS)
+
+    def _check_if_due(self) -> None:
+        """Volumes in the image cannot fill the disk, so they are rarely looked at while none is written."""
+        if monotonic() >= self._quiet_until or (self._btrfs.store.pool.open() and self._is_pool_active()):
+            self._quiet_until = 0.0
+            self.check()
 
     def check(self) -> None:
         """Blocking. Raises VolumeError or OSError."""
@@ -95,13 +101,13 @@ class LocalWatch:
         disk, has_pool = usage.disk(), self._btrfs.store.pool.open()
         disk_in_danger, is_active = self._will_be_short(disk, reserved), has_pool and self._is_pool_active()
         is_overdrawn = has_pool and space.is_overdrawn()
-        holds = {}
+        holds, in_btrfs = {}, usage.reserved_in_btrfs().keys()
+        in_image = in_btrfs if has_pool and not self._btrfs.store.pool.is_native else set[str]()
         for name, size in reserved.items():
-            is_btrfs = usage.is_btrfs(name)
-            in_danger = is_overdrawn if is_btrfs and not self._btrfs.store.pool.is_native else disk_in_danger
-            before = self._found.get(name)
+            in_danger, before = is_overdrawn if name in in_image else disk_in_danger, self._found.get(name)
+            is_written = is_active and name in in_btrfs and not space.limits.is_steady(name, _WRITEBACK_SECONDS)
             try:
-                if before is None or self._is_due(name, before, size, in_danger, is_btrfs and is_active):
+                if before is None or self._is_due(name, before, size, in_danger, is_written):
                     problem = self._measure(name, size, disk)
                     self._found[name] = _Found(size, usage.last(name), monotonic(), problem)
             except (VolumeError, OSError) as error:
@@ -111,7 +117,11 @@ class LocalWatch:
                 holds[name] = hold
         self._holds = holds
         problems = [*self._volume_problems(), *self._disk_problems(disk, reserved)]
-        self._problems = [*problems, *space.problems(), *self._btrfs.scrubbing.problems()] if has_pool else problems
+        if has_pool:
+            problems += [*space.problems(is_overdrawn=is_overdrawn), *self._btrfs.scrubbing.problems()]
+        self._problems = problems
+        if not problems and reserved.keys() <= in_image:
+            self._quiet_until = monotonic() + IDLE_SECONDS
 
     def _will_be_short(self, disk: Disk, reserved: dict[str, int]) -> bool:
         """An image gets its space in one step, which says nothing about how fast the disk is filling."""

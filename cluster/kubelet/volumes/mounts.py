@@ -138,7 +138,12 @@ def unescape(path: str) -> str:
 
 def read_mounts() -> Iterator[MountEntry]:
     """Return this process's mounts, oldest first."""
-    return parse_mounts(Path("/proc/self/mountinfo").read_bytes())
+    return iter(_parsed_mounts(Path("/proc/self/mountinfo").read_bytes()))
+
+
+@functools.lru_cache(maxsize=1)
+def _parsed_mounts(table: bytes) -> tuple[MountEntry, ...]:
+    return tuple(parse_mounts(table))
 
 
 def mounts_below(root: Path, kind: str = "") -> list[str]:

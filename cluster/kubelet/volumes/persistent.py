@@ -137,8 +137,7 @@ class PersistentVolumes:
         return uids
 
     def _local_mounts(self) -> list[Path]:
-        points = [Path(point) for point in mounts_below(self._pods_dir)]
-        return [point for point in points if point.parts[-3:-1] == ("volumes", LOCAL)]
+        return [Path(point) for point in mounts_below(self._pods_dir) if point.split("/")[-3:-1] == ["volumes", LOCAL]]
 
 
 _NO_SOURCES = ("capacity", "claimRef", "nodeAffinity")

@@ -7,6 +7,7 @@ from cluster.api.resources import NODES, PODS, SECRETS, named
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, DRILLS, SCHEDULES
+from cluster.backups.standby.scheduling import SiteReader
 from cluster.client.caching.reads import CachedReads
 from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
@@ -47,6 +48,7 @@ class Members:
         self._clusters, self._secrets = clusters, secrets
         self._direct = MemberClients(_USER_AGENT, federation)
         self._cached = MemberClients(_USER_AGENT, federation, partial(CachedReads, kinds=_OFTEN_READ))
+        self._site_readers: dict[tuple[str, bool], SiteReader] = {}
 
     def client(self, name: str, *, cached: bool = False) -> ApiClient:
         """`cached` is for routine work, whose reads may lag as an informer does. Raises MemberError."""
@@ -55,7 +57,18 @@ class Members:
         secret = self._secrets.get(Key(SYSTEM_NAMESPACE, secret_name(cluster)))
         return (self._cached if cached else self._direct).member(cluster, secret).client
 
+    def version(self, name: str, namespace: str) -> object:
+        """Return a value that stays equal for as long as cached reads in the namespace do. Raises MemberError."""
+        client = self.client(name, cached=True)
+        return client.version(namespace) if isinstance(client, CachedReads) else object()
+
+    def site_reader(self, name: str, *, cached: bool = False) -> SiteReader:
+        """All applications share it, because it reads all Pods."""
+        return self._site_readers.setdefault((name, cached), SiteReader(30 if cached else 1))
+
     async def close_unused(self) -> None:
+        for name, cached in [entry for entry in self._site_readers if self._clusters.get(Key("", entry[0])) is None]:
+            del self._site_readers[name, cached]
         for clients in (self._direct, self._cached):
             await clients.close_unused(list(map(name_of, self._clusters.list())))
 

@@ -7,7 +7,7 @@ from cluster.backups.history.contents import is_lost
 from cluster.backups.inventory import InventoryReader, why_not_ready
 from cluster.backups.kinds import DEFINITIONS, RESTORES
 from cluster.backups.selection import list_all
-from cluster.backups.standby.scheduling import why_cannot_start
+from cluster.backups.standby.scheduling import SiteReader, why_cannot_start
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import is_ready, name_of
 from cluster.machinery.status_errors import NotFound
@@ -34,10 +34,11 @@ async def what_standby_lacks(
     try:
         async with asyncio.timeout(READ_TIMEOUT):
             member = members.client(cluster, cached=cached)
+            sites = members.site_reader(cluster, cached=cached)
             problem = await _lacks_storage(data, member, cluster, situation)
             if cluster != state.cluster:
                 problem = problem or await _lacks_objects(data, member, cluster, state, situation)
-                problem = problem or await _lacks_nodes(data, member, cluster, situation)
+                problem = problem or await _lacks_nodes(data, member, cluster, situation, sites)
             return problem or await _is_outdated(member, cluster)
     except FAILURES as error:
         return Hold(Reason.REPOSITORY_NOT_CHECKED, f"cannot check standby {cluster}: {describe_failure(error)}")
@@ -103,11 +104,15 @@ async def _lacks_objects(
     return None
 
 
-async def _lacks_nodes(data: ApplicationData, member: ApiClient, cluster: str, situation: Situation) -> Hold | None:
+async def _lacks_nodes(
+    data: ApplicationData, member: ApiClient, cluster: str, situation: Situation, sites: SiteReader
+) -> Hold | None:
     """A cluster that can grow adds nodes for pending Pods, so its present ones prove nothing."""
     if cluster in situation.growing:
         return None
-    why = await why_cannot_start(member, situation.key.namespace, data.essential_pods(situation.key, cluster), {})
+    why = await why_cannot_start(
+        member, situation.key.namespace, data.essential_pods(situation.key, cluster), {}, sites
+    )
     return Hold(Reason.CANNOT_SCHEDULE, f"in standby {cluster}, {why}") if why else None
 
 

@@ -10,7 +10,6 @@ from cluster.backups.copying.instant import MOVE_PREFIX, STANDBY_PREFIX, Instant
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import contents_of, was_emptied
 from cluster.backups.instant.copies import InstantCopies, Taken, common_base
-from cluster.backups.instant.exchanges import Exchanges
 from cluster.backups.kinds import MAY_BE_EMPTIED
 from cluster.backups.objects import cleaned
 from cluster.backups.standby.provision import Wanted, provide
@@ -42,7 +41,8 @@ class Transfer:
     source: ApiClient
     """It may read from a cache."""
     uncached_source: ApiClient
-    exchanges: Exchanges
+    copies: InstantCopies
+    """Those of the source."""
     cluster: str
     storage: StandbyStorage
     series: list[StandbyCopy]
@@ -50,12 +50,11 @@ class Transfer:
     emptied: dict[str, int]
     """For each claim that seems to have been emptied: the last backup when that was noticed. It outlasts the update."""
 
-    @property
-    def _copies(self) -> InstantCopies:
-        return InstantCopies(self.source, self.situation.key.namespace, self.exchanges)
+    async def has_same_files(self, last: StandbyCopy) -> bool:
+        return all(await for_each(last.claims, lambda name: self.copies.is_unchanged(name, last.name)))
 
-    async def is_needless(self, last: StandbyCopy) -> bool:
-        """Return whether a new copy and its record would equal `last`, except for their time."""
+    async def has_same_record(self, last: StandbyCopy) -> bool:
+        """Return whether the record of a new copy with the same files would equal `last`, except for its time."""
         state, key = self.state, self.situation.key
         if last.origin != state.origin or last.earlier or last.backup != self._backup.name:
             return False
@@ -63,8 +62,6 @@ class Transfer:
         manifests = {name: cleaned(claim, key.namespace) for name, claim in source.intact.items()}
         identities = {name: contents.id for name, contents in last.contents.items()}
         if source.broken or (manifests, source.identities) != (last.claims, identities):
-            return False
-        if not all(await for_each(last.claims, lambda name: self._copies.is_unchanged(name, last.name))):
             return False
         pods = await pods_to_place(
             self.source, self.situation, self.data.essential_pods(key, self.cluster), last.claims, last
@@ -91,7 +88,7 @@ class Transfer:
         schedule = self.data.rendered(key, self.cluster)
         wanted = Wanted(
             claims=claims,
-            copies=dict(zip(claims, await for_each(claims, self._copies.names), strict=True)),
+            copies=dict(zip(claims, await for_each(claims, self.copies.names), strict=True)),
             pods=await pods_to_place(
                 self.source,
                 self.situation,
@@ -145,7 +142,7 @@ class Transfer:
                 f"in {self.state.cluster}, {', '.join(source.broken.values()) or 'no claim has a volume'}"
             )
         self._require_copies(source.broken, parts)
-        if why := await self._copies.why_unavailable(source.intact):
+        if why := await self.copies.why_unavailable(source.intact):
             raise BackupError(f"in {self.state.cluster}, {why}")
         return source
 
@@ -169,7 +166,7 @@ class Transfer:
         def copier(names: Collection[str]) -> InstantCopier:
             pairs = {name: name_of(targets[name]) for name in names}
             rate = settings.bytes_per_second if settings else None
-            return InstantCopier(self._copies, self.storage.copies, pairs, _prefix(state), rate)
+            return InstantCopier(self.copies, self.storage.copies, pairs, _prefix(state), rate)
 
         name, taken = await copier(wanted.claims).take()
         until, emptied = utc_now(), self._find_emptied(wanted, parts, taken)
@@ -231,7 +228,7 @@ class Transfer:
 
     async def _prune(self, targets: Mapping[str, str], kept: Collection[str]) -> None:
         """The source also keeps the copies of a running move, and those that a third cluster's old claims have."""
-        state, source = self.state, self._copies
+        state, source = self.state, self.copies
         points = {point.copy_of(name) for point in self.series for name in point.claims}
         await self.storage.copies.prune(targets.values(), "", kept, points)
         names = dict(zip(targets, await for_each(targets, source.names), strict=True))

@@ -22,7 +22,6 @@ from cluster.backups.instant.exchanges import Exchanges
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import StandbyCopy
-from cluster.backups.standby.scheduling import SiteReader
 from cluster.backups.standby.storage import Fitness, StandbyStorage
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key, Object, name_of
@@ -46,6 +45,8 @@ RETRY, CLEAN_SECONDS = 5.0, 300.0  # seconds
 NODE_WAIT_SECONDS = 600.0
 """How long a copy waits for its node to return, or to have room. A reboot must not cost a transfer of all files."""
 _EXAMINE_SECONDS = 15.0
+_COMPARE_SECONDS = 30.0
+"""Pods in other namespaces can also make a copy unusable."""
 _MAX_MESSAGE = 1024
 
 
@@ -61,7 +62,8 @@ class WarmStandbys:
         """The copy that was examined last, the result, and since when copies have had an obstacle."""
         self._series: dict[Key, tuple[str, list[StandbyCopy]]] = {}
         """The copy that was recorded last, and the recovery points before it."""
-        self._readers: dict[str, SiteReader] = defaultdict(SiteReader)
+        self._compared: dict[Key, tuple[object, float, StandbyCopy]] = {}
+        """What a copy's record and fitness were last compared with, until when that counts, and the copy."""
         self._sites: dict[Key, tuple[str, str]] = {}
         """The source and the standby of each application, so that its claims can be removed after it."""
 
@@ -72,7 +74,8 @@ class WarmStandbys:
     def storage(self, key: Key, cluster: str, *, cached: bool = False) -> StandbyStorage:
         """Raises MemberError."""
         client = self._members.client(cluster, cached=cached)
-        return StandbyStorage(client, *key, *((self._readers[cluster], self._exchanges) if cached else ()))
+        sites = self._members.site_reader(cluster, cached=cached)
+        return StandbyStorage(client, *key, sites, self._exchanges if cached else None)
 
     def _require_writable(self, *clusters: str) -> None:
         for name in clusters:
@@ -104,13 +107,14 @@ class WarmStandbys:
         return max(0.0, began + settings.interval_seconds - monotonic())
 
     def _transfer(self, cluster: str, state: DataState, situation: Situation, *, cached: bool) -> Transfer:
+        source = self._members.client(state.cluster, cached=cached)
         return Transfer(
             data=self._data,
             state=state,
             situation=situation,
-            source=self._members.client(state.cluster, cached=cached),
+            source=source,
             uncached_source=self._members.client(state.cluster),
-            exchanges=self._exchanges,
+            copies=InstantCopies(source, situation.key.namespace, self._exchanges if cached else None),
             cluster=cluster,
             storage=self.storage(situation.key, cluster, cached=cached),
             series=[],
@@ -119,15 +123,21 @@ class WarmStandbys:
 
     async def _confirm(self, transfer: Transfer) -> bool:
         """Return whether the standby's copy is still current and usable. Nothing is frozen or sent for that."""
-        key, cluster, time = transfer.situation.key, transfer.cluster, utc_now()
-        known, last = self._data.checks_of(key).warm, await transfer.storage.read()
+        key, cluster, time, storage = transfer.situation.key, transfer.cluster, utc_now(), transfer.storage
+        versions = [self._members.version(name, key.namespace) for name in (transfer.state.cluster, cluster)]
+        basis, known = (transfer.state, cluster, versions), self._data.checks_of(key).warm
+        before, until, last = self._compared.pop(key, (None, 0.0, None))
+        if not (is_compared := basis == before and monotonic() < until):
+            until, last = monotonic() + _COMPARE_SECONDS, await storage.read()
         if known is None or last is None or known.message or (known.cluster, known.copy) != (cluster, last.name):
             return False
-        if not await transfer.is_needless(last):
+        if not (is_compared or await transfer.has_same_record(last)) or not await transfer.has_same_files(last):
             return False
-        await self._examine(key, cluster, transfer.state, copy=last, storage=transfer.storage)
+        if not (is_compared and await storage.still_has(last)):
+            await self._examine(key, cluster, transfer.state, copy=last, storage=storage)
         if self._fitness.get(key, ("", None))[1] != Fitness():
             return False
+        self._compared[key] = basis, until, last
         self._confirmations.add(last, time)
         return True
 
@@ -296,7 +306,7 @@ class WarmStandbys:
                 await self._remove(
                     key, cluster, copy, {name: claim for name, claim in claims.items() if not is_lost(claim)}
                 )
-        for known in (self._sites, self._emptied, self._fitness, self._series):
+        for known in (self._sites, self._emptied, self._fitness, self._series, self._compared):
             known.pop(key, None)
 
 

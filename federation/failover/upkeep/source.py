@@ -54,6 +54,8 @@ class FindFirstBackup(Job):
 
 class ReadSource(Job):
     _unreadable_since: float | None = None
+    _basis: tuple[object, float] = None, 0.0
+    """What the last reading depended on, and until when it counts."""
 
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
@@ -62,7 +64,13 @@ class ReadSource(Job):
         return [(state.cluster, (state.origin, state.claims, ready, situation.silence(state).dead))]
 
     async def run(self, state: DataState, situation: Situation) -> float:
+        (before, until), self._basis = self._basis, (None, 0.0)
         try:
+            version = self.tools.members.version(self.cluster, self.key.namespace) if self.is_routine else object()
+            basis = version, state, situation.declared, self.data.claims_in(self.key.namespace)
+            if basis == before and monotonic() < until:
+                self._basis = before, until
+                return CLAIMS_SECONDS
             async with asyncio.timeout(READ_TIMEOUT):
                 source = await self._read(state, situation)
                 if source.lost and self.is_routine:  # this can start a failover
@@ -75,7 +83,7 @@ class ReadSource(Job):
             if is_brief or self.cluster not in situation.healthy:
                 source = replace(situation.source(state) or replace(source, lost=()), error=source.error)
         else:
-            self._unreadable_since = None
+            self._unreadable_since, self._basis = None, (basis, monotonic() + STANDBY_SECONDS)
             if source.needs.pods or not state.operated:  # a stopped application still needs nodes for its Pods
                 self.checks.needs = source.needs
         self.checks.source = source

@@ -23,7 +23,7 @@ BOUNDED_OTHERWISE = {
         Search._left Cacher._applied_keys MergedWatch._named Pods.by_node Shortages._counts Shipper._lost
         PolicyRules._new PullRecords._recently_used Generation._written _Page.samples Versions.contents
         ScaleUp._groups ScaleUp._held_back ScaleUp._upcoming Simulation._slices PoolSizes._sizes
-        InstantCopies._nodes VolumeMoves._names VolumeMoves._plans
+        InstantCopies._nodes InstantCopies._listings VolumeMoves._names VolumeMoves._plans
         PoolSizes._with_new_node TemplatePlanner._kinds TemplatePlanner._placed PolicyCompiler._types
         Volumes.passes LocalData._reaching _Move._locked _Move._mounted _Move._ends
         InventoryReader._lineages Relay._sent_of _Writer._changes _Search._failed _Search._kinds
@@ -39,6 +39,7 @@ BOUNDED_OTHERWISE = {
     """,
     "both the number and the size of its entries are limited": """
         Answer._shortened HeaderDecoder._known RateLimit._counts UnauthenticatedConnections._sources
+        _parsed_mounts
     """,
     "an entry ends with its period or its loop": """
         Rate._times _slots

@@ -4,9 +4,11 @@ Keep each Btrfs volume within its size, with the kernel's quota groups. Blocking
 A volume that has never fitted its claim has no fixed limit. It may use what no other volume has reserved.
 """
 
+import math
 from collections.abc import Callable
 from pathlib import Path
 
+from cluster.clock import monotonic
 from cluster.kubelet.volumes.btrfs import quotas, sizing, subvolumes
 from cluster.kubelet.volumes.btrfs.store import Store
 from cluster.kubelet.volumes.disk_usage import DiskUse
@@ -22,13 +24,23 @@ class Limits:
         self._store, self._usage, self._is_used = store, usage, is_used
         self._overwritten: dict[str, int] = {}
         self._counted: dict[str, int] = {}
+        self._changed_at: dict[str, float] = {}
 
     def status(self) -> quotas.Status:
         return quotas.status(self._store.pool.path)
 
     def count(self) -> None:
         is_exact = self._store.pool.open() and self.status().is_exact
-        self._counted = {name: quotas.counted(self._store.files(name)) for name in self._store.volumes() if is_exact}
+        counted = {name: quotas.counted(self._store.files(name)) for name in self._store.volumes() if is_exact}
+        self._changed_at = {
+            name: self._changed_at[name] if self._counted.get(name) == size else monotonic()
+            for name, size in counted.items()
+        }
+        self._counted = counted
+
+    def is_steady(self, volume: str, seconds: float) -> bool:
+        """Return whether the kernel's count of the volume has not changed for this long."""
+        return monotonic() > self._changed_at.get(volume, math.inf) + seconds
 
     def used(self, volume: str) -> int:
         """Return what the files use. The kernel's count is newer than the last measurement if they are many."""

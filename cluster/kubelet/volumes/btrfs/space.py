@@ -156,13 +156,13 @@ class Space:
         self._given_up[volume] = monotonic()
         log.warning("volume %s: deleted the copies %s, because space is short", volume, ", ".join(names))
 
-    def problems(self) -> Iterator[VolumeProblem]:
+    def problems(self, *, is_overdrawn: bool) -> Iterator[VolumeProblem]:
         volumes, since = self._store.volumes(), monotonic() - _REPORTED_SECONDS
         self._given_up = {name: at for name, at in self._given_up.items() if at > since and name in volumes}
         for volume in self._given_up:
             text = "its instant copies were deleted to make room, so a standby may have to receive all files again"
             yield VolumeProblem(Reason.IMAGE_FILLING_UP, text, volume)
-        if self.is_overdrawn():
+        if is_overdrawn:
             free, promised = self._pool.free_bytes(), self._demand().promised
             text = (
                 f"the image of the Btrfs volumes has {in_units(free)} of {in_units(self._pool.size)} free and cannot "

@@ -275,9 +275,9 @@ class Store:
         return not (self.volumes() or _names_in(self._work) or self._in_progress)
 
     def _volume(self, name: str) -> Path:
-        if not (self.pool.open() and (self._volumes / name).is_dir()):
+        if not ((path := self._volumes / name).is_dir() or (self.pool.open() and path.is_dir())):
             raise Missing(f"this node has no Btrfs volume {name}")
-        return self._volumes / name
+        return path
 
     def _discard(self, path: Path) -> None:
         with self._lock, contextlib.suppress(FileNotFoundError):

@@ -20,6 +20,9 @@ from cluster.process.cancellation import run_uninterrupted
 
 CHECKPOINT_BYTES, CHECKPOINT_SECONDS = 256 * 2**20, 30.0
 """What a kill of the kubelet may lose of a stream."""
+_RUN = "import sys; sys.path.append(sys.argv[1]); import receiver; sys.exit(receiver.main(*sys.argv[2:]))"
+_RECEIVER = sys.executable, "-ISBc", _RUN, str(Path(receiver.__file__).parent)
+"""Python would compile a script each time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +149,7 @@ class _Receiving:
         self._store.replace_checkpoint(self._transfer.volume, None)
 
     async def _apply(self, contents: AsyncIterable[bytes], files: Path, base: Path | None) -> None:
-        command = [sys.executable, "-ISB", receiver.__file__, str(files), str(base or ""), *map(str, self._progress)]
+        command = [*_RECEIVER, str(files), str(base or ""), *map(str, self._progress)]
         pipe, (ours, theirs) = asyncio.subprocess.PIPE, socket.socketpair()
         with ours:
             with theirs:

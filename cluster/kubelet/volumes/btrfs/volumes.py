@@ -54,6 +54,8 @@ class BtrfsVolumes:
         self._receiving: dict[asyncio.Event, transfers.Transfer] = {}
         """By an event that is set when it has ended."""
         self._give_way_at = 0.0
+        self._fitted = 0.0, 0
+        """Until when the last check counts if nothing is written, and what was free then."""
         self.changed = asyncio.Event()
         """Set it when there is garbage."""
 
@@ -112,7 +114,6 @@ class BtrfsVolumes:
 
     async def _keep_space(self) -> None:
         while True:
-            self.changed.clear()
             began = monotonic()
             try:
                 seconds = CHECK_SECONDS if await self._check_space() else CARE_SECONDS
@@ -126,20 +127,26 @@ class BtrfsVolumes:
 
     async def _check_space(self) -> bool:
         """Return whether the node has Btrfs volumes."""
+        has_garbage = self.changed.is_set()
+        self.changed.clear()
         if not await asyncio.to_thread(self.store.pool.open):
             return False
         self.sender.close_abandoned()
-        await asyncio.to_thread(self._settle)
+        free, (until, before) = await asyncio.to_thread(self._settle), self._fitted
+        if free == before and monotonic() < until and not has_garbage:
+            return True
+        self._fitted = monotonic() + CARE_SECONDS, free
         if await self._locked(self._fit) and (began := monotonic()) >= self._give_way_at:
             await asyncio.to_thread(self._give_way)
             self._give_way_at = monotonic() + max(_CLEANING_SECONDS, 4 * (monotonic() - began))
         return True
 
-    def _settle(self) -> None:
-        """Btrfs updates its numbers only when it commits, which it otherwise does every 30 seconds."""
+    def _settle(self) -> int:
+        """Return the free bytes. Btrfs updates its numbers when it commits, which it otherwise does every 30 s."""
         self.store.sweep()
         if self.space.limits.status().is_enabled:
             subvolumes.commit(self.store.pool.path)
+        return self.store.pool.free_bytes()
 
     def _fit(self) -> bool:
         """Return whether space is still short."""

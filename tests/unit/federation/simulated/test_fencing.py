@@ -13,7 +13,6 @@ from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLI
 from federation.failover.fencing import guard
 from federation.failover.records.requests import RESTORE_IN
 from tests.federations.simulated.data_history import POLICY, DataHistory, application, running_application
-from tests.federations.simulated.data_nodes import GRACE_SECONDS
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.staged_application import put
 from tests.long_runs import long_run
@@ -227,10 +226,13 @@ async def test_with_short_timers_the_standby_runs_within_30_seconds(tmp_path, fa
         assert_one_writer(history)
 
 
-async def test_with_short_timers_a_dead_node_is_replaced_before_its_cluster_notices(tmp_path):
-    async with quick_application(tmp_path, nodes={"east": 2}) as history:
+@pytest.mark.parametrize(("nodes", "seconds"), [(1, 40), pytest.param(2, 65, marks=long_run)], ids=["alone", "spread"])
+async def test_with_short_timers_a_dead_node_is_noticed_from_its_heartbeats(tmp_path, nodes, seconds):
+    """Pods on other nodes keep their lease, so it must be revoked."""
+    async with quick_application(tmp_path, nodes={"east": nodes}) as history:
         east = history.sites["east"]
         await wait_for_fence(history, short=True)
+        east.nodes.add_node("east-idle")
         await asyncio.sleep(35)
         await east.change_node(east.node_of(), link=False)
         await assert_keeps_running(history, 15)
@@ -242,7 +244,7 @@ async def test_with_short_timers_a_dead_node_is_replaced_before_its_cluster_noti
         began = asyncio.get_running_loop().time()
         await wait_for_failover(history)
 
-        assert 20 < asyncio.get_running_loop().time() - began < GRACE_SECONDS
+        assert 20 < asyncio.get_running_loop().time() - began <= seconds
         assert "copyTime" in history.data["restored"]
         assert_one_writer(history)
 
