@@ -8,6 +8,7 @@ HANSE_APPLICATIONS has the numbers, by default "1 5 50".
 import concurrent.futures
 import json
 import os
+import statistics
 import time
 from collections.abc import Sequence
 
@@ -18,7 +19,7 @@ from tests.s3_server import ENVIRONMENT
 from tests.soak.guestbook import Site
 from tests.soak.postgresql import IMAGE
 
-SETTLE_SECONDS, MEASURED_SECONDS = 10, 40
+SETTLE_SECONDS, MEASURED_SECONDS, MEASUREMENTS = 10, 15, 3
 _SCRIPT = """
 use IO::Handle;
 $SIG{TERM} = sub { exit };
@@ -54,16 +55,20 @@ def measure(figures: Figures) -> None:
         applications = Applications(sites, counts[-1])
         names = applications.namespaces
         figures.add(f"{len(names)}: starting the Pods by itself", applications.restart(), "s")
+        all_writing, _ = applications.cost(names)
         idle, idle_writes = applications.cost([])
-        writing = (applications.cost(names)[0] - idle) / len(names)
+        writing = (all_writing - idle) / len(names)
         figures.add("0: CPU of the machine", idle, "% of a core")
         for count in counts:
             applications.protect(names[done:count])
+            time.sleep(2 * SETTLE_SECONDS)  # the standby opens each new repository
             (cpu, writes), done = applications.cost([]), count
             figures.add(f"{count} idle: CPU for each", (cpu - idle) / count, "% of a core")
             figures.add(f"{count} idle: writes to etcd in all", writes - idle_writes, "a minute")
             cpu, _ = applications.cost(names[:count])
             figures.add(f"{count} writing: CPU for each", (cpu - idle) / count - writing, "% of a core")
+        operations = sites.federation.get("dataoperations", "--all-namespaces")["items"]
+        figures.add(f"{done}: failovers that began without need", len(operations), "")
         first, last, lost = applications.lose_power()
         figures.add(f"{done}: from a power loss to the first Pod", first, "s")
         figures.add(f"{done}: from a power loss to the last Pod", last, "s")
@@ -133,11 +138,15 @@ class Applications:
         self.set_writing(writers, "touch")
         time.sleep(SETTLE_SECONDS)
         note(f"measuring with {len(writers)} that write")
-        first, before = revisions(), machine_cpu_seconds()
-        time.sleep(MEASURED_SECONDS)
-        cpu, writes = machine_cpu_seconds() - before, revisions() - first
+        first, began, shares = revisions(), time.monotonic(), []
+        for _ in range(MEASUREMENTS):
+            before = machine_cpu_seconds()
+            time.sleep(MEASURED_SECONDS)
+            shares.append(100 * (machine_cpu_seconds() - before) / MEASURED_SECONDS)
+        writes = 60 * (revisions() - first) / (time.monotonic() - began)
+        note(f"the machine used {', '.join(f'{share:.1f}' for share in shares)} % of a core")
         self.set_writing(writers, "rm")
-        return 100 * cpu / MEASURED_SECONDS, 60 * writes / MEASURED_SECONDS
+        return statistics.median(shares), writes
 
     def lose_power(self) -> tuple[float, float, float]:
         """Return the seconds until the first and the last Pod run, and those of writes that the first one loses."""

@@ -48,7 +48,7 @@ class Nodes(StoreUser):
         self._storage, self._workloads, self._chance = storage, Workloads(member), random.Random(member.name)
         self.added: Callable[[str], None] = lambda _: None
         self._booting, self._is_behind = 0, True
-        self._silence = Counter[str]()
+        self._silence, self._seconds = Counter[str](), 0
         self._store.listeners.append(self._changed)
         self.create(NAMESPACES, {"name": LEASES_NAMESPACE})
 
@@ -95,10 +95,10 @@ class Nodes(StoreUser):
         self.change(NODES, node, "spec", taints=taints or None)
 
     def _monitor_nodes(self) -> None:
-        names = [stored.key.name for stored in self._store.objects(NODES)]
+        names, self._seconds = [stored.key.name for stored in self._store.objects(NODES)], self._seconds + 1
         for name in names:
             if name not in self._storage.silent_nodes:
-                if len(names) > 1 and (name in self._silence or int(unix_time()) % 10 == 0):
+                if len(names) > 1 and (name in self._silence or self._seconds % 10 == 0):
                     spec = {"leaseDurationSeconds": 40, "renewTime": stamp().replace("Z", ".000000Z")}
                     self.create(LEASES, {"name": name, "namespace": LEASES_NAMESPACE}, spec=spec)
                 if self._silence.pop(name, 0) >= GRACE_SECONDS:

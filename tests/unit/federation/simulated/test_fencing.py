@@ -238,7 +238,7 @@ async def test_with_short_timers_a_dead_node_is_noticed_from_its_heartbeats(tmp_
         await assert_keeps_running(history, 15)
         await east.change_node(east.node_of(), link=True)
         await assert_keeps_running(history, 15)
-        assert not (await history.stack.api.list(DATA_OPERATIONS))["items"]
+        assert [str(each["status"]) for each in (await history.stack.api.list(DATA_OPERATIONS))["items"]] == []
 
         await east.change_node(east.node_of(), power=False)
         began = asyncio.get_running_loop().time()
@@ -246,6 +246,7 @@ async def test_with_short_timers_a_dead_node_is_noticed_from_its_heartbeats(tmp_
 
         assert 20 < asyncio.get_running_loop().time() - began <= seconds
         assert "copyTime" in history.data["restored"]
+        await asyncio.sleep(2)
         assert_one_writer(history)
 
 
