@@ -4,7 +4,7 @@ The names and labels of the objects that the ingress controller writes.
 The controller identifies its objects by them, and the API server stops it from changing any others.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from cluster.machinery.objects import Key, Object
 
@@ -22,6 +22,17 @@ GATEWAY_PORTS = range(17000, 30000)
 """The node ports on which HAProxy listens for Gateways: below the NodePort range and the kernel's ephemeral ports."""
 HOST_RESERVATIONS = Key("kube-system", "ingress-hosts")
 """The ConfigMap that records the namespace of each Ingress host."""
+
+
+def reservation_key(host: str) -> str:
+    """Return the key in HOST_RESERVATIONS of a host, of a wildcard, or of `*` for any host."""
+    return host.replace("*", "_")
+
+
+def reserved_for(reservations: Mapping[str, str], host: str) -> str | None:
+    """Return the namespace that holds the host or a wildcard that matches it. `reservations` are by their keys."""
+    _, _, parent = host.partition(".")
+    return reservations.get(reservation_key(host)) or (None if "*" in host else reservations.get(f"_.{parent}"))
 
 
 def ready_http_ports(slices: Iterable[Object]) -> set[tuple[str, int]]:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object, copy_object
+from cluster.machinery.objects import Object, copy_object, is_ready
 from cluster.machinery.timestamps import parse_time
 
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
@@ -43,11 +43,6 @@ def is_active(pod: Object) -> bool:
 def is_terminating(pod: Object) -> bool:
     """Return whether the Pod is being deleted and is not yet terminal."""
     return not is_terminal(pod) and bool(pod["metadata"].get("deletionTimestamp"))
-
-
-def is_ready(pod: Object) -> bool:
-    ready = condition(pod, "Ready")
-    return ready is not None and ready.get("status") == "True"
 
 
 def ready_since(pod: Object) -> datetime.datetime | None:

@@ -51,8 +51,8 @@ class Reservations:
 
     recorded: Mapping[str, str]
     """The data of the ConfigMap."""
-    held: Mapping[Host, str] | None = None
-    """Set by the merge: the namespace of each host."""
+    held: Mapping[str, str] | None = None
+    """Set by the merge: the namespace of each host, by its key in the ConfigMap."""
 
 
 def merge_ingresses(
@@ -71,7 +71,7 @@ def merge_ingresses(
     by_age = sorted(ingresses, key=lambda ingress: ingress.owner)
     notes: list[Note] = []
     by_age, unprotected = _within_limits(list(_with_regex_hosts(by_age)), notes)
-    held: Mapping[Host, str] = {}
+    held: Mapping[str, str] = {}
     if reservations is None:
         notes += _shared_hosts(by_age)
     else:
@@ -182,7 +182,7 @@ def _claimed(ingress: ParsedIngress) -> set[Host]:
     return hosts | {ANY_HOST} if ingress.default and not ingress.hosts else hosts
 
 
-def _without_foreign_hosts(ingress: ParsedIngress, held: Mapping[Host, str], notes: list[Note]) -> ParsedIngress:
+def _without_foreign_hosts(ingress: ParsedIngress, held: Mapping[str, str], notes: list[Note]) -> ParsedIngress:
     hosts = _claimed(ingress) | {route.host for route in ingress.aliases}
     foreign = {host for host in hosts if holder_of(held, host) not in (None, ingress.owner.namespace)}
     if not foreign:
@@ -210,7 +210,7 @@ def _shared_hosts(ingresses: Iterable[ParsedIngress]) -> Iterator[Note]:
 
 
 def _routes(
-    ingresses: Sequence[ParsedIngress], named: Collection[Host], held: Mapping[Host, str]
+    ingresses: Sequence[ParsedIngress], named: Collection[Host], held: Mapping[str, str]
 ) -> tuple[list[Route], Route | None]:
     """Return the routes with aliases and default backends, and the default route of the table."""
     routes = [route for ingress in ingresses for route in ingress.routes]
@@ -242,7 +242,7 @@ def _secured(route: Route, client_auth: Mapping[_Site, ClientAuth], unprotected:
 def _certificates(
     ingresses: Iterable[ParsedIngress],
     certificate_of: Callable[[Key], str],
-    held: Mapping[Host, str],
+    held: Mapping[str, str],
     client_auth: Mapping[_Site, ClientAuth],
     notes: list[Note],
 ) -> Iterator[Certificate]:

@@ -15,7 +15,7 @@ from cluster.ingress.node_endpoints import addresses
 from cluster.ingress.publication import POLL_INTERVAL, AddressPublication, ready_proxies
 from cluster.ingress.sync_trigger import SyncTrigger
 from cluster.ingress.writes import write_all
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key, Object, is_ready
 from cluster.machinery.status_errors import ApiError
 
 log = logging.getLogger(__name__)
@@ -114,15 +114,10 @@ class IngressLeader:
         key = endpoint_slice["metadata"]
         if node is None:
             await self._client.delete(resources.ENDPOINT_SLICES, key["name"], namespace=key["namespace"])
-        elif not _is_ready(node) and (endpoint.get("conditions") or {}).get("ready"):
+        elif not is_ready(node) and (endpoint.get("conditions") or {}).get("ready"):
             change = {"endpoints": [{**endpoint, "conditions": {"ready": False}}]}
             await self._client.patch(resources.ENDPOINT_SLICES, key["name"], change, namespace=key["namespace"])
 
 
 def _manager(endpoint_slice: Object) -> str:
     return str((endpoint_slice["metadata"].get("labels") or {}).get(MANAGER_LABEL))
-
-
-def _is_ready(node: Object) -> bool:
-    conditions = (node.get("status") or {}).get("conditions") or ()
-    return any(condition.get("type") == "Ready" and condition.get("status") == "True" for condition in conditions)

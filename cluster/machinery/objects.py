@@ -43,7 +43,7 @@ def annotations_of(obj: Object) -> dict[str, str]:
 def is_ready(obj: Object) -> bool:
     """Return whether a Pod or a Node has the condition Ready."""
     conditions = (obj.get("status") or {}).get("conditions") or ()
-    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
+    return any(condition.get("type") == "Ready" and condition.get("status") == "True" for condition in conditions)
 
 
 def copy_object(obj: Object) -> Object:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from cluster.machinery import objects
 from cluster.machinery.objects import Object
 
 
@@ -35,7 +36,7 @@ def condition(obj: Object, type_: str) -> Object:
 
 
 def is_ready(node: Object | None) -> bool:
-    return node is not None and condition(node, "Ready").get("status") == "True"
+    return node is not None and objects.is_ready(node)
 
 
 def is_cordoned(node: Object | None) -> bool:

@@ -4,11 +4,7 @@ File descriptors: that of a directory, and the limit on their number.
 Each watch needs a connection, and the garbage collector watches every kind.
 """
 
-import contextlib
-import os
 import resource
-from collections.abc import Iterator
-from pathlib import Path
 
 WANTED = 1 << 19
 """systemd's default hard limit. Its soft limit is 1,024, for programs that use select()."""
@@ -24,12 +20,3 @@ def raise_limit(wanted: int = WANTED) -> None:
             resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, wanted), hard))
         except ValueError:
             resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, OPEN_MAX)), hard))
-
-
-@contextlib.contextmanager
-def opened_directory(path: Path) -> Iterator[int]:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)

@@ -70,11 +70,6 @@ def is_counted(resource: str) -> bool:
     return "/" in resource or resource.startswith("hugepages-")
 
 
-def is_node_ready(node: Object) -> bool:
-    conditions = (node.get("status") or {}).get("conditions") or ()
-    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
-
-
 def amounts_of(quantities: Object) -> dict[str, int]:
     """Parse CPU as millicores and other resources in their base unit. An invalid quantity counts as 0."""
     return {

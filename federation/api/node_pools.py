@@ -7,10 +7,10 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from cluster.api.node_pools.autoscaler_status import ScalablePool
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, is_ready
 from cluster.machinery.timestamps import parse_time
 from federation.api.node_fit import NodeGroup, future_nodes
-from federation.api.node_groups import MAX_GROUPS, amounts_of, is_node_ready
+from federation.api.node_groups import MAX_GROUPS, amounts_of
 
 JOIN_SECONDS = 900.0
 """How long a new machine may take to become a ready node. This is cluster-autoscaler's default."""
@@ -38,7 +38,7 @@ class PoolSizes:
             if not (pool := self._pool_name(node["metadata"])):
                 continue
             age = (self._now - parse_time(node["metadata"]["creationTimestamp"])).total_seconds()
-            self._sizes[pool] += is_node_ready(node) or age >= JOIN_SECONDS
+            self._sizes[pool] += is_ready(node) or age >= JOIN_SECONDS
             if age < NEW_NODE_SECONDS:
                 self._with_new_node.add(pool)
 

@@ -22,10 +22,10 @@ from cluster.backups.distribution import is_upstream_version
 from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, is_ready
 from cluster.machinery.status_errors import Forbidden, NotFound
 from cluster.machinery.timestamps import parse_time
-from federation.api.node_groups import NodeSummary, amounts_of, is_node_ready, node_groups
+from federation.api.node_groups import NodeSummary, amounts_of, node_groups
 from federation.api.node_pools import PoolSizes, declared_pools
 from federation.membership.unschedulable import Shortages
 
@@ -57,7 +57,7 @@ class Nodes:
             labels = node["metadata"].get("labels") or {}
             self.zones.add(labels.get(ZONE) or "")
             self.regions.add(labels.get(REGION) or "")
-            if not is_node_ready(node):
+            if not is_ready(node):
                 continue
             self.ready += 1
             if not (node.get("spec") or {}).get("unschedulable"):

@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Iterable
 from dataclasses import replace
 
+from provisioner.execution.actions import SNAPSHOT
 from provisioner.execution.ledger import read_entries
 from provisioner.operation_record import Move, OpenRun, Operation, OperationRecord, RunKind
 from provisioner.phases.encryption_keys import active_keys
@@ -33,7 +34,7 @@ def _unfinished(runs: Iterable[RecordedRun]) -> dict[str, RecordedRun]:
                 by_verb.pop(verb, None)
         elif first := by_verb.get(run.verb):
             first.command, first.why = run.command or first.command, run.why
-        elif any(step.outcome != "already done" and step.action != "snapshot" for step in run.steps):
+        elif any(step.outcome != "already done" and step.action != SNAPSHOT.id for step in run.steps):
             by_verb[run.verb] = run
     return by_verb
 

@@ -8,7 +8,7 @@ from cluster.clock import monotonic
 from cluster.stored_formats import LEDGER, header_line
 from provisioner.actions.open_runs import begin_run, end_runs, typed_run
 from provisioner.errors import ProvisionError
-from provisioner.execution.actions import Action
+from provisioner.execution.actions import SNAPSHOT, Action
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.ledger import HOST_LEDGER, Entry, Event, Ledger, line_of
@@ -54,7 +54,7 @@ async def execute(
 
     async def on_entry(entry: Entry) -> None:
         nonlocal unrecorded
-        if unrecorded and entry.event == "begun" and entry.action != "snapshot":  # which changes nothing
+        if unrecorded and entry.event == "begun" and entry.action != SNAPSHOT.id:
             begin_run(run.home, unrecorded, open_run or typed_run(description))
             unrecorded = None
         await log_entry(run, entry, per_host=bool(phase))

@@ -15,6 +15,7 @@ from provisioner.actions.describe_cloud import with_successors
 from provisioner.actions.etcd import restore_on_new_hosts as moving
 from provisioner.actions.etcd.defragment import defragment_etcd
 from provisioner.actions.etcd.offsite import fetch_missing_release
+from provisioner.actions.etcd.rebuild import leave, plan_rebuild, rebuild
 from provisioner.actions.etcd.repair import repair_etcd
 from provisioner.actions.etcd.replace import replace_member
 from provisioner.actions.etcd.restore import Restoration, restore_etcd, resume_or_start_restore, without_hosts
@@ -257,17 +258,17 @@ def _restore_on_new_hosts(
             if inventory is not None:
                 new = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
                 work.finish(new, moving.check_new_hosts(new, old.spec, kept))
-        if not should_execute_plan(moving.plan_move(old, move, file), digest, dry_run=dry_run, as_json=as_json):
+        if not should_execute_plan(plan_rebuild(old, move, file), digest, dry_run=dry_run, as_json=as_json):
             return
         if is_new:
             work.confirm(moving.consequences(old.spec, kept, file), sure=sure)
         fetch_missing_release(work.home, old.spec, work.progress.line)
-        work.finish(old, moving.leave_old_hosts(old, move))
+        work.finish(old, leave(old, move))
         move = work.finish(old, moving.with_endpoints(work.home, move, work.progress, successors))
         while True:
             run = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
             try:
-                gone = work.finish(run, moving.restore_on_new_hosts(run, move, file))
+                gone = work.finish(run, rebuild(run, move, file))
                 break
             except (ProvisionError, ExceptionGroup) as failure:
                 if (fallback := moving.with_fallback_placement(run, move, failure)) is None:

@@ -6,8 +6,8 @@ A plan is a function of the inventory and the observed state, so the same inputs
 
 import hashlib
 import json
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import asdict, dataclass, replace
+from collections.abc import Callable, Iterator
+from dataclasses import asdict, dataclass
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +56,10 @@ class Action:
 
     def __str__(self) -> str:
         return f"{self.host}: {self.what}" if self.host else self.what
+
+
+SNAPSHOT = Action("snapshot", "take a snapshot of etcd")
+"""The first action of a plan that could damage etcd's data. A run that has done no more has changed nothing."""
 
 
 class InvalidPlanError(ValueError):
@@ -116,13 +120,3 @@ Approval = Callable[[ActionPlan], bool]
 def hash_inputs(*inputs: object) -> str:
     """Return a value for `ActionPlan.inputs`."""
     return hashlib.sha256(json.dumps(inputs, sort_keys=True, default=repr).encode()).hexdigest()
-
-
-def chain(actions: Sequence[Action]) -> tuple[Action, ...]:
-    """Return the actions with each depending on the previous one."""
-    chained: list[Action] = []
-    for action in actions:
-        before = (chained[-1].id,) if chained else ()
-        after = tuple(dict.fromkeys((*action.after, *before)))
-        chained.append(replace(action, after=after))
-    return tuple(chained)

@@ -16,6 +16,8 @@ class PlanBuilder:
         self.steps: dict[str, Step] = {}
         self.phases: dict[str, str] = {}
         """Action ID -> its phase on the progress display, for the actions that have their own."""
+        self.shares: dict[str, Sequence[Action]] = {}
+        """Action ID -> what `joined` lists in its place."""
 
     @property
     def plan(self) -> ActionPlan:
@@ -24,8 +26,7 @@ class PlanBuilder:
     @property
     def last(self) -> tuple[str, ...]:
         """The IDs of the actions that no other action follows."""
-        followed = {need for action in self._actions for need in action.after}
-        return tuple(action.id for action in self._actions if action.id not in followed)
+        return _last(self._actions)
 
     def add(self, action: Action, step: Step, *, phase: str = "", after: Sequence[str] | None = None) -> str:
         """
@@ -41,7 +42,29 @@ class PlanBuilder:
             self.phases[action.id] = phase
         return action.id
 
+    def add_for_hosts(self, action: Action, step: Step, shares: Sequence[Action]) -> None:
+        """Append an action whose step does the work of several hosts together. `shares` says what each gets."""
+        self.shares[self.add(action, step)] = shares
+
     def add_chain(self, work: Iterable[tuple[Action, Step]], *, after: Sequence[str]) -> None:
         """Append a branch, such as one host's share: the first action follows `after`, and each other the previous."""
         for action, step in work:
             after = [self.add(action, step, after=after)]
+
+
+def _last(actions: Sequence[Action]) -> tuple[str, ...]:
+    followed = {need for action in actions for need in action.after}
+    return tuple(action.id for action in actions if action.id not in followed)
+
+
+def joined(verb: str, cluster: str, builders: Iterable[PlanBuilder], inputs: str) -> ActionPlan:
+    """Return the plan of a command that executes these plans one after the other."""
+    actions: list[Action] = []
+    for builder in builders:
+        before, listed = _last(actions), dict[str, tuple[str, ...]]()
+        for action in builder.plan:
+            after = tuple(each for need in action.after for each in listed[need]) or before
+            shares = [dataclasses.replace(each, after=after) for each in builder.shares.get(action.id, [action])]
+            listed[action.id] = tuple(each.id for each in shares) or after
+            actions += shares
+    return ActionPlan(verb, cluster, tuple(actions), inputs)

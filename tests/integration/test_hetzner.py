@@ -427,7 +427,7 @@ def test_a_rebuild_needs_neither_the_image_nor_the_type_of_the_lost_machines(com
     monkeypatch.setattr(etcd_commands, "fetch_missing_release", lambda *_: None)
     monkeypatch.setattr(etcd_commands.moving, "check_before", lambda *_: None)
     monkeypatch.setattr(etcd_commands.moving, "require_old_hosts_down", mock.AsyncMock())
-    monkeypatch.setattr(etcd_commands.moving, "restore_on_new_hosts", only_machines)
+    monkeypatch.setattr(etcd_commands, "rebuild", only_machines)
     rebuild = ("etcd", "restore", "prod", "--on-new-hosts", "--yes")
 
     assert "Specify another with --image" in commands.fail(*rebuild)

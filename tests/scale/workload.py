@@ -9,8 +9,7 @@ import time
 from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.controller_manager.pods import is_ready
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key, Object, is_ready
 from cluster.machinery.status_errors import ApiError
 
 log = logging.getLogger(__name__)

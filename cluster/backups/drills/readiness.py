@@ -8,6 +8,7 @@ from cluster.backups.kinds import SESSION
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic
+from cluster.machinery import objects
 from cluster.machinery.objects import Object, key_of, labels_of, name_of
 
 PERMANENT_SECONDS = 30
@@ -68,8 +69,7 @@ class Readiness:
 def is_ready(kind: str, workload: Object) -> bool:
     status = workload.get("status") or {}
     if kind == PODS.kind:
-        conditions = {(entry["type"], entry["status"]) for entry in status.get("conditions") or ()}
-        return status.get("phase") == "Succeeded" or ("Ready", "True") in conditions
+        return status.get("phase") == "Succeeded" or objects.is_ready(workload)
     if kind == "DaemonSet":
         is_counted = bool(status.get("observedGeneration"))
         return is_counted and status.get("numberReady", 0) >= status.get("desiredNumberScheduled", 0)

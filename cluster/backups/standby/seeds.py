@@ -15,7 +15,7 @@ from cluster.backups.kinds import CLAIMS
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import standby_names
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import name_of
+from cluster.machinery.objects import is_ready, name_of
 from cluster.waiting import Wait
 
 log = logging.getLogger(__name__)
@@ -76,9 +76,7 @@ async def _patiently(request: Callable[[], Awaitable[T]]) -> T:
 
 async def _takes_pods(client: ApiClient, node: str) -> bool:
     stored = await client.get(NODES, node)
-    conditions = (stored.get("status") or {}).get("conditions") or ()
-    is_ready = any((entry["type"], entry["status"]) == ("Ready", "True") for entry in conditions)
-    return is_ready and not (stored.get("spec") or {}).get("unschedulable")
+    return is_ready(stored) and not (stored.get("spec") or {}).get("unschedulable")
 
 
 async def select_node(client: ApiClient, namespace: str, claims: Iterable[str], node: str) -> None:

@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from cluster.api.quota import pod_amounts
-from cluster.controller_manager.pods import condition, is_ready, is_sidecar, phase
-from cluster.machinery.objects import Object
+from cluster.controller_manager.pods import condition, is_sidecar, phase
+from cluster.machinery.objects import Object, is_ready
 from cluster.machinery.quantity import Quantity
 from cluster.machinery.timestamps import parse_time
 

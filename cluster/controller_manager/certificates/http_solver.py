@@ -13,7 +13,7 @@ import aiohttp
 from yarl import URL
 
 from cluster.acme.orders import Challenge
-from cluster.acme.requests import Request, title_of, wildcard_for
+from cluster.acme.requests import Request, title_of
 from cluster.acme.solver import Probe, first_obstacle
 from cluster.acme.sources import Sources
 from cluster.acme.tls_secrets import Issued
@@ -28,6 +28,7 @@ from cluster.api.ingress_names import (
     MANAGER_LABEL,
     SERVICE,
     ready_http_ports,
+    reserved_for,
 )
 from cluster.client.informer import Informer
 from cluster.controller_manager.context import Context
@@ -69,8 +70,7 @@ class HttpSolver:
             return "is not served by the built-in ingress, which answers the challenges"
         holders = (self.config_maps.get(HOST_RESERVATIONS) or {}).get("data") or {}
         for host in hosts:
-            holder = holders.get(host) or holders.get(wildcard_for(host).replace("*", "_"))
-            if holder not in (None, key_of(ingress).namespace):
+            if reserved_for(holders, host) not in (None, key_of(ingress).namespace):
                 return f"lists {host}, which is reserved by another namespace"
         return ""
 

@@ -23,8 +23,7 @@ from cluster.controller_manager.cloud.evictions import evict_pods
 from cluster.controller_manager.cloud.known_clouds import open_cloud
 from cluster.controller_manager.cloud.provider import CloudError
 from cluster.controller_manager.context import Context
-from cluster.controller_manager.pods import condition
-from cluster.machinery.objects import Key, Object, copy_object
+from cluster.machinery.objects import Key, Object, copy_object, is_ready
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
 
@@ -53,7 +52,7 @@ class CloudNodeLifecycleController:
             node
             for node in self._nodes.list()
             if (node.get("spec") or {}).get("providerID")
-            and (self._rounds % ALL_ROUNDS == 0 or not _is_ready(node) or _is_shut_down(node) or _is_cordoned(node))
+            and (self._rounds % ALL_ROUNDS == 0 or not is_ready(node) or _is_shut_down(node) or _is_cordoned(node))
         ]
         if to_check:
             await self.check_nodes(to_check)
@@ -78,7 +77,7 @@ class CloudNodeLifecycleController:
 
     async def _sync_node(self, node: Object, state: str) -> None:
         name = node["metadata"]["name"]
-        if state == "gone" or (not state and not _is_ready(node) and _age(node) > KNOWN_AFTER):
+        if state == "gone" or (not state and not is_ready(node) and _age(node) > KNOWN_AFTER):
             message = f"Deleting node {name} because it does not exist in the cloud provider"
             self._events.record(node, "Normal", "DeletingNode", message)
             with contextlib.suppress(NotFound):
@@ -106,10 +105,6 @@ class CloudNodeLifecycleController:
             taints.append({"key": SHUTDOWN, "effect": "NoSchedule", "timeAdded": stamp})
         changed["spec"]["taints"] = taints
         await self._client.update(resources.NODES, changed)
-
-
-def _is_ready(node: Object) -> bool:
-    return (condition(node, "Ready") or {}).get("status") == "True"
 
 
 def _is_cordoned(node: Object) -> bool:

@@ -8,8 +8,8 @@ import ipaddress
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from cluster.controller_manager.pods import is_ready, is_terminal
-from cluster.machinery.objects import Object, key_of
+from cluster.controller_manager.pods import is_terminal
+from cluster.machinery.objects import Object, is_ready, key_of
 from cluster.net.families import family_of
 
 

@@ -9,8 +9,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from cluster.controller_manager.endpoints.service_endpoints import Backend
-from cluster.controller_manager.pods import is_ready
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, is_ready
 from cluster.machinery.quantity import parse_quantity
 
 ZONE = "topology.kubernetes.io/zone"

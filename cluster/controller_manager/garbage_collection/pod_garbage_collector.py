@@ -12,8 +12,8 @@ from collections.abc import Collection, Mapping, Sequence
 from cluster.api import resources
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.pod_disruption import force_delete
-from cluster.controller_manager.pods import is_ready, is_terminal
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.controller_manager.pods import is_terminal
+from cluster.machinery.objects import Key, Object, is_ready, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.process.supervision import restart_on_error
 

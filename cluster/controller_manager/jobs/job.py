@@ -29,8 +29,8 @@ from cluster.controller_manager.ownership import (
     owner_reference,
 )
 from cluster.controller_manager.pod_batch import BURST, PodWriter, delete_all, slow_start
-from cluster.controller_manager.pods import by_least_progress, is_ready, is_terminal, phase, pod_from_template
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.controller_manager.pods import by_least_progress, is_terminal, phase, pod_from_template
+from cluster.machinery.objects import Key, Object, copy_object, is_ready, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
 
 JOBS = resources.named("jobs.batch")

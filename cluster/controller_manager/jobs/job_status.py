@@ -23,15 +23,8 @@ from cluster.controller_manager.jobs.job_indexes import (
     valid_index,
 )
 from cluster.controller_manager.jobs.job_policies import match_failure_policy, met_success_rule
-from cluster.controller_manager.pods import (
-    condition,
-    is_active,
-    is_ready,
-    is_terminating,
-    phase,
-    restart_count,
-)
-from cluster.machinery.objects import Object, copy_object
+from cluster.controller_manager.pods import condition, is_active, is_terminating, phase, restart_count
+from cluster.machinery.objects import Object, copy_object, is_ready
 from cluster.machinery.timestamps import format_time, parse_time
 
 FINALIZER = "batch.kubernetes.io/job-tracking"

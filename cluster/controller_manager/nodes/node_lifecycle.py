@@ -19,8 +19,8 @@ from cluster.api.versions import Gate, enabled
 from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.pod_disruption import patch_pod_status, pod_condition
-from cluster.controller_manager.pods import condition, is_ready
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.controller_manager.pods import condition
+from cluster.machinery.objects import Key, Object, copy_object, is_ready, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
 from cluster.process.supervision import restart_on_error

@@ -29,13 +29,12 @@ from cluster.controller_manager.pod_batch import BURST, PodWriter, delete_all, s
 from cluster.controller_manager.pods import (
     in_order_of_deletion,
     is_active,
-    is_ready,
     is_terminating,
     pod_from_template,
     seconds_until_available,
 )
 from cluster.machinery.labels import NOTHING, Selector
-from cluster.machinery.objects import Key, Object, copy_object
+from cluster.machinery.objects import Key, Object, copy_object, is_ready
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
 

@@ -15,7 +15,7 @@ import zlib
 from pathlib import Path
 
 from cluster.kubelet.volumes.mounts import read_mounts
-from cluster.process.open_files import opened_directory
+from cluster.process.file_trees import opened_directory
 
 log = logging.getLogger(__name__)
 

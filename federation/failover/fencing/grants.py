@@ -9,8 +9,7 @@ from msgspec.structs import replace
 
 from cluster.fencing.fences import Fence, answers_of, enforced_by, has_short_leases
 from cluster.fencing.timers import SHORT
-from cluster.machinery.objects import Key, Object, name_of
-from federation.api.node_groups import is_node_ready
+from cluster.machinery.objects import Key, Object, is_ready, name_of
 from federation.placement.stored import Stored
 
 log = logging.getLogger(__name__)
@@ -95,7 +94,7 @@ def term_prefix(schedule: Object) -> str:
 
 def with_nodes(fence: Fence, nodes: Sequence[Object]) -> Fence:
     """Record which nodes the cluster has had during the term, and whether any needs the URL of Hanse 0.3.0."""
-    ready = [node for node in nodes if is_node_ready(node)]
+    ready = [node for node in nodes if is_ready(node)]
     reporting = [node for node in ready if fence.term in enforced_by(node)]
     has_old_nodes = fence.has_old_nodes
     if has_old_nodes is not False:  # later, a stolen node could ask for that URL
@@ -115,7 +114,7 @@ def report_on(fence: Fence, nodes: Sequence[Object], pods: Iterable[Object]) -> 
     hosts, problems, errors = fence.hosts(pods), [], []
     for node in sorted(nodes, key=name_of):
         name, terms = name_of(node), enforced_by(node)
-        if not is_node_ready(node):
+        if not is_ready(node):
             if name in hosts and not any(term[:-SERIAL_DIGITS] == fence.term[:-SERIAL_DIGITS] for term in terms):
                 problems.append(f"node {name} has one of the Pods, and has not been ready since the fence was set")
         elif fence.term not in terms:
@@ -123,6 +122,6 @@ def report_on(fence: Fence, nodes: Sequence[Object], pods: Iterable[Object]) -> 
         elif terms[fence.term]:
             errors.append(f"node {name} cannot renew its lease: {terms[fence.term]}"[:MAX_MESSAGE])
     is_outdated = not {*map(_short_uid, nodes)}.issuperset(fence.nodes)
-    holders = (node for node in nodes if is_node_ready(node) or name_of(node) in hosts)
+    holders = (node for node in nodes if is_ready(node) or name_of(node) in hosts)
     is_short = fence.timers is SHORT and not problems and all(map(has_short_leases, holders))
     return FenceReport(fence.term, next(iter(problems), ""), next(iter(errors), ""), is_outdated, is_short)

@@ -11,8 +11,7 @@ from cluster.clock import monotonic
 from cluster.fencing.bucket import BucketError
 from cluster.fencing.fences import Fence, Witness
 from cluster.fencing.witness import signed
-from cluster.machinery.objects import Key, Object
-from federation.api.node_groups import is_node_ready
+from cluster.machinery.objects import Key, Object, is_ready
 from federation.api.refs import placement_key, ref_of_template
 from federation.controllers.assignments import cluster_assignment, tombstones_of
 from federation.failover.fencing.application import pod_selector
@@ -120,7 +119,7 @@ class FenceSurvey:
         """The Pods matter only on a node that is not ready."""
         if fence.term not in self._terms and (known := self._reports.get(fence.term)):
             return known
-        return report_on(fence, nodes, [] if all(map(is_node_ready, nodes)) else await self._pods(fence))
+        return report_on(fence, nodes, [] if all(map(is_ready, nodes)) else await self._pods(fence))
 
     async def _is_used(self, fence: Fence) -> bool:
         placements = self._caches.placements.list(fence.namespace)

@@ -11,11 +11,11 @@ from functools import partial
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.describe import hosts_named
 from provisioner.actions.etcd.member_actions import member_start, membership_action
-from provisioner.actions.etcd.snapshot import SNAPSHOT, take_snapshot
+from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.execute import execute
 from provisioner.actions.postconditions import are_stopped, have_files
 from provisioner.errors import InventoryError
-from provisioner.execution.actions import Action, Approval, Difference
+from provisioner.execution.actions import SNAPSHOT, Action, Approval, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_and_check, run_once
 from provisioner.facts.host_facts import ETCD_UNIT, NAME_SERVER_UNIT, SERVING_UNITS, units_of

@@ -2,9 +2,7 @@
 `provision etcd restore --on-new-hosts`: rebuild the masters, or all hosts, from a snapshot and the local state.
 
 The CAs, the token signing and Secret encryption keys, and the inventory are in the cluster's directory under
-$HANSE_HOME; everything else is in the snapshot. No service starts on a new host before etcd has the snapshot, because
-the kubelet of a surviving worker would stop all its Pods if it saw an empty cluster. Nodes of the lost hosts are
-deleted so that their Pods are re-created elsewhere.
+$HANSE_HOME; everything else is in the snapshot. This module chooses and checks the hosts. rebuild.py has the plan.
 """
 
 import asyncio
@@ -15,31 +13,22 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from inventory.model import ClusterSpec, HostSpec, Provider, Role
-from provisioner.actions.cluster.apply import apply_cluster, check_hosts, install_hosts
+from provisioner.actions.cluster.apply import check_hosts
 from provisioner.actions.cluster.cloud import next_placement_record, record_with_endpoints
 from provisioner.actions.describe import DescribedCluster, describe_record, free_subnet, with_inventory
 from provisioner.actions.describe_cloud import NO_CLOUD, with_successors
-from provisioner.actions.etcd.restore import Restoration, restore_etcd, resume_or_start_restore
-from provisioner.actions.etcd.restored_nodes import reconcile_on_new_hosts
 from provisioner.actions.immutable_fields import reject_immutable_changes
 from provisioner.actions.inventory_file import InventoryFile, read_inventory
 from provisioner.actions.kubernetes_version import require_same_version
-from provisioner.bundle.download import file_sha256
 from provisioner.errors import HostUnreachableError, InventoryError
-from provisioner.execution.actions import Action, ActionPlan, chain, hash_inputs
-from provisioner.execution.fan_out import for_each
 from provisioner.machines.base import MachineState
 from provisioner.machines.cloud.options import CloudOptions
-from provisioner.operation_record import MasterChange, Move, end_operation, read_operation, record_operation
+from provisioner.operation_record import Move, read_operation, record_operation
 from provisioner.operations.api_probe import operator_tls, readiness
-from provisioner.operations.units import restart_units
 from provisioner.phases.clean_hosts import forget_hosts
 from provisioner.phases.gather_facts import find_releases
-from provisioner.phases.offsite.state import start_series
-from provisioner.phases.operator_files import store_new_files
 from provisioner.phases.require_dead import login_responses
 from provisioner.progress import Progress
-from provisioner.releases import end_upgrade, read_release_state
 from provisioner.run import Run
 from provisioner.snapshots.check import check_snapshot
 from provisioner.state import ClusterHome, ClusterRecord
@@ -93,30 +82,6 @@ def planned_move(
     return Move(record, after, snapshot.name, wanted)
 
 
-def plan_move(run: Run, move: Move, snapshot: Path) -> ActionPlan:
-    """Return what remains of the move. The addresses of new machines are left out, because each run chooses its own."""
-    home = run.home
-    before, after = describe_record(home, move.before), describe_record(home, move.after)
-    kept, releases, actions = kept_workers(home, move), read_release_state(home), []
-    makes_machines = before.provider.makes_machines
-    if not has_begun(home, move) or _place(home.read_record() or move.before) != _place(move.after):
-        fate = "delete the old machine with its data" if makes_machines else "give up the old host"
-        actions += [Action(f"{host.name}/leave", fate, host.name) for host in _without(before, kept)]
-    if not move.is_restored:
-        if releases and releases.going_to:
-            actions.append(Action("upgrade", f"abandon the upgrade and return to release {releases.current.digest}"))
-        install = "create a machine and install Hanse" if makes_machines else "install Hanse"
-        actions += [Action(f"{host.name}/install", install, host.name) for host in _without(after, kept)]
-        actions += [Action(f"{host.name}/keep", "connect the worker to the new masters", host.name) for host in kept]
-        restore = resume_or_start_restore(run, snapshot)
-        actions += Restoration(dataclasses.replace(run, spec=after), snapshot, restore).plan().plan
-        actions.append(Action("nodes", "delete the Nodes of hosts that are no longer part of the cluster"))
-    actions.append(Action("reconcile", "start the remaining services and wait for the Nodes"))
-    release = releases and releases.current.digest
-    inputs = hash_inputs(dataclasses.asdict(move.before), move.inventory, file_sha256(snapshot), release)
-    return ActionPlan(Move.verb, home.name, chain(actions), inputs)
-
-
 def has_begun(home: ClusterHome, move: Move) -> bool:
     """Return whether an earlier, unfinished run started the move."""
     begun = read_operation(home, Move)
@@ -138,7 +103,7 @@ def kept_workers(home: ClusterHome, move: Move) -> list[HostSpec]:
     return [host for host in before.hosts if _is_worker(host) and (host.name, host.address) in staying]
 
 
-def _without(spec: ClusterSpec, kept: Sequence[HostSpec]) -> list[HostSpec]:
+def without_kept(spec: ClusterSpec, kept: Sequence[HostSpec]) -> list[HostSpec]:
     names = {host.name for host in kept}
     return [host for host in spec.hosts if host.name not in names]
 
@@ -165,7 +130,7 @@ async def require_old_hosts_down(old: Run, kept: Sequence[HostSpec] = ()) -> Non
             )
     responses: dict[str, str] = {}
     with contextlib.suppress(HostUnreachableError):  # the route to the hosts may be lost too
-        responses = await login_responses(old, _without(old.spec, kept))
+        responses = await login_responses(old, without_kept(old.spec, kept))
     if alive := [f"{name}: {message}" for name, message in responses.items() if message]:
         if all(_is_worker(host) for host in old.spec.hosts if responses.get(host.name)):
             next_step = (
@@ -193,9 +158,15 @@ async def check_new_hosts(new: Run, old: ClusterSpec, kept: Sequence[HostSpec]) 
 
 def consequences(old: ClusterSpec, kept: Sequence[HostSpec], snapshot: Path) -> str:
     """Say what the move loses."""
-    lost = ", ".join(host.name for host in _without(old, kept))
+    lost = ", ".join(host.name for host in without_kept(old, kept))
     fate = f"deletes the machines {lost} with their data" if old.provider.makes_machines else f"gives up {lost}"
     return f"This {fate}. Everything written after {snapshot.name} is lost."
+
+
+def has_left(home: ClusterHome, move: Move) -> bool:
+    """Return whether `leave_old_hosts` has nothing left to do."""
+    places = (_place(record) for record in (move.before, home.read_record() or move.before))
+    return has_begun(home, move) and _place(move.after) in places
 
 
 async def leave_old_hosts(old: Run, move: Move) -> None:
@@ -220,7 +191,7 @@ async def leave_old_hosts(old: Run, move: Move) -> None:
 
 
 async def _remove_hosts(old: Run, move: Move, kept: Sequence[HostSpec]) -> None:
-    lost = _without(old.spec, kept)
+    lost = without_kept(old.spec, kept)
     if old.spec.provider.makes_machines:
         with old.progress.phase("Remove the old machines"):
             if kept or move.before.cloud is not None:
@@ -258,39 +229,6 @@ def with_fallback_placement(run: Run, move: Move, failure: BaseException) -> Mov
 def _store(home: ClusterHome, move: Move, record: ClusterRecord) -> Move:
     home.write_record(dataclasses.replace(record, quorum_formed=True))
     return dataclasses.replace(move, after=dataclasses.replace(record, quorum_formed=move.after.quorum_formed))
-
-
-async def restore_on_new_hosts(run: Run, move: Move, snapshot: Path) -> Sequence[str]:
-    """
-    Restore the cluster on the new hosts of `run`, and return the names of the deleted Nodes.
-
-    The caller holds the cluster lock. The same command resumes an interrupted run.
-    """
-    gone = [] if move.is_restored else await _restore(run, move, snapshot)
-    restored = dataclasses.replace(run, spec=dataclasses.replace(run.spec, quorum_formed=True))
-    record = dataclasses.replace(move.after, quorum_formed=True)
-    run.home.write_record(record)
-    record_operation(run.home, dataclasses.replace(move, is_restored=True))
-    await apply_cluster(restored, record)
-    end_operation(run.home, Move)
-    return gone
-
-
-async def _restore(run: Run, move: Move, snapshot: Path) -> list[str]:
-    store_new_files(run.home, run.spec, run.spec.hosts)
-    end_upgrade(run.home)  # it could be neither resumed nor rolled back without the old masters
-    await install_hosts(run)
-    await restore_etcd(run, snapshot, resume_or_start_restore(run, snapshot))
-    with run.progress.phase("Reconcile Nodes"):
-        gone = await reconcile_on_new_hosts(run, [host.name for host in kept_workers(run.home, move)])
-        await find_releases(run)
-        # Services that are already running may have registered with another API server, or be backing off.
-        running = [host for host in run.spec.with_role(Role.NODE) if run.facts_of(host).unit("kubelet").active]
-        await for_each(running, lambda host: restart_units(run.transport(host), ("kubelet", "kube-proxy")))
-    end_operation(run.home, MasterChange)  # its masters are lost
-    if run.spec.etcd.offsite:
-        start_series(run.home)  # the old cluster's copy stays as it is
-    return gone
 
 
 def check_before(run: Run, snapshot: Path) -> None:

@@ -9,7 +9,6 @@ from cluster.snapshots.seal import SnapshotLabel, sealed
 from cluster.wording import pluralize
 from inventory.model import Role
 from provisioner.errors import ProvisionError
-from provisioner.execution.actions import Action
 from provisioner.operations import etcd
 from provisioner.operations.etcd_members import connected_members, with_newest_store
 from provisioner.phases.connect import require_matching_clocks, try_connect_hosts
@@ -21,8 +20,6 @@ from provisioner.transports.base import Transport
 
 ON_HOST = "/var/lib/hanse/snapshots/taking.db"
 KEPT_SNAPSHOTS = 48
-SNAPSHOT = Action("snapshot", "take a snapshot of etcd")
-"""The first action of a plan that could damage etcd's data."""
 
 
 async def take_snapshot(run: Run, *, keep: int = KEPT_SNAPSHOTS, despite_alarm: bool = False) -> Snapshot:

@@ -9,9 +9,8 @@ from collections.abc import Iterable, Sequence
 
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.etcd.member_actions import member_start, membership_action
-from provisioner.actions.etcd.snapshot import SNAPSHOT
 from provisioner.actions.nodes.change_control_plane import ControlPlaneSteps
-from provisioner.execution.actions import Action, Difference
+from provisioner.execution.actions import SNAPSHOT, Action, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.operations.membership import MembershipStep, StepKind

@@ -15,11 +15,11 @@ from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.etcd.federation_store import back_up_store
-from provisioner.actions.etcd.snapshot import SNAPSHOT, take_snapshot
+from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.execute import execute
 from provisioner.actions.hooks import AROUND_DRAIN, with_hooks
 from provisioner.actions.upgrade.plan import batches, health_gate
-from provisioner.execution.actions import Action, ActionPlan, Approval, Difference
+from provisioner.execution.actions import SNAPSHOT, Action, ActionPlan, Approval, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once
 from provisioner.execution.fan_out import for_each

@@ -15,7 +15,7 @@ from functools import partial
 
 from cluster.client.rest import ApiClient
 from inventory.model import HostSpec, Role
-from provisioner.actions.etcd.snapshot import SNAPSHOT, take_snapshot
+from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.execute import execute, log_entry
 from provisioner.actions.postconditions import have_release
 from provisioner.actions.upgrade.plan import (
@@ -32,7 +32,7 @@ from provisioner.actions.upgrade.steps import UpgradeSteps, is_upgraded
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import UNKNOWN_VERSIONS, minor_of
 from provisioner.errors import ProvisionError
-from provisioner.execution.actions import Action, Difference
+from provisioner.execution.actions import SNAPSHOT, Action, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.execution.fan_out import for_each

@@ -10,12 +10,12 @@ import functools
 
 from cluster.client.rest import ApiClient
 from inventory.model import HostSpec, Role
-from provisioner.actions.etcd.snapshot import SNAPSHOT, take_snapshot
+from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.upgrade.plan import batches
 from provisioner.actions.upgrade.steps import Failing, UpgradeSteps
 from provisioner.actions.upgrade.version_checks import require_no_newer_objects, version_of_server
 from provisioner.errors import ProvisionError
-from provisioner.execution.actions import Action, Difference
+from provisioner.execution.actions import SNAPSHOT, Action, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.execution.fan_out import for_each

@@ -7,8 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.api.resources import PODS, Resource
-from cluster.controller_manager.pods import is_ready
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, is_ready
 from federation.api.kinds import VERSION
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from tests.federations.simulated.installed import InstalledStack, agent, installed_apiserver

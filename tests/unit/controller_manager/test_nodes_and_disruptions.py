@@ -8,8 +8,8 @@ import pytest
 
 from cluster.api import resources
 from cluster.controller_manager.nodes.node_lifecycle import readiness
-from cluster.controller_manager.pods import condition, is_ready
-from cluster.machinery.objects import Object
+from cluster.controller_manager.pods import condition
+from cluster.machinery.objects import Object, is_ready
 from cluster.machinery.status_errors import ServiceUnavailable
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed, settle

@@ -15,7 +15,7 @@ from cluster.ingress.ingress_merge import Reservations
 from cluster.ingress.limits import MAX_PROBLEMS
 from cluster.ingress.merging import Note
 from cluster.ingress.reservations import MAX_RECORD_BYTES, record_of
-from cluster.ingress.routes import FixedResponse, Host, Owner, ServicePort, Traffic
+from cluster.ingress.routes import FixedResponse, Owner, ServicePort, Traffic
 from cluster.ingress.secrets import MAX_INITIAL_WAIT, MAX_WAIT, ReferencedSecrets
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import BadRequest
@@ -91,7 +91,7 @@ def test_default_backend_of_another_namespace_gets_no_path_of_a_reserved_host() 
 
 
 def test_large_namespace_does_not_displace_the_reservations_of_others() -> None:
-    held = {Host(f"{number}.{'a' * 240}"): "big" for number in range(5000)} | {Host("shop"): "shop"}
+    held = {f"{number}.{'a' * 240}": "big" for number in range(5000)} | {"shop": "shop"}
     record = record_of(held)
     assert record["shop"] == "shop"
     assert sum(len(key) + len(value) for key, value in record.items()) <= MAX_RECORD_BYTES

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.kubelet.volumes.btrfs import subvolumes
+from cluster.kubelet.volumes.btrfs.receiver import CLONE_RANGE
 from cluster.kubelet.volumes.btrfs.store import FILES, Store, writable_copy
 
 log = logging.getLogger(__name__)
@@ -25,7 +26,7 @@ _LEAST_BYTES = 256 * 1024
 """Smaller files and extents are not split."""
 _READ_AHEAD_BYTES = 512 * 2**20
 """The kernel reads the scattered parts one by one, so this much of them is requested from the disk beforehand."""
-_MAP, _CLONE_RANGE = 0xC020660B, 0x4020940D
+_MAP = 0xC020660B
 _MAP_HEAD, _EXTENT, _CLONE = struct.Struct("=QQIIII"), struct.Struct("=QQQ32x"), struct.Struct("=qQQQ")
 _EXTENTS_PER_CALL = 4096
 
@@ -95,7 +96,7 @@ def _split(path: Path, base: Path, target: Path, status: os.stat_result, read_ah
         ranges = replaced(_extents(source.fileno()), list(_extents(later.fileno())))
         parts = [(start, min(end, status.st_size) - start) for start, end in ranges if start < status.st_size]
         for start, length in parts:
-            fcntl.ioctl(copy, _CLONE_RANGE, _CLONE.pack(source.fileno(), start, length, start))
+            fcntl.ioctl(copy, CLONE_RANGE, _CLONE.pack(source.fileno(), start, length, start))
         os.utime(copy.fileno(), ns=(status.st_atime_ns, status.st_mtime_ns))
         for start, length in parts:
             if (read_ahead := read_ahead - length) > 0:

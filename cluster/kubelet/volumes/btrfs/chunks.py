@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.kubelet.volumes.btrfs import trees
-from cluster.process.open_files import opened_directory
+from cluster.process.file_trees import opened_directory
 
 _RESIZE, _SPACES, _SCRUB, _DEVICE = 0x50009403, 0xC0109414, 0xC400941B, 0xD000941E
 _BALANCE, _ERRORS = 0xC4009420, 0xC4089434

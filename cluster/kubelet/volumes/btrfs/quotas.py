@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.kubelet.volumes.btrfs import subvolumes, trees
-from cluster.process.open_files import opened_directory
+from cluster.process.file_trees import opened_directory
 
 _CONTROL, _CREATE, _LIMIT, _RESCAN = 0xC0109428, 0x4010942A, 0x8030942B, 0x4040942C
 _ROOT_TREE, _QUOTA_TREE = 1, 8

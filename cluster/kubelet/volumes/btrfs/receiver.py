@@ -31,7 +31,7 @@ _SUBVOLUME, _SNAPSHOT, _WRITE, _CLONE, _TRUNCATE, _END = 1, 2, 15, 16, 17, 21
 _UUID, _SIZE, _MODE, _UID, _GID, _MTIME, _ATIME, _XATTR_NAME, _XATTR_DATA = 1, 4, 5, 6, 7, 10, 11, 13, 14
 _PATH, _PATH_TO, _PATH_LINK, _OFFSET, _DATA = 15, 16, 17, 18, 19
 _CLONE_UUID, _CLONE_PATH, _CLONE_OFFSET, _CLONE_LENGTH = 20, 22, 23, 24
-_CLONE_RANGE = 0x4020940D
+CLONE_RANGE = 0x4020940D
 _HOST_XATTRS = (b"btrfs.", *b"security.selinux security.SMACK64 security.apparmor security.ima security.evm".split())
 """These have a meaning for the host that receives them."""
 _ACCESS_ACL, _DEFAULT_ACL = "system.posix_acl_access", "system.posix_acl_default"
@@ -320,7 +320,7 @@ class _Receiver:
     def _clone_part(self, source: int, start: int, length: int, target: int, offset: int) -> None:
         self._budget.spend(length // _CLONE_SHARE)
         try:
-            fcntl.ioctl(target, _CLONE_RANGE, struct.pack("=qQQQ", source, start, length, offset))
+            fcntl.ioctl(target, CLONE_RANGE, struct.pack("=qQQQ", source, start, length, offset))
         except OSError as error:
             # Only one of the files has checksums, or the nodes have different page sizes.
             if error.errno != errno.EINVAL:

@@ -8,8 +8,7 @@ import os
 import struct
 from pathlib import Path
 
-from cluster.process.file_trees import walk
-from cluster.process.open_files import opened_directory
+from cluster.process.file_trees import opened_directory, walk
 
 ROOT_INODE = 256
 """The inode of every subvolume's own directory."""

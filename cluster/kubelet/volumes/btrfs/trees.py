@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster.process.open_files import opened_directory
+from cluster.process.file_trees import opened_directory
 
 _SEARCH, _KEY, _HEADER = 0xC0709411, struct.Struct("=7Q3I36xQ"), struct.Struct("=8xQQII")
 _FOUND = struct.Struct("=64xI")

@@ -4,7 +4,7 @@ import pytest
 
 from cluster.api import resources
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, PODS, SERVICE_ACCOUNTS
-from cluster.controller_manager.pods import is_ready
+from cluster.machinery.objects import is_ready
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from federation.api.kinds import VERSION
 from tests.federations.simulated.objects import resource_of

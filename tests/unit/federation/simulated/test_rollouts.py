@@ -8,7 +8,7 @@ import pytest_asyncio
 
 from cluster.api import resources
 from cluster.api.resources import DAEMON_SETS, DEPLOYMENTS, NODES, PODS, SECRETS
-from cluster.controller_manager.pods import is_ready
+from cluster.machinery.objects import is_ready
 from federation.api.resources import DNS_RECORD_SETS, PLACEMENTS
 from federation.placement.rollout.requests import APPROVE, PAUSE
 from federation.placement.status.holds import holds_of

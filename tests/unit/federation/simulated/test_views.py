@@ -12,7 +12,7 @@ import pytest_asyncio
 from cluster.api import resources
 from cluster.api.resources import NODES, PODS, SECRETS, SERVICE_ACCOUNTS
 from cluster.apiserver.metrics_api.kinds import GROUP as METRICS
-from cluster.controller_manager.pods import is_ready
+from cluster.machinery.objects import is_ready
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.membership.join import join
