@@ -155,6 +155,7 @@ bundle: setup  ## Build the release bundle for hosts
 	$(BIN)/python -m provisioner.bundle
 
 release: $(STAMP)  ## Build the wheel, the sdist and the host releases in dist/ (see RELEASING.md)
+	$(BIN)/python -m tests.groups --check-release
 	$(BIN)/python -m tests.distribution
 
 bench: programs  ## Run the benchmarks and write bench.json (SUITES=... selects some)

@@ -1,12 +1,13 @@
 """Run groups of tests: `python -m tests.groups [NAME...]`. A failed group does not stop the others."""
 
 import argparse
+import datetime as dt
 import os
 import secrets
 import sys
 import time
 
-from tests.groups.budget import STATIC, TEST_SECONDS, by_urgency, fitting
+from tests.groups.budget import STATIC, TEST_SECONDS, by_urgency, fitting, release_problems
 from tests.groups.changes import has_changed
 from tests.groups.records import Record, read_records, write_record
 from tests.groups.running import measure, run_group
@@ -20,6 +21,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("names", nargs="*", metavar="NAME", help="groups or sets; the default is the whole pool")
     parser.add_argument("--fixed", action="store_true", help="run the groups of `make test` instead of the pool")
     parser.add_argument("--list", action="store_true", help="print the names of the groups instead of running them")
+    parser.add_argument("--check-release", action="store_true", help="say which groups a release still needs")
     parser.add_argument("--minutes", type=float, help="run the most urgent groups that fit into this time")
     parser.add_argument("--seed", type=int, help="the seed of the random tests; the default is a new one")
     parser.add_argument("--rounds", type=int, default=1, help="how often to run the machine tests")
@@ -43,7 +45,9 @@ def _run_fixed(names: list[str]) -> int:
     results = {}
     for name in names:
         print(f"Running {name}", flush=True)
-        results[name] = record = measure(STATIC_CHECKS, {}) if name == STATIC else run_group(FIXED[name], {})
+        results[name] = record = (
+            measure(STATIC_CHECKS, {}) if name == STATIC else run_group(FIXED[name], {}, is_recorded=False)
+        )
         if record is not None and os.environ.get("RECORD_DURATIONS"):
             write_record(name, record)
         if record is None and name == STATIC:
@@ -70,8 +74,8 @@ def _run_pool_group(name: str, before: Record, arguments: argparse.Namespace) ->
 def _run_pool(names: list[str], arguments: argparse.Namespace) -> int:
     records, chosen, seconds = read_records(), names, 60 * (arguments.minutes or float("inf"))
     if arguments.minutes or not arguments.names:
-        changed = {name for name in names if has_changed(POOL[name], records[name].passed_commit)}
-        names = by_urgency(names, records, changed)
+        changed = {name for name in names if has_changed(records[name])}
+        names = by_urgency(names, records, changed, seconds, dt.datetime.now(dt.UTC).toordinal())
         chosen = fitting(names, records, seconds)
     if arguments.list:
         print(*chosen, sep="\n")
@@ -87,8 +91,19 @@ def _run_pool(names: list[str], arguments: argparse.Namespace) -> int:
     return int(not all(passed for _, passed in results.values()))
 
 
+def _check_release() -> int:
+    records = read_records()
+    changed = {name for name in POOL if has_changed(records[name])}
+    problems = list(release_problems(POOL, SETS["before-release"], records, changed))
+    for problem in problems:
+        print(f"Cannot release: the group {problem}. Run it with `make soak`, and commit its record.", file=sys.stderr)
+    return int(bool(problems))
+
+
 def main() -> int:
     arguments = _arguments()
+    if arguments.check_release:
+        return _check_release()
     if arguments.fixed:
         return _run_fixed(arguments.names or [STATIC, *FIXED])
     names = [member for name in arguments.names or POOL for member in SETS.get(name, (name,))]

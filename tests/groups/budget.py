@@ -1,6 +1,6 @@
 """The time limits of the test tiers, and which groups fit into a given time. Pure."""
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from tests.groups.records import Record
 
@@ -24,11 +24,39 @@ def fixed_seconds(records: Mapping[str, Record], files: Mapping[str, int]) -> in
     return SETUP_SECONDS + recorded + NEW_FILE_SECONDS * added
 
 
-def by_urgency(names: Iterable[str], records: Mapping[str, Record], changed: Collection[str]) -> list[str]:
-    """Failed groups come first, then those whose paths changed. Among equals, the one that passed longest ago does."""
-    return sorted(
-        names, key=lambda name: (records[name].failed_seed is None, name not in changed, records[name].passed_time)
-    )
+def by_urgency(
+    names: Sequence[str], records: Mapping[str, Record], changed: Collection[str], seconds: float, day: int
+) -> list[str]:
+    """Failed groups come first, then those whose files have changed. Among equals, the day decides."""
+    failed = [name for name in names if records[name].failed_seed is not None]
+    others = [name for name in names if name not in failed]
+    kinds = failed, [name for name in others if name in changed], [name for name in others if name not in changed]
+    return [name for kind in kinds for name in _rotated(kind, records, seconds, day)]
+
+
+def _rotated(names: Sequence[str], records: Mapping[str, Record], seconds: float, day: int) -> list[str]:
+    """Divide the groups into parts that fit, and begin with the next part each day. So each has its turn."""
+    starts, left = [], -1.0
+    for index, name in enumerate(names):
+        if records[name].seconds > left:
+            starts.append(index)
+            left = seconds
+        left -= records[name].seconds
+    start = starts[day % len(starts)] if starts else 0
+    return [*names[start:], *names[:start]]
+
+
+def release_problems(
+    names: Iterable[str], required: Collection[str], records: Mapping[str, Record], changed: Collection[str]
+) -> Iterator[str]:
+    """All groups must have passed at some time, and the required ones since their files last changed."""
+    for name in names:
+        if records[name].failed_seed is not None:
+            yield f"{name} has failed"
+        elif not records[name].passed_commit:
+            yield f"{name} has never passed"
+        elif name in required and name in changed:
+            yield f"{name} has not passed since its files changed"
 
 
 def fitting(names: Iterable[str], records: Mapping[str, Record], seconds: float) -> list[str]:

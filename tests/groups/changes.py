@@ -1,9 +1,11 @@
-"""Asks git whether the paths of a group have changed since it passed."""
+"""Asks git whether the files that a group has used have changed since it passed."""
 
 import functools
 import subprocess
 
-from tests.groups.group import ROOT, Group
+from tests.groups.coverage import is_covered
+from tests.groups.group import ROOT
+from tests.groups.records import Record
 
 
 def _git(*arguments: str) -> str | None:
@@ -22,7 +24,11 @@ def _changed_since(commit: str) -> list[str] | None:
     return None if changed is None else changed.splitlines()
 
 
-def has_changed(group: Group, commit: str) -> bool:
-    """A commit that this clone does not have counts as a change."""
-    changed, prefixes = _changed_since(commit), (*group.covers, *group.files())
-    return changed is None or any(path.startswith(prefixes) for path in changed)
+def tracked_files() -> list[str]:
+    return (_git("ls-files") or "").splitlines()
+
+
+def has_changed(record: Record) -> bool:
+    """A commit that this clone does not have counts as a change, and so does a record that covers nothing."""
+    changed, covers = _changed_since(record.passed_commit), record.covers.split()
+    return changed is None or not covers or any(is_covered(path, covers) for path in changed)

@@ -11,8 +11,6 @@ ROOT = Path(__file__).parents[2]
 class Group:
     patterns: tuple[str, ...]
     """Test files and folders, as glob patterns relative to tests/. They run in the order of their names."""
-    covers: tuple[str, ...] = ()
-    """Prefixes of the source paths whose change makes the group due. Its own files count too."""
     options: tuple[str, ...] = ()
     environment: Mapping[str, str] = field(default_factory=dict)
     excluded: tuple[str, ...] = ()

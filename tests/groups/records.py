@@ -21,6 +21,8 @@ class Record:
     """The seed of the last run, if it failed."""
     commands: list[str] = field(default_factory=list)
     """The commands of `provision` and `federate` that it ran on real hosts."""
+    covers: str = ""
+    """The folders whose files it opened, separated by spaces. See coverage.py."""
 
     def after_failure(self, seed: int) -> "Record":
         """A failed run keeps the cost and the commands, because it may have ended early."""

@@ -8,9 +8,11 @@ import sys
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from tests.bench.figures import machine_cpu_seconds
-from tests.groups.changes import current_commit
+from tests.groups.changes import current_commit, tracked_files
+from tests.groups.coverage import folder_of, shortened
 from tests.groups.group import ROOT, Group
 from tests.groups.records import Record
 
@@ -29,16 +31,22 @@ def measure(command: Sequence[str], environment: Mapping[str, str], files: int =
     )
 
 
-def run_group(group: Group, environment: Mapping[str, str]) -> Record | None:
+def run_group(group: Group, environment: Mapping[str, str], *, is_recorded: bool = True) -> Record | None:
+    """With `is_recorded`, the record also says what the group has used."""
     files, environment = group.files(), {**group.environment, **environment}
     command = [sys.executable, "-m", "tests.run", *files, "-q", "--durations=10", *group.options]
-    if not group.on_hosts:
+    if group.on_hosts:
+        command = [sys.executable, "-m", "tests.machines.scratch_disk", *command]
+    elif not is_recorded:
         return measure(command, environment, len(files))
-    from tests.machines.commands import used_commands
+    with tempfile.NamedTemporaryFile("r", prefix="hanse-run-") as log:
+        environment |= {"HANSE_RUN_LOG": log.name, "PYTHONPATH": str(ROOT / "tests/groups/recording")}
+        record, entries = measure(command, environment, len(files)), list(map(json.loads, log))
+    if record is None:
+        return None
+    used = {*(entry for entry in entries if isinstance(entry, str)), *map(folder_of, files)}
+    if group.on_hosts:
+        from tests.machines.commands import used_commands
 
-    with tempfile.NamedTemporaryFile("r", prefix="hanse-commands-") as log:
-        environment |= {"HANSE_COMMAND_LOG": log.name, "PYTHONPATH": str(ROOT / "tests/machines/recording")}
-        record = measure([sys.executable, "-m", "tests.machines.scratch_disk", *command], environment, len(files))
-        if record is not None:
-            record.commands.extend(used_commands(map(json.loads, log)))
-    return record
+        record.commands.extend(used_commands(entry for entry in entries if isinstance(entry, list)))
+    return replace(record, covers=" ".join(shortened(used, tracked_files())))

@@ -12,40 +12,19 @@ LONG = {"HANSE_LONG": "1"}
 QUICK_PREFIX = "quick-"
 _BY_FILE = ("--dist=loadfile", "--no-loadscope-reorder")
 
-_API = ("cluster/api/", "cluster/apiserver/", "cluster/machinery/", "cluster/store/", "cluster/client/")
-_CONTROLLERS = ("cluster/controller_manager/", "cluster/scheduler/")
-_NETWORK = ("cluster/kube_proxy/", "cluster/dns/", "cluster/net/", "cluster/ingress/")
-_NODE = ("cluster/kubelet/", "cluster/process/", *_NETWORK)
-_PROVISIONER = ("provisioner/", "inventory/", "playbooks/", "cluster/cli_support/")
-_RELEASE = ("provisioner/bundle/", "pyproject.toml", "hatch_build.py")
-_PROVIDERS = ("provisioner/machines/", "provisioner/cloud_disks/", "cluster/controller_manager/cloud/")
-_POOLS = (*_PROVIDERS, "provisioner/pools/", "provisioner/actions/pools/")
-_AUTOSCALER = (*_POOLS, "cluster/node_autoscaler/", "provisioner/actions/autoscaler/", "provisioner/actions/scaling/")
-_ETCD = ("provisioner/actions/etcd/", "provisioner/snapshots/", "cluster/snapshots/")
-_UPGRADES = (*_RELEASE, "provisioner/actions/upgrade/", "playbooks/roles/", "cluster/stored_formats.py")
-_PLACEMENT = ("federation/placement/", "federation/controllers/")
-_DNS = ("federation/dns/", "federation/dns_server/", "federation/controllers/dns/")
-_VERSIONS = ("cluster/bucket_versions/", "provisioner/actions/rewind.py", "provisioner/snapshots/versions.py")
-_BACKUPS = ("cluster/backups/", "cluster/controller_manager/backups/", "provisioner/cli/backup/")
-_INSTANT = ("cluster/kubelet/volumes/", "cluster/kubelet/server/instant_copies.py", "cluster/backups/instant/")
-_FENCING = ("cluster/fencing/", "cluster/kubelet/node/fencing.py")
-_DATA = (*_BACKUPS, *_INSTANT, *_FENCING, "federation/failover/", "federation/migration/", *_PLACEMENT)
-_MOVING = ("provisioner/operations/", "provisioner/actions/nodes/", "cluster/backups/copying/")
-_FEDERATION_HOSTS = ("federation/host/", *_PROVISIONER)
+
+def _soak(*names: str, on_hosts: bool = False) -> Group:
+    return Group(tuple(f"soak/test_{name}.py" for name in names), on_hosts=on_hosts)
 
 
-def _soak(*names: str, covers: tuple[str, ...], on_hosts: bool = False) -> Group:
-    return Group(tuple(f"soak/test_{name}.py" for name in names), covers, on_hosts=on_hosts)
-
-
-def _machines(*names: str, covers: tuple[str, ...]) -> Group:
+def _machines(*names: str) -> Group:
     """A name is a folder if it ends with a slash."""
     patterns = tuple(f"machines/{name}" if name.endswith("/") else f"machines/test_{name}.py" for name in names)
-    return Group(patterns, covers, ("--timeout=1200",), LONG, on_hosts=True)
+    return Group(patterns, ("--timeout=1200",), LONG, on_hosts=True)
 
 
-def _integration(*patterns: str, covers: tuple[str, ...]) -> Group:
-    return Group(tuple(f"integration/{name}" for name in patterns), covers, ("--timeout=600", "-n4", *_BY_FILE), LONG)
+def _integration(*patterns: str) -> Group:
+    return Group(tuple(f"integration/{name}" for name in patterns), ("--timeout=600", "-n4", *_BY_FILE), LONG)
 
 
 def _divided(name: str, group: Group, *keywords: str) -> dict[str, Group]:
@@ -62,45 +41,41 @@ _SLOW_INTEGRATION = {
     "federation": _integration(
         *_named("federation/", "chaos charts dashboard federate_command members registration_guide runbooks tunnels"),
         "federation/test_lost_together.py",
-        covers=("federation/",),
     ),
     "provisioner": _integration(
-        *_named("", "aws_commands clouds hetzner libvirt killed_commands packages shared_state"), covers=_PROVISIONER
+        *_named("", "aws_commands clouds hetzner libvirt killed_commands packages shared_state")
     ),
     "node": _integration(
         *_named("compare/", "containers dns node services storage"),
         *_named("kubelet/", "environment refusals termination"),
         *_named("network/", "pods services virtual_address"),
         "conformance/test_projections.py",
-        covers=_NODE,
     ),
     "apiserver": _integration(
         *("apiserver/test_etcd_faults.py", "badinput/test_bodies.py", "etcd/test_client.py"),
         *_named("", "single_process page_tasks web_page"),
-        covers=(*_API, "cluster/single_process/"),
     ),
 }
 """The integration tests that are too slow for `make test`."""
 
 _ON_HOSTS = {
     # The first four each create the five-node cluster.
-    "applications": _machines("1_*", "2_*", "3_*", "9_destroy", covers=("cluster/", "provisioner/cli/backup/")),
+    "applications": _machines("1_*", "2_*", "3_*", "9_destroy"),
     "maintenance": _machines(
         *("6_certificates", "6_damaged_files", "6_diagnosis", "6_*snapshots", "6_nodes", "8_os_update"),
-        covers=(*_PROVISIONER, "cluster/snapshots/", "cluster/pki/"),
     ),
-    "rolling-upgrade": _machines("8_upgrade", covers=_UPGRADES),
-    "runbooks": _machines("7_rotations", "7_runbooks", covers=(*_PROVISIONER, "cluster/pki/")),
-    "existing-hosts": _machines("existing/", "8_host_keys", covers=(*_PROVISIONER, "cluster/log_shipper/")),
-    "configured-hosts": _machines("configured/", covers=_PROVISIONER),
-    "released-upgrade": _machines("8_released_upgrade", covers=_UPGRADES),
-    "pools": _machines("8_verify_provider", "8_pools", covers=_POOLS),
-    "federated-features": _machines("6_federated_*", covers=("federation/", "cluster/acme/", "cluster/backups/")),
-    "federated-members": _machines("6_federation", covers=("federation/",)),
-    "federation-hosts": _machines("8_federation_hosts", covers=_FEDERATION_HOSTS),
+    "rolling-upgrade": _machines("8_upgrade"),
+    "runbooks": _machines("7_rotations", "7_runbooks"),
+    "existing-hosts": _machines("existing/", "8_host_keys"),
+    "configured-hosts": _machines("configured/"),
+    "released-upgrade": _machines("8_released_upgrade"),
+    "pools": _machines("8_verify_provider", "8_pools"),
+    "federated-features": _machines("6_federated_*"),
+    "federated-members": _machines("6_federation"),
+    "federation-hosts": _machines("8_federation_hosts"),
 }
 """The machine tests that have both a quick and a long form."""
-_CLOUDS = _machines("8_clouds", covers=_PROVIDERS)
+_CLOUDS = _machines("8_clouds")
 _PROVIDER_TESTS = _named("", "clouds hetzner libvirt")
 _SIMULATIONS = ("unit/federation/simulated",)
 _SIMULATED_DATA = {
@@ -134,7 +109,7 @@ FIXED = {
         options=("--timeout=180", "-n4", *_BY_FILE),  # they mostly wait
         excluded=(*(name for group in _SLOW_INTEGRATION.values() for name in group.patterns), *_LONG_INTEGRATION),
     ),
-    "story": replace(_machines("0_story", covers=()), environment={}),
+    "story": replace(_machines("0_story"), environment={}),
 }
 """What `make test` runs after the static checks."""
 
@@ -147,121 +122,109 @@ POOL = {
     **QUICK,
     "properties": Group(
         ("unit",),
-        (*_API, *_CONTROLLERS, *_PLACEMENT),
         ("-n2", *_BY_FILE),
         {**LONG, "HANSE_HYPOTHESIS": "searching"},
         excluded=(*(file for files in _SIMULATED_DATA.values() for file in files), _SHARES, _STREAMS),
     ),
-    **{name: Group(files, _DATA, ("--timeout=600", "-n2"), LONG) for name, files in _SIMULATED_DATA.items()},
-    "fair-shares": Group((_SHARES,), ("cluster/shares/", "federation/multicluster/", *_BACKUPS, *_DNS), (), LONG),
+    **{name: Group(files, ("--timeout=600", "-n2"), LONG) for name, files in _SIMULATED_DATA.items()},
+    "fair-shares": Group((_SHARES,), (), LONG),
     "streams": Group(
         (_STREAMS, "soak/test_streams.py"),
-        (
-            "cluster/net/",
-            "cluster/kubelet/server/",
-            "cluster/apiserver/",
-            "federation/tunnel/",
-            "federation/apiserver/",
-        ),
         ("-n2", *_BY_FILE),
         LONG,
     ),
-    "fuzzing": _soak("fuzzing", covers=_API),
-    "long-lists": _soak("long_lists", covers=_API),
+    "fuzzing": _soak("fuzzing"),
+    "long-lists": _soak("long_lists"),
     "invalid-manifests": Group(
-        ("integration/badinput",), _API, ("--timeout=1200", "-n2", *_BY_FILE), {**LONG, "HANSE_CORPUS_SIZE": "200"}
+        ("integration/badinput",), ("--timeout=1200", "-n2", *_BY_FILE), {**LONG, "HANSE_CORPUS_SIZE": "200"}
     ),
     # The integration tests, including those marked long_run.
-    "apiserver": _integration("apiserver", "clients", "etcd", covers=_API),
-    "node-comparison": _integration("compare", covers=(*_NODE, *_CONTROLLERS, *_API)),
-    "node-services": _integration("conformance", "ingress", "kubelet", "network", covers=_NODE),
-    "federation": _integration("acme", "federation", covers=("federation/", "cluster/acme/")),
+    "apiserver": _integration("apiserver", "clients", "etcd"),
+    "node-comparison": _integration("compare"),
+    "node-services": _integration("conformance", "ingress", "kubelet", "network"),
+    "federation": _integration("acme", "federation"),
     "services": replace(
-        _integration("test_*.py", covers=("cluster/", *_PROVISIONER)),
+        _integration("test_*.py"),
         excluded=tuple(
             f"integration/{name}" for name in (*_PROVIDER_TESTS, "test_aws_commands.py", "test_strict_buckets.py")
         ),
     ),
-    "buckets": _integration("test_strict_buckets.py", covers=(*_FENCING, "cluster/net/", "cluster/snapshots/")),
-    "building": _integration("release", covers=_RELEASE),
-    **_divided("providers", _integration(*_PROVIDER_TESTS, covers=_PROVIDERS), "duplicating"),
-    **_divided("aws", _integration("test_aws_commands.py", covers=_PROVIDERS), "rejected", "lost", "outage"),
+    "buckets": _integration("test_strict_buckets.py"),
+    "building": _integration("release"),
+    **_divided("providers", _integration(*_PROVIDER_TESTS), "duplicating"),
+    **_divided("aws", _integration("test_aws_commands.py"), "rejected", "lost", "outage"),
     # The machine tests, including those marked long_run.
     **_ON_HOSTS,
     **_divided("clouds", _CLOUDS, "documented", "lifecycle", "outage"),
-    "host-faults": _machines("6_killed_storage", "6_*_faults", "6_out_of_service", covers=(*_NODE, *_CONTROLLERS)),
-    "node-disks": _machines("8_node_disks", covers=("cluster/kubelet/", "provisioner/actions/lost_data/", *_BACKUPS)),
-    "offsite": _machines("8_offsite", covers=_ETCD),
-    "wireguard": _machines("8_wireguard", covers=(*_NETWORK, "playbooks/roles/node/")),
-    "single-master": _machines("7_single_master", covers=_PROVISIONER),
-    "masters": _machines("6_masters", "6_zones", "8_etcd_versions", covers=("provisioner/actions/nodes/", *_ETCD)),
-    "rollouts": _machines("8_rollout", "8_tokens", "8_other_cni", covers=("inventory/", "provisioner/phases/")),
-    "guides": _machines("8_guides", "8_release_transfer", covers=("docs/create/", "provisioner/sharing/", *_RELEASE)),
-    "cloud-pools": _machines("8_cloud_pools", covers=_POOLS),
-    "proxy": _machines("8_proxy", covers=("inventory/settings/", "cluster/net/", "playbooks/")),
-    "upgrade-in-use": _machines("8_upgrade_in_use", covers=(*_UPGRADES, *_AUTOSCALER)),
-    "autoscaling": _machines("8_autoscaler", covers=_AUTOSCALER),
-    "rebuild-with-data": _machines("8_rebuild_with_data", covers=("provisioner/actions/lost_data/", *_ETCD, *_BACKUPS)),
-    "instant-backups": _machines("8_instant_copies", covers=(*_INSTANT, *_BACKUPS)),
-    "federation-take-over": _machines("8_federation_take_over", covers=_FEDERATION_HOSTS),
-    "federation-rebuild": _machines("8_federation_rebuild", covers=_FEDERATION_HOSTS),
-    "federation-released": _machines("8_federation_released", covers=_FEDERATION_HOSTS),
-    "shop": _machines("8_shop", covers=("federation/",)),
-    "operator-histories-on-hosts": _machines("8_operator_histories", covers=_PROVISIONER),
+    "host-faults": _machines("6_killed_storage", "6_*_faults", "6_out_of_service"),
+    "node-disks": _machines("8_node_disks"),
+    "offsite": _machines("8_offsite"),
+    "wireguard": _machines("8_wireguard"),
+    "single-master": _machines("7_single_master"),
+    "masters": _machines("6_masters", "6_zones", "8_etcd_versions"),
+    "rollouts": _machines("8_rollout", "8_tokens", "8_other_cni"),
+    "guides": _machines("8_guides", "8_release_transfer"),
+    "cloud-pools": _machines("8_cloud_pools"),
+    "proxy": _machines("8_proxy"),
+    "upgrade-in-use": _machines("8_upgrade_in_use"),
+    "autoscaling": _machines("8_autoscaler"),
+    "rebuild-with-data": _machines("8_rebuild_with_data"),
+    "instant-backups": _machines("8_instant_copies"),
+    "federation-take-over": _machines("8_federation_take_over"),
+    "federation-rebuild": _machines("8_federation_rebuild"),
+    "federation-released": _machines("8_federation_released"),
+    "shop": _machines("8_shop"),
+    "operator-histories-on-hosts": _machines("8_operator_histories"),
     # Tests that exist only in the pool.
-    "certificates": _soak("unattended_renewal", covers=("cluster/pki/", "playbooks/roles/")),
-    "controller-interruptions": _soak("controller_interruptions", covers=_CONTROLLERS),
-    **_divided("api-histories", _soak("long_history", covers=_API), "workers"),
-    "placement-histories": _soak("placement", "placement_histories", covers=_PLACEMENT),
-    "federation-histories": replace(_soak("platform_histories", covers=("federation/",)), options=("-n2",)),
-    "data-histories": replace(_soak("data_histories", covers=_DATA), options=("-n2",)),
-    "data-disasters": replace(_soak("data_disasters", covers=_DATA), options=("-n2",)),
-    "protected-histories": replace(
-        _soak("protected_histories", covers=(*_DATA, "federation/host/protection/")), options=("-n2",)
-    ),
-    "data-operations": _soak("data_operations", "replicas_and_objectives", "gitops_and_operators", covers=_DATA),
-    "data-mishaps": _soak("data_mishaps", covers=_DATA, on_hosts=True),
-    "versioned-buckets": _soak("versioned_buckets", covers=(*_VERSIONS, *_FENCING, "provisioner/cli/backup/")),
-    "emptied-bucket": _soak("emptied_bucket", covers=(*_DATA, *_VERSIONS), on_hosts=True),
-    "fencing": _soak("fencing", covers=_DATA, on_hosts=True),
-    "short-timers": _soak("short_timers", covers=_DATA, on_hosts=True),
-    "deletions": _soak("deletions", covers=(*_DATA, "federation/membership/retention/"), on_hosts=True),
-    "several-workers": _soak("several_workers", covers=_DATA, on_hosts=True),
-    "operator-fencing": _soak("operator_fencing", covers=_DATA, on_hosts=True),
-    "upgrade-with-data": _soak("upgrade_with_data", covers=(*_DATA, *_UPGRADES), on_hosts=True),
-    "moving-volumes": _soak("moving_volumes", covers=(*_MOVING, *_INSTANT), on_hosts=True),
-    "volume-space": _soak("btrfs_space", "copy_streams", covers=_INSTANT),
-    "going-back": _soak("going_back", covers=(*_DATA, *_INSTANT), on_hosts=True),
-    "full-claims": _soak("full_claims", covers=_INSTANT, on_hosts=True),
-    "drills-and-replicas": _soak("drills_and_replicas", covers=_DATA, on_hosts=True),
-    "sites-lose-link": _soak("sites_lose_link", covers=("federation/",), on_hosts=True),
-    "sites-lose-power": _soak("sites_lose_power", covers=("federation/",), on_hosts=True),
-    "tutorial-services": _soak("tutorial_services", covers=("tests/tutorial_services.py",)),
-    "fleet-upgrade-histories": _soak("upgrade_histories", covers=("federation/host/lifecycle/",)),
-    "site-loss": _soak("site_loss", covers=_DATA, on_hosts=True),
-    "stolen-member": _soak(
-        "stolen_member", covers=("federation/migration/exposure.py", "playbooks/runbooks/"), on_hosts=True
-    ),
-    "site-loss-without-workers": _soak("site_loss_without_workers", covers=_DATA, on_hosts=True),
-    "federation-chaos": _soak("federation_chaos", covers=_PLACEMENT),
-    "federation-dns": _soak("federation_dns", "federation_dns_attacks", covers=_DNS),
-    "upstream-member": _soak("upstream_member", covers=("federation/",)),
-    "upstream-data": _soak("upstream_data", covers=("federation/membership/", *_DATA), on_hosts=True),
-    "load": _soak("ingress_under_load", "log_shipper", covers=("cluster/ingress/", "cluster/log_shipper/")),
-    "scale": _soak("scale", covers=(*_API, *_CONTROLLERS)),
-    "memory": _soak("memory_under_churn", covers=(*_API, *_CONTROLLERS)),
-    "operator-histories": _soak("operator_histories", covers=_PROVISIONER),
-    "kill-points": _soak("kill_points", covers=_PROVISIONER),
-    "software": Group(("soak/software",), (*_API, *_NODE)),
-    "instant-copies": _soak("instant_copies", "instant_databases", covers=_INSTANT),
-    "postgresql": _soak("postgresql", covers=(*_NODE, *_CONTROLLERS)),
-    "postgresql-move": _soak("postgresql_move", covers=_DATA, on_hosts=True),
-    "libvirt": _soak("libvirt_cluster", covers=("provisioner/machines/libvirt/", "provisioner/machines/hypervisor/")),
-    "unusual-hosts": _soak("host_policies", "slow_hosts", covers=_PROVISIONER),
-    "other-tools": _soak("project_quotas", "red_hat_tools", covers=("provisioner/preflight/", "cluster/kubelet/")),
-    "virtual-machine": _soak("virtual_machine", covers=("provisioner/preflight/", "playbooks/", "cluster/kubelet/")),
-    "installation": _soak("fresh_debian", covers=("Makefile", *_RELEASE)),
-    "release": _soak("release", covers=_RELEASE),
+    "certificates": _soak("unattended_renewal"),
+    "controller-interruptions": _soak("controller_interruptions"),
+    **_divided("api-histories", _soak("long_history"), "workers"),
+    "placement-histories": _soak("placement", "placement_histories"),
+    "federation-histories": replace(_soak("platform_histories"), options=("-n2",)),
+    "data-histories": replace(_soak("data_histories"), options=("-n2",)),
+    "data-disasters": replace(_soak("data_disasters"), options=("-n2",)),
+    "protected-histories": replace(_soak("protected_histories"), options=("-n2",)),
+    "data-operations": _soak("data_operations", "replicas_and_objectives", "gitops_and_operators"),
+    "data-mishaps": _soak("data_mishaps", on_hosts=True),
+    "versioned-buckets": _soak("versioned_buckets"),
+    "emptied-bucket": _soak("emptied_bucket", on_hosts=True),
+    "fencing": _soak("fencing", on_hosts=True),
+    "short-timers": _soak("short_timers", on_hosts=True),
+    "deletions": _soak("deletions", on_hosts=True),
+    "several-workers": _soak("several_workers", on_hosts=True),
+    "operator-fencing": _soak("operator_fencing", on_hosts=True),
+    "upgrade-with-data": _soak("upgrade_with_data", on_hosts=True),
+    "moving-volumes": _soak("moving_volumes", on_hosts=True),
+    "volume-space": _soak("btrfs_space", "copy_streams"),
+    "going-back": _soak("going_back", on_hosts=True),
+    "full-claims": _soak("full_claims", on_hosts=True),
+    "drills-and-replicas": _soak("drills_and_replicas", on_hosts=True),
+    "sites-lose-link": _soak("sites_lose_link", on_hosts=True),
+    "sites-lose-power": _soak("sites_lose_power", on_hosts=True),
+    "tutorial-services": _soak("tutorial_services"),
+    "fleet-upgrade-histories": _soak("upgrade_histories"),
+    "site-loss": _soak("site_loss", on_hosts=True),
+    "stolen-member": _soak("stolen_member", on_hosts=True),
+    "site-loss-without-workers": _soak("site_loss_without_workers", on_hosts=True),
+    "federation-chaos": _soak("federation_chaos"),
+    "federation-dns": _soak("federation_dns", "federation_dns_attacks"),
+    "upstream-member": _soak("upstream_member"),
+    "upstream-data": _soak("upstream_data", on_hosts=True),
+    "load": _soak("ingress_under_load", "log_shipper"),
+    "scale": _soak("scale"),
+    "memory": _soak("memory_under_churn"),
+    "operator-histories": _soak("operator_histories"),
+    "kill-points": _soak("kill_points"),
+    "software": Group(("soak/software",)),
+    "instant-copies": _soak("instant_copies", "instant_databases"),
+    "postgresql": _soak("postgresql"),
+    "postgresql-move": _soak("postgresql_move", on_hosts=True),
+    "libvirt": _soak("libvirt_cluster"),
+    "unusual-hosts": _soak("host_policies", "slow_hosts"),
+    "other-tools": _soak("project_quotas", "red_hat_tools"),
+    "virtual-machine": _soak("virtual_machine"),
+    "installation": _soak("fresh_debian"),
+    "release": _soak("release"),
 }
 
 SETS = {
@@ -270,6 +233,7 @@ SETS = {
     "before-release": (
         *QUICK,
         *("data-histories", "site-loss", "data-mishaps", "fencing", "operator-histories", "federation-histories"),
+        *("instant-copies", "simulated-data", "upgrade-with-data"),
         *("released-upgrade", "upgrade-in-use", "installation", "release"),
     ),
     "node": ("node-comparison", "node-services"),

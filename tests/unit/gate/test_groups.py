@@ -1,11 +1,15 @@
 """Every test file is in a group, the tiers fit their budgets, and the pool runs its most urgent groups first."""
 
+import json
 import subprocess
 import sys
 
+import pytest
+
 from tests.groups import budget
 from tests.groups.changes import current_commit, has_changed
-from tests.groups.group import ROOT, Group
+from tests.groups.coverage import is_covered, shortened
+from tests.groups.group import ROOT
 from tests.groups.records import Record, read_records, write_record
 from tests.groups.running import measure
 from tests.groups.table import FIXED, POOL, QUICK, SETS
@@ -37,12 +41,10 @@ def test_every_file_with_long_tests_is_in_a_group_that_runs_them():
     assert [file for file in others if "long_run" in (ROOT / file).read_text()] == []
 
 
-def test_every_pattern_and_covered_path_exists():
+def test_every_pattern_exists():
     patterns = {f"tests/{pattern}" for group in GROUPS.values() for pattern in (*group.patterns, *group.excluded)}
-    covered = {path for group in POOL.values() for path in group.covers}
 
-    assert [pattern for pattern in patterns | covered if not any(ROOT.glob(pattern))] == []
-    assert [name for name, group in POOL.items() if not group.covers] == []
+    assert [pattern for pattern in patterns if not any(ROOT.glob(pattern))] == []
 
 
 def test_names_are_unique_and_sets_consist_of_groups():
@@ -79,27 +81,54 @@ def test_added_files_and_cpu_time_count_against_the_budget():
     assert seconds == budget.SETUP_SECONDS + 100 + 200 + 2 * budget.NEW_FILE_SECONDS
 
 
-def test_failed_groups_come_first_then_changed_ones_then_those_that_passed_longest_ago():
-    records = {
-        "recent": Record(60, passed_time="2026-03-01T00:00Z"),
-        "old": Record(60, passed_time="2026-01-01T00:00Z"),
-        "changed": Record(60, passed_time="2026-04-01T00:00Z"),
-        "never run": Record(600),
-        "failed": Record(60, passed_time="2026-05-01T00:00Z").after_failure(7),
-    }
+def test_failed_groups_come_first_and_then_changed_ones():
+    records = {"same": Record(60), "long": Record(600), "changed": Record(60), "failed": Record(60).after_failure(7)}
 
-    order = budget.by_urgency(records, records, {"changed", "never run"})
+    order = budget.by_urgency(list(records), records, {"changed", "long"}, 200, day=0)
 
-    assert order == ["failed", "never run", "changed", "old", "recent"]
-    assert budget.fitting(order, records, 200) == ["failed", "changed", "old"]
+    assert order == ["failed", "long", "changed", "same"]
+    assert budget.fitting(order, records, 200) == ["failed", "changed", "same"]
 
 
-def test_a_group_has_changed_if_its_commit_is_unknown_but_not_if_its_paths_are_the_same():
-    group = Group((), covers=("LICENSE",))
+@pytest.mark.parametrize(("names", "minutes"), [(QUICK, 20), (POOL, 120)], ids=["CI", "night"])
+def test_every_group_has_its_turn_although_no_record_changes(names, minutes):
+    days, seconds = range(2 * sum(RECORDS[name].seconds for name in names) // (60 * minutes)), 60 * minutes
+    records = {name: Record(RECORDS[name].seconds) for name in names}
 
-    assert has_changed(group, "")
-    assert has_changed(group, "0" * 40)
-    assert has_changed(group, current_commit()) == (not current_commit())
+    orders = (budget.by_urgency(list(names), records, names, seconds, 740_000 + day) for day in days)
+
+    assert {name for order in orders for name in budget.fitting(order, records, seconds)} == names.keys()
+
+
+def test_a_group_covers_the_folders_whose_files_its_programs_have_opened(tmp_path):
+    log, script = tmp_path / "log", f"import cluster.shares.limits; open('{ROOT}/docs/start/install.md').close()"
+    log.touch()
+    environment = {"HANSE_RUN_LOG": str(log), "PYTHONPATH": str(ROOT / "tests/groups/recording")}
+    subprocess.run(
+        [sys.executable, "-Pc", f"import sys; sys.path.insert(0, '{ROOT}'); {script}"], env=environment, check=True
+    )
+    used = [entry for entry in map(json.loads, log.read_text().splitlines()) if isinstance(entry, str)]
+    files = ["cluster/clock.py", "cluster/shares/turns.py", "cluster/dns/zone.py", "docs/start/install.md", "README.md"]
+
+    covers = shortened(used, files)
+
+    assert covers == ["cluster", "cluster/shares/", "docs/"]
+    assert [file for file in files if not is_covered(file, covers)] == ["cluster/dns/zone.py", "README.md"]
+
+
+def test_a_group_has_changed_unless_its_record_says_what_it_covered_on_a_known_commit():
+    assert has_changed(Record(1, covers="docs/"))
+    assert has_changed(Record(1, passed_commit="0" * 40, covers="docs/"))
+    assert has_changed(Record(1, passed_commit=current_commit()))
+
+
+def test_a_release_needs_a_pass_of_every_group_and_a_current_one_of_the_required_groups():
+    passed = Record(60, passed_commit="abc")
+    records = {"new": Record(60), "failed": passed.after_failure(1), "required": passed, "old": passed, "same": passed}
+
+    problems = budget.release_problems(records, {"required", "same"}, records, {"required", "old"})
+
+    assert [problem.split()[0] for problem in problems] == ["new", "failed", "required"]
 
 
 def test_a_passed_run_replaces_the_record_of_a_failed_one(tmp_path):
