@@ -1,5 +1,5 @@
 """
-The caches of all services. Each has a name and a bound in bytes, and docs/design/caches.md lists what invalidates it.
+The caches of all services. Each has a name and a bound in bytes, and cluster/caches.md lists what invalidates it.
 
 Keys and results come from requests and objects, so a bound in entries would not limit the memory.
 """
@@ -59,7 +59,7 @@ class Memo(Generic[_Key, _Result]):
         Create an empty memo.
 
         Args:
-            name: Its row in docs/design/caches.md, and its label in the metrics.
+            name: Its row in cluster/caches.md, and its label in the metrics.
             entry_limit: The size in bytes of the largest entry to keep. The default is a sixteenth of the capacity.
             expires: False if entries cannot be computed again, or if that is costly for all of them together.
             period: The seconds for which an entry that expires is kept at least.

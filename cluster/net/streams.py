@@ -1,4 +1,4 @@
-"""End a stream with its client, and bound what is read from a peer. docs/design/streams.md lists the users."""
+"""End a stream with its client, and bound what is read from a peer. cluster/streams.md lists the users."""
 
 import asyncio
 import contextlib

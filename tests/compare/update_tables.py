@@ -2,7 +2,7 @@
 Add the newest Kubernetes version's resources, protobuf fields and field presence to the tables.
 
 Usage: python -m tests.compare.update_tables CHECKOUT, where CHECKOUT is that version of github.com/kubernetes/api.
-Existing rows never change. docs/design/kubernetes-versions.md has the whole procedure.
+Existing rows never change. cluster/versions.md has the whole procedure.
 """
 
 import argparse

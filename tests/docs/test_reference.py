@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.docs.reference import BEGIN, END, PAGES, ROOT, declared_metrics, schema_rows, with_reference
+from tests.docs.reference import BEGIN, END, PAGES, ROOT, declared_metrics, schema_items, with_reference
 
 
 @pytest.mark.parametrize("name", PAGES)
@@ -16,14 +16,14 @@ def test_an_object_that_occurs_twice_is_listed_once() -> None:
     target = {"type": "object", "required": ["name"], "properties": {"name": {"type": "string"}}}
     spec = {"properties": {"first": target, "others": {"type": "array", "items": target}}}
 
-    assert list(schema_rows(spec, "spec", {})) == [
-        "| `spec.first` | object |  |",
-        "| `spec.first.name` | string | Required. |",
-        "| `spec.others` | list of object | Has the fields of `spec.first`. |",
+    assert list(schema_items(spec, "spec", {})) == [
+        "- `first` (object)",
+        "  - `name` (string; required)",
+        "- `others` (list): Has the fields of `spec.first`.",
     ]
 
 
 def test_only_metrics_with_names_of_hanse_are_listed() -> None:
     source = 'A = Gauge("hanse_a", "Size.", ("kind",))\nB = Counter("kubelet_b", "Starts.")\nwords = Counter(text)'
 
-    assert list(declared_metrics(source)) == ["| `hanse_a` | gauge | `kind` | Size. |"]
+    assert list(declared_metrics(source)) == ["- `hanse_a` (gauge by `kind`): Size."]

@@ -1,4 +1,4 @@
-"""The paths that docs/design/streams.md lists. Each is a context manager that takes a `Site` and yields a `Route`."""
+"""The paths that cluster/streams.md lists. Each is a context manager that takes a `Site` and yields a `Route`."""
 
 import asyncio
 import contextlib

@@ -57,7 +57,7 @@ def test_no_cache_is_outside_the_mechanism():
 def test_the_manual_lists_every_cache_with_its_bound():
     listed = {}
     for names, bounds in re.findall(
-        r"^\| (`.*?) \| (.*?) \| .+ \| .+ \|$", (ROOT / "docs/design/caches.md").read_text(), re.M
+        r"^\| (`.*?) \| (.*?) \| .+ \| .+ \|$", (ROOT / "cluster/caches.md").read_text(), re.M
     ):
         for name, bound in zip(names.split("<br>"), bounds.split("<br>"), strict=True):
             number, unit = bound.split()

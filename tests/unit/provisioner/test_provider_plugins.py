@@ -17,7 +17,7 @@ from provisioner.testing import ProviderContract
 from tests.clouds.commands import Commands
 from tests.hypervisors.images import publish, qcow2_header
 
-MANUAL = Path(__file__).parents[3] / "docs/create/provider-plugins.md"
+MANUAL = Path(__file__).parents[3] / "provisioner/provider-plugins.md"
 CREATE = ("cluster", "prod", "--provider=example")
 ENTRY_POINTS = """
 [hanse.providers]
