@@ -457,6 +457,21 @@ async def test_stream_continues_after_its_link_breaks(east, west, base):
     assert not west.store.checkpoint("pvc-data").exists()
 
 
+async def test_copies_share_a_connection_and_replace_one_that_has_ended(east, west):
+    await with_standby(east, west)
+    async with linked(west, 2**40) as (target, link):
+        connections = []
+        for base, name in ("ab", "bc", "cd"):
+            scatter(east.files("data") / "private/table", 5)
+            await east.take(["data"], name)
+            if name == "d":
+                link.ends[0].transport.abort()
+            await transfer(east, target, "data", name, base)
+            connections.append(len(link.ends) // 2)
+    assert connections == [1, 1, 2]
+    assert described(west, "d") == described(east)
+
+
 async def interrupted(east, west):
     """The relay is canceled, as when its leader ends."""
     async with linked(west, 10**9, 50 * MIB) as (target, link):

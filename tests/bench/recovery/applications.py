@@ -80,6 +80,7 @@ class Applications:
 
     def __init__(self, sites: Sites, count: int) -> None:
         self.sites, self.namespaces = sites, [f"app-{number}" for number in range(count)]
+        self.source, self.standby = sites.east, sites.west
         os.environ.update(ENVIRONMENT)
         namespaces = ({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": each}} for each in self.namespaces)
         for manifests in (map(json.dumps, namespaces), map(_manifest, self.namespaces)):
@@ -122,7 +123,7 @@ class Applications:
         """The command is `touch` or `rm`."""
 
         def run(namespace: str) -> None:
-            self.sites.east.kubectl("exec", "app-0", "-n", namespace, "--", command, "/tmp/write")
+            self.source.kubectl("exec", "app-0", "-n", namespace, "--", command, "/tmp/write")
 
         with concurrent.futures.ThreadPoolExecutor(4) as pool:
             list(pool.map(run, namespaces))
@@ -148,12 +149,13 @@ class Applications:
         self.set_writing(writers, "rm")
         return statistics.median(shares), writes
 
-    def lose_power(self) -> tuple[float, float, float]:
+    def lose_power(self, machine: int = 1) -> tuple[float, float, float]:
         """Return the seconds until the first and the last Pod run, and those of writes that the first one loses."""
         self.set_writing(self.namespaces[:1], "touch")
         time.sleep(3 * SETTLE_SECONDS)
-        self.sites.power("kill", self.sites.east)
+        self.sites.power("kill", self.source, machine)
         ended = time.time()
-        started = self._wait_for_pods(self.sites.west)
-        last_write = self.sites.west.kubectl("exec", "app-0", "-n", self.namespaces[0], "--", "tail", "-1", "/data/log")
+        self.source, self.standby = self.standby, self.source
+        started = self._wait_for_pods(self.source)
+        last_write = self.source.kubectl("exec", "app-0", "-n", self.namespaces[0], "--", "tail", "-1", "/data/log")
         return min(started) - ended, max(started) - ended, ended - int(last_write)

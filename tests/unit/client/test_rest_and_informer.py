@@ -14,6 +14,7 @@ from aiohttp import web
 from cluster.api import resources
 from cluster.backups.kinds import SCHEDULES
 from cluster.client import informer as informers
+from cluster.client.caching.reads import CachedReads
 from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
@@ -366,3 +367,29 @@ async def test_a_kind_is_watched_although_discovery_lists_it_later_than_its_defi
         running = asyncio.create_task(kinds.run())
         await until(lambda: kinds.serves(SCHEDULES), "the kind is watched")
         await cancel_and_wait(running)
+
+
+async def test_version_of_cached_reads_stays_equal_only_while_a_watch_shows_no_change() -> None:
+    events: asyncio.Queue[Object | None] = asyncio.Queue()
+
+    async def handler(request: web.BaseRequest) -> web.StreamResponse:
+        if "watch" not in request.query:
+            return answer({"metadata": {"resourceVersion": "1"}, "items": []})
+        await (response := web.StreamResponse()).prepare(request)
+        while event := await events.get():
+            await response.write(orjson.dumps(event) + b"\n")
+        await response.write(orjson.dumps({"type": "ERROR", "object": status(410, "Expired", "too old")}) + b"\n")
+        return response
+
+    async with serving(handler) as url, CachedReads(ClientConfig(servers=(url,)), [resources.PODS]) as client:
+        assert client.version("ns") != client.version("ns")
+        await client.list(resources.PODS, namespace="ns")
+        await until(lambda: client.version("ns") == client.version("ns"), "the watch is open")
+        own, other = client.version("ns"), client.version("other")
+
+        events.put_nowait({"type": "ADDED", "object": pod("web", 2)})
+        await until(lambda: client.version("ns") != own, "the change is noticed")
+        assert client.version("other") == other
+
+        events.put_nowait(None)
+        await until(lambda: client.version("other") != client.version("other"), "the watch has ended")

@@ -11,6 +11,7 @@ from cluster.machinery.objects import Key
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement, replacement_by
+from federation.failover.choice.heartbeats import Heartbeats
 from federation.failover.choice.places import Findings, places
 from federation.failover.choice.risks import with_risks
 from federation.failover.choice.situation import Checks, Readiness, ReplicaReading, Situation
@@ -254,3 +255,19 @@ def test_every_hold_has_a_reason_of_the_enum_and_every_reason_is_used():
         node.attr for node in nodes if isinstance(node, ast.Attribute) and getattr(node.value, "id", "") == "Reason"
     }
     assert set(Reason.__members__) <= used
+
+
+@pytest.mark.parametrize(
+    ("readings", "is_late", "is_dead"),
+    [(range(11), False, False), (range(30), True, False), (range(31), True, True), ([*range(20), 60, 61], True, False)],
+)
+def test_a_node_is_dead_after_a_whole_lease_of_silence_that_the_federation_has_seen(readings, is_late, is_dead):
+    heartbeats, began = Heartbeats(), parse_time("2027-01-15T08:00:00Z")
+    for second in readings:
+        renewals = {"silent": "0", "alive": str(second // 10)}
+        leases = [{"metadata": {"name": name}, "spec": {"renewTime": time}} for name, time in renewals.items()]
+        heartbeats.saw(leases, second, began + dt.timedelta(seconds=second))
+
+    silence = heartbeats.silence("origin", ["silent", "alive"])
+    assert (silence.is_late, silence.dead) == (is_late, {"silent": "2027-01-15T08:00:10Z"} if is_dead else {})
+    assert not heartbeats.silence("origin", ["alive"]).is_late
