@@ -43,7 +43,8 @@ def _checked(stream: NextStream) -> _Stream:
         case ["volumes", volume, "copies", name, "send" | "receive" as direction]:
             base = stream.base and copy_name(stream.base)
             return _Stream(direction, volume_name(volume), copy_name(name), base, _position(stream.position))
-    raise web.HTTPNotFound(text="404 page not found\n")
+        case _:
+            raise web.HTTPNotFound(text="404 page not found\n")
 
 
 async def serve(

@@ -337,7 +337,7 @@ def main(target: str, base: str = "", *progress: str) -> str | int | None:
     os.chdir(target)
     os.chroot(".")
     try:
-        with open(0, "rb", buffering=_COPY_BYTES) as stream:
+        with io.BufferedReader(io.FileIO(0), _COPY_BYTES) as stream:
             receiver.apply(stream)
     except EOFError:
         sys.stderr.write("the stream is invalid: a command is incomplete")
