@@ -154,15 +154,21 @@ def fields_reference() -> str:
         places.setdefault(id(fields), []).append(f"`{path}`" if path else "Top-level fields")
         sections[id(fields)], changes[id(fields)] = fields, change
     lines: list[str] = []
+    described: set[int] = set()
     for key, fields in sections.items():
         lines += ["", f"## {', '.join(sorted(places[key], key=len))}", ""]
         effects = {field.change or changes[key] for field in fields.values()}
         shared = effects.pop() if len(effects) == 1 else None
         lines += [f"Changes: {shared}.", ""] if shared else []
+        repeated = [name for name, field in fields.items() if id(field) in described]
+        described |= set(map(id, fields.values()))
         for name, field in fields.items():
+            if name in repeated:
+                continue
             change = None if shared or field.section is not None else field.change or changes[key]
             facts = (TYPE_NAMES.get(field.kind, field.kind), _limits(field), _default(field), change and str(change))
             lines.append(f"- `{name}` ({'; '.join(fact for fact in facts if fact)}): {field.description}")
+        lines += [f"- As above: {', '.join(f'`{name}`' for name in repeated)}"] if repeated else []
     return "\n".join(lines).strip()
 
 
@@ -194,16 +200,18 @@ def schema_items(schema: Object, path: str, first_paths: dict[str, str]) -> Iter
         content = field.get("items", field)
         description = " ".join((field.get("description") or content.get("description", "")).split())
         notes = [f"{description.removesuffix('.')}."] if description else []
-        facts = [_schema_type(field), *(["required"] if name in schema.get("required", ()) else [])]
+        expand = "properties" in content and not _is_label_selector(content)
+        facts = [] if expand and content is field else [_schema_type(field)]
+        facts += ["required"] if name in schema.get("required", ()) else []
         if field.get("default", "") != "":
             facts.append(f"default `{json.dumps(field['default']).strip(chr(34))}`")
-        expand = "properties" in content and not _is_label_selector(content)
         if expand:
             first_path = first_paths.setdefault(json.dumps(content["properties"], sort_keys=True), f"{path}.{name}")
             if first_path != f"{path}.{name}":
                 notes.append(f"Has the fields of `{first_path}`.")
                 expand = False
-        yield f"{indent}- `{name}` ({'; '.join(facts)}){': ' if notes else ''}{' '.join(notes)}"
+        heading = f"`{name}` ({'; '.join(facts)})" if facts else f"`{name}`"
+        yield f"{indent}- {heading}{': ' if notes else ''}{' '.join(notes)}"
         if expand:
             yield from schema_items(content, f"{path}.{name}", first_paths)
 

@@ -17,7 +17,7 @@ def test_an_object_that_occurs_twice_is_listed_once() -> None:
     spec = {"properties": {"first": target, "others": {"type": "array", "items": target}}}
 
     assert list(schema_items(spec, "spec", {})) == [
-        "- `first` (object)",
+        "- `first`",
         "  - `name` (string; required)",
         "- `others` (list): Has the fields of `spec.first`.",
     ]

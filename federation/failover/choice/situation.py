@@ -97,7 +97,6 @@ class Checks:
     """The results of reading the members. They are not stored, so a new leader begins without any."""
 
     source: Source | None = None
-    silence: Silence = field(default_factory=Silence)
     first: dict[str, Inspection] = field(default_factory=dict)
     """By cluster, while none has the data."""
     standbys: dict[str, Hold | None] = field(default_factory=dict)
@@ -110,6 +109,7 @@ class Checks:
     warm: Standby | None = None
     images: Hold | None = None
     """Why the warm standby lacks an image."""
+    silence: Silence = field(default_factory=Silence)
     points: tuple[Point, ...] | None = None
     """The warm standby's earlier copies."""
     needs: Needs = field(default_factory=Needs)

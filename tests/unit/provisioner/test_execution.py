@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from provisioner.errors import ConnectionLostError, ProvisionError
-from provisioner.execution.actions import Action, ActionPlan, Difference, InvalidPlanError, chain
+from provisioner.execution.actions import Action, ActionPlan, Difference, InvalidPlanError
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, execute_plan, run_once
 from provisioner.execution.failpoints import VARIABLE
@@ -81,10 +81,6 @@ def test_plan_lists_its_changes_and_has_a_unique_digest() -> None:
 def test_invalid_plans_are_rejected(actions: tuple[Action, ...]) -> None:
     with pytest.raises(InvalidPlanError):
         ActionPlan("grow", "dev", actions)
-
-
-def test_chain_makes_each_action_depend_on_the_previous_one() -> None:
-    assert [action.after for action in chain([Action("a", "x"), Action("b", "y", after=("z",))])] == [(), ("z", "a")]
 
 
 async def test_actions_run_after_their_dependencies(tmp_path: pathlib.Path) -> None:

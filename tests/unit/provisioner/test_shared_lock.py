@@ -9,7 +9,7 @@ from inventory.model import ClusterSpec
 from provisioner.actions.execute import log_entry
 from provisioner.actions.team_state import attach_state, locked_state, refresh_state, share_state, unlock_state
 from provisioner.errors import ProvisionError
-from provisioner.execution.actions import Action, ActionPlan, chain
+from provisioner.execution.actions import Action, ActionPlan
 from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.ledger import Ledger
 from provisioner.journal import Journal
@@ -133,7 +133,8 @@ def run_actions(home, **work):
 
         return Step(perform, is_done)
 
-    plan = ActionPlan("test", "prod", chain([Action(name, name) for name in work]))
+    names = tuple(work)
+    plan = ActionPlan("test", "prod", tuple(Action(name, name, after=names[:at]) for at, name in enumerate(names)))
     steps = {name: step(name) for name in work}
     asyncio.run(execute_plan(plan, steps, Ledger(home.ledger, "test"), on_entry=lambda entry: log_entry(run, entry)))
 
