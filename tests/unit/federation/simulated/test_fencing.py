@@ -5,13 +5,16 @@ import random
 
 import pytest
 
-from cluster.api.resources import CONFIG_MAPS, NODES
+from cluster.api.resources import CONFIG_MAPS, NODES, PODS
 from cluster.client.rest import ApiClient
 from cluster.fencing import fences, maintenance
 from cluster.fencing.node import NodeFences
+from cluster.shares.turns import Slots
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLICIES
 from federation.failover.fencing import guard
+from federation.failover.members.access import PRIORITY_CLASSES
 from federation.failover.records.requests import RESTORE_IN
+from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_history import POLICY, DataHistory, application, running_application
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.staged_application import put
@@ -248,6 +251,38 @@ async def test_with_short_timers_a_dead_node_is_noticed_from_its_heartbeats(tmp_
         assert "copyTime" in history.data["restored"]
         await asyncio.sleep(2)
         assert_one_writer(history)
+
+
+@long_run
+async def test_the_standby_pulls_the_image_and_takes_over_with_the_priority_of_the_pods(tmp_path, monkeypatch):
+    priorities, slot = set(), Slots.slot
+    monkeypatch.setattr(Slots, "slot", lambda *arguments: priorities.update(arguments[2:]) or slot(*arguments))
+    async with quick_application(tmp_path) as history:
+        west, tenant = history.sites["west"], history.stack.tenant
+        west.nodes.change(NODES, west.member.get(NODES, "west"), "status", images=[{"names": ["other.test/other:1"]}])
+        await history.stack.api.create(PRIORITY_CLASSES, {"metadata": {"name": "urgent"}, "value": 1234})
+        database = await tenant.get(STATEFUL_SETS, NAME, namespace=NAMESPACE)
+        (pod := database["spec"]["template"]["spec"])["priorityClassName"] = "urgent"
+        pod["containers"][0]["image"] = "registry.test/db:2"
+        await tenant.update(STATEFUL_SETS, database)
+
+        async with ApiClient(west.member.config) as client:
+
+            async def is_pulled():
+                specs = [each["spec"] for each in (await client.list(PODS, namespace=NAMESPACE))["items"]]
+                return ("west", "registry.test/db:2") in [
+                    (spec.get("nodeName"), spec["containers"][0]["image"]) for spec in specs
+                ]
+
+            await wait(is_pulled, "a Pod pulls the new image in west")
+        assert not west.has_database
+        await wait_for_fence(history, short=True)
+        await asyncio.sleep(35)
+        history.bucket.cut_off_nodes.add("east")
+        await history.sites["east"].change(power=False)
+        await wait_for_failover(history)
+
+    assert 1234 in priorities
 
 
 @long_run
