@@ -17,6 +17,8 @@ class Evidence:
     """When `not_fenced` ends by itself, in RFC 3339. Empty while the nodes still renew their lease."""
     is_cut_off: bool = False
     """The lease has expired, and the nodes have not reached the bucket since the federation last reached them."""
+    is_alive: bool = False
+    """The cluster became Unreachable only recently, and its nodes renew a short lease. Its API may be restarting."""
     cannot_fence: str = ""
     """The policy asks for fencing, and waiting will not show that the application has stopped."""
     warning: str = ""

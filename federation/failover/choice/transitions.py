@@ -256,7 +256,8 @@ def _with_requests(state: DataState, situation: Situation) -> DataState:
     if state.request is not None and state.request.name in names:
         state = replace(state, request=None)
     state = with_requests(state, situation.schedule)
-    if not (state.request or state.moving or situation.operations) and needs_failover(state, situation):
+    must_wait = state.request or state.moving or situation.operations or situation.evidence.is_alive
+    if not must_wait and needs_failover(state, situation):
         state = requested(state, situation.schedule, Type.FAILOVER)
     last = situation.ended[-1] if situation.ended and not situation.operations else None
     if last is None or last.status.switch_time or last.status.result not in (Result.REJECTED, Result.FAILED):

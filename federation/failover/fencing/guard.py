@@ -36,6 +36,8 @@ LATE_SECONDS = 2.5
 _UNKNOWN = FenceReport("", "it has not reported the fence yet, which an agent of Hanse 0.2.0 never does")
 HANDOVER_SECONDS = 60.0
 """How long the nodes may take to report the next term before the status says that they have not."""
+ALIVE_SECONDS = 30.0
+"""While its nodes reach the bucket, a cluster with short timers is tolerated for as long as one with the default."""
 
 
 class ApplicationGuard:
@@ -155,7 +157,11 @@ class ApplicationGuard:
                 not_fenced, cannot_fence = pending[0].reasons(self.cluster, monotonic())
                 fenced_at = self._fenced_at(pending) if not_fenced else ""
                 evidence = replace_fields(
-                    evidence, not_fenced=not_fenced, fenced_at=fenced_at, cannot_fence=cannot_fence
+                    evidence,
+                    not_fenced=not_fenced,
+                    fenced_at=fenced_at,
+                    cannot_fence=cannot_fence,
+                    is_alive=self._is_alive(self._withdrawal),
                 )
             else:
                 evidence = replace_fields(evidence, is_cut_off=self._withdrawal.is_unused)
@@ -163,6 +169,10 @@ class ApplicationGuard:
         if (problem := self._report.problem) and not (self._has_left or is_handed_over):
             return replace_fields(evidence, cannot_fence=f"{self.cluster} cannot fence the application: {problem}")
         return evidence
+
+    def _is_alive(self, withdrawal: Withdrawal) -> bool:
+        is_recent = self._phase == UNREACHABLE and monotonic() < withdrawal.began + ALIVE_SECONDS
+        return is_recent and withdrawal.is_renewed and withdrawal.wait == SHORT.wait and not self._has_left
 
     def _warning(self) -> str:
         why = self._report.warning

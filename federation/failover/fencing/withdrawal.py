@@ -25,7 +25,7 @@ class Withdrawal:
     _earlier: Sighting | None = None
     """The lease object before the withdrawal."""
     _confirmed: float = -math.inf
-    _is_renewed: bool = False
+    is_renewed: bool = False
     is_revoked: bool = False
     """No renewal succeeds while the revocation is in the bucket."""
     _revocation: Sighting | None = None
@@ -48,9 +48,9 @@ class Withdrawal:
         object proves nothing.
         """
         if self._lease is None or self._lease[0] != content:
-            self._is_renewed, self._lease = self._lease is not None, (content, answered)
+            self.is_renewed, self._lease = self._lease is not None, (content, answered)
         elif content is not None:
-            self._is_renewed &= requested - self._lease[1] < self.wait / 2
+            self.is_renewed &= requested - self._lease[1] < self.wait / 2
             self.is_expired |= requested - max(self._lease[1], self._confirmed) >= self.wait
 
     def saw_revocation(self, content: bytes | None, requested: float, answered: float) -> None:
@@ -66,7 +66,7 @@ class Withdrawal:
     def expires(self) -> float | None:
         """When every lease will have expired if no object changes, or None if the nodes still renew."""
         first_seen = [self._revocation[1]] if self._revocation else []
-        if self._lease and self._lease[0] is not None and not self._is_renewed:
+        if self._lease and self._lease[0] is not None and not self.is_renewed:
             first_seen.append(max(self._lease[1], self._confirmed))
         return min(first_seen) + self.wait if first_seen else None
 
@@ -76,7 +76,7 @@ class Withdrawal:
             return "", ""
         if self.error and now - self.began >= self.wait:
             return "", f"the federation cannot tell whether {cluster} has stopped the application: {self.error}"
-        if self._is_renewed and not self.is_revoked:
+        if self.is_renewed and not self.is_revoked:
             return f"the nodes of {cluster} still renew their lease in the bucket", ""
         return f"the lease of {cluster} has not expired yet", ""
 

@@ -286,6 +286,18 @@ async def test_the_standby_pulls_the_image_and_takes_over_with_the_priority_of_t
 
 
 @long_run
+async def test_a_slow_restart_of_the_api_server_starts_no_failover_with_short_timers(tmp_path):
+    async with quick_application(tmp_path) as history:
+        await wait_for_fence(history, short=True)
+        await asyncio.sleep(35)
+        await history.sites["east"].change(api=False)
+        await assert_keeps_running(history, 28)
+        await history.sites["east"].change(api=True)
+        await assert_keeps_running(history, 20)
+        assert not (await history.stack.api.list(DATA_OPERATIONS))["items"]
+
+
+@long_run
 async def test_short_timers_ride_out_lost_links_and_restarts(tmp_path):
     async with quick_application(tmp_path) as history:
         east, chance = history.sites["east"], random.Random(1)
