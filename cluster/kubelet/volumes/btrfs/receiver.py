@@ -76,7 +76,7 @@ class _Commands:
         self.offset = self.checksum = 0
         """The length and the CRC-32 of the stream before the command that is being applied."""
 
-    def read(self, stream: io.BufferedReader) -> Iterator[tuple[int, Attributes]]:
+    def read(self, stream: io.BufferedIOBase) -> Iterator[tuple[int, Attributes]]:
         """Raises EOFError if the stream ends early."""
         if not self.offset:
             if _exactly(stream, len(_MAGIC)) != _MAGIC:
@@ -104,7 +104,7 @@ class _Commands:
         self.offset, self.checksum = self.offset + len(data), zlib.crc32(data, self.checksum)
 
 
-def _exactly(stream: io.BufferedReader, size: int) -> bytes:
+def _exactly(stream: io.BufferedIOBase, size: int) -> bytes:
     if len(data := stream.read(size)) < size:
         raise EOFError
     return data
@@ -226,7 +226,7 @@ class _Receiver:
         self._uuid, self._new_inode, self._hole_end, accessed, modified = state
         self._root_times = accessed, modified
 
-    def apply(self, stream: io.BufferedReader) -> None:
+    def apply(self, stream: io.BufferedIOBase) -> None:
         try:
             self._apply(self._commands.read(stream))
         except EOFError:
