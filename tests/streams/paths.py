@@ -21,7 +21,6 @@ from cluster.apiserver.proxy.forwarding import ProxyOptions, Target, forward
 from cluster.dns.server import DnsServer
 from cluster.kubelet.runtime.interface import ContainerState
 from cluster.kubelet.server import app, node_logs
-from cluster.kubelet.volumes.btrfs.sending import Sender
 from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.net.grpc import frames
 from cluster.net.grpc.headers import request_block
@@ -106,7 +105,7 @@ async def _no_metrics(*_):
 
 
 @contextlib.asynccontextmanager
-async def kubelet(site, runtime_port=0):
+async def kubelet(site, runtime_port=0, volumes=None):
     """The real server. Its one container is `c` of the Pod default/p, and logs to the file `log`."""
     (site.folder / "log").touch()
     run = SimpleNamespace(id="1", state=ContainerState.RUNNING, log_path=str(site.folder / "log"))
@@ -121,7 +120,7 @@ async def kubelet(site, runtime_port=0):
     settings = SimpleNamespace(serves_node_logs=True, serves_journal=True)
     with mock.patch.object(app, "MetricPages"):
         server = app.KubeletServer(
-            SimpleNamespace(workers={"1": worker}, runtime=runtime, settings=settings, local_volumes=mock.Mock()),
+            SimpleNamespace(workers={"1": worker}, runtime=runtime, settings=settings, local_volumes=volumes),
             mock.AsyncMock(),
         )
     server._routes["metrics"] = _no_metrics
@@ -194,17 +193,16 @@ async def endless_message(site):
 
 @contextlib.asynccontextmanager
 async def instant_copy(site):
-    async def send(sender, transfer, position):
+    async def send(transfer, position):
         while True:
             yield DATA
             await asyncio.sleep(0)
 
     head = request(f"/hanse/volumes/pvc-{uuid.uuid4()}/copies/a/send", *websocket("a")) + message(b"00" * 16, 0x81)
-    with mock.patch.object(Sender, "send", send):
-        async with kubelet(site) as port:
-            yield Route(
-                port, head, SWITCHING, message(DATA), produce=mock.AsyncMock(), is_endless=True, tls=site.client_tls()
-            )
+    async with kubelet(site, volumes=mock.Mock(**{"btrfs.sender.send": send})) as port:
+        yield Route(
+            port, head, SWITCHING, message(DATA), produce=mock.AsyncMock(), is_endless=True, tls=site.client_tls()
+        )
 
 
 NODE = {
