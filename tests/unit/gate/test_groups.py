@@ -122,6 +122,13 @@ def test_a_group_has_changed_unless_its_record_says_what_it_covered_on_a_known_c
     assert has_changed(Record(1, passed_commit=current_commit()))
 
 
+def test_a_group_has_not_changed_if_only_other_folders_have(monkeypatch):
+    monkeypatch.setattr("tests.groups.changes._changed_since", lambda _: ["cluster/dns/zone.py"])
+
+    assert not has_changed(Record(1, passed_commit="abc", covers="cluster docs/"))
+    assert has_changed(Record(1, passed_commit="abc", covers="cluster/"))
+
+
 def test_a_release_needs_a_pass_of_every_group_and_a_current_one_of_the_required_groups():
     passed = Record(60, passed_commit="abc")
     records = {"new": Record(60), "failed": passed.after_failure(1), "required": passed, "old": passed, "same": passed}
