@@ -16,6 +16,7 @@ from unittest import mock
 
 from cryptography import x509
 
+from cluster.clock import utc_now
 from cluster.machinery.timestamps import format_time
 
 T = TypeVar("T")
@@ -160,4 +161,4 @@ def run(main: Coroutine[Any, Any, T], start: float | None = None, loop: type[Vir
 
 def stamp() -> str:
     """Return the current time in the API's format."""
-    return format_time(datetime.datetime.now(datetime.UTC))
+    return format_time(utc_now())

@@ -19,6 +19,7 @@ from cluster.api.resources import NAMESPACES, Resource, served as built_in_resou
 from cluster.api.schema import schemas
 from cluster.apiserver.custom_resources import definitions
 from cluster.apiserver.discovery.api_groups import Discovery, Document, wants_aggregated
+from cluster.clock import utc_now
 from cluster.machinery.decode import decode_yaml, media_type
 from cluster.machinery.field_selectors import FieldSelector
 from cluster.machinery.labels import Selector
@@ -292,7 +293,7 @@ class Api:
         seconds = int((request.get("spec") or {}).get("expirationSeconds") or 3600)
         token = f"fake.{name}.{uuid.uuid4()}"
         self.tokens.add(token)
-        expires = dt.datetime.now(dt.UTC) + dt.timedelta(seconds=seconds + self.behaves.clock_skew)
+        expires = utc_now() + dt.timedelta(seconds=seconds + self.behaves.clock_skew)
         status = {"token": token, "expirationTimestamp": format_time(expires)}
         metadata = {"name": name, "namespace": namespace, "creationTimestamp": self.writes.now()}
         return {

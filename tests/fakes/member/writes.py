@@ -18,6 +18,7 @@ from cluster.api.quota import is_terminal
 from cluster.api.resources import NAMESPACES, PODS, Resource
 from cluster.apiserver import rules
 from cluster.apiserver.registry.deletion import check_preconditions, finalizers_for
+from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object, copy_object
 from cluster.machinery.server_side_apply import managed_fields
 from cluster.machinery.status_errors import (
@@ -69,7 +70,7 @@ class Writes:
         """Counts of writes that changed something, by verb and resource (`deployments.apps`). Excludes dry runs."""
 
     def now(self) -> str:
-        return format_time(dt.datetime.now(dt.UTC) + dt.timedelta(seconds=self._behaves.clock_skew))
+        return format_time(utc_now() + dt.timedelta(seconds=self._behaves.clock_skew))
 
     def create(self, resource: Resource, namespace: str, obj: Object, asked: WriteOptions) -> Stored:
         """Create an object, modifying `obj`. Raises ApiError."""
