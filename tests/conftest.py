@@ -17,6 +17,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 from tests.event_loop import LeakCheckingLoop
+from tests.long_runs import differs_in_long_run
 
 # Failed assertions in shared helpers show their values too.
 pytest.register_assert_rewrite("tests.federations", "tests.integration", "tests.machines", "tests.unit")
@@ -40,6 +41,11 @@ def _new_aws_session() -> None:
     """boto3's default session keeps the first credentials that it finds, which would be those of another test file."""
     if boto3 := sys.modules.get("boto3"):
         boto3.DEFAULT_SESSION = None
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if differs_in_long_run(item):
+        item.add_marker(pytest.mark.long)
 
 
 def pytest_collection_finish() -> None:

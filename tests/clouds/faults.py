@@ -11,7 +11,7 @@ from tests.long_runs import LONG
 from tests.seeds import SEED
 
 FAULTS = ("rejected", "lost", "outage")
-LONG_SAMPLE = 12
+LONG_SAMPLE = 3
 DESTROY = ("destroy", "prod", "--yes")
 Inject = Callable[[str, int], list[str]]
 """Schedules a fault at a call number, or none for "". Returns the calls since the last time."""

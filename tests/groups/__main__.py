@@ -11,7 +11,7 @@ from tests.groups.budget import STATIC, TEST_SECONDS, by_urgency, fitting, relea
 from tests.groups.changes import has_changed
 from tests.groups.records import Record, read_records, write_record
 from tests.groups.running import measure, run_group
-from tests.groups.table import FIXED, POOL, QUICK, SETS
+from tests.groups.table import FIXED, POOL, QUICK, SETS, SHORT_FORMS
 
 STATIC_CHECKS = ("make", "--no-print-directory", "static")
 
@@ -68,6 +68,8 @@ def _run_pool_group(name: str, before: Record, arguments: argparse.Namespace) ->
             write_record(name, before.after_failure(seed))
             return f"{_summary(name, None)}; repeat it with `make soak PART={name} SEED={seed}`", False
     write_record(name, record)
+    if short_form := SHORT_FORMS.get(name):
+        write_record(short_form, read_records()[short_form].after_pass_of(record))
     return _summary(name, record), True
 
 
@@ -106,7 +108,7 @@ def main() -> int:
         return _check_release()
     if arguments.fixed:
         return _run_fixed(arguments.names or [STATIC, *FIXED])
-    names = [member for name in arguments.names or POOL for member in SETS.get(name, (name,))]
+    names = [member for name in arguments.names or ["all"] for member in SETS.get(name, (name,))]
     return _run_pool(list(dict.fromkeys(names)), arguments)
 
 

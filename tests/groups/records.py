@@ -28,6 +28,10 @@ class Record:
         """A failed run keeps the cost and the commands, because it may have ended early."""
         return replace(self, failed_seed=seed)
 
+    def after_pass_of(self, longer: "Record") -> "Record":
+        """A group whose tests have passed as part of a longer one keeps its cost and its commands."""
+        return replace(longer, seconds=self.seconds, cpu_seconds=self.cpu_seconds, commands=self.commands)
+
 
 def read_records(path: Path = FILE) -> dict[str, Record]:
     return {name: Record(**fields) for name, fields in json.loads(path.read_text()).items()}

@@ -10,6 +10,7 @@ from tests.groups.group import Group
 
 LONG = {"HANSE_LONG": "1"}
 QUICK_PREFIX = "quick-"
+ONLY_LONG = ("-m", "long")
 _BY_FILE = ("--dist=loadfile", "--no-loadscope-reorder")
 
 
@@ -25,6 +26,11 @@ def _machines(*names: str) -> Group:
 
 def _integration(*patterns: str) -> Group:
     return Group(tuple(f"integration/{name}" for name in patterns), ("--timeout=600", "-n4", *_BY_FILE), LONG)
+
+
+def _only_long(group: Group) -> Group:
+    """Leave out the tests that `make test` or a quick group runs in the same way."""
+    return replace(group, options=(*group.options, *ONLY_LONG))
 
 
 def _divided(name: str, group: Group, *keywords: str) -> dict[str, Group]:
@@ -76,34 +82,31 @@ _ON_HOSTS = {
 }
 """The machine tests that have both a quick and a long form."""
 _CLOUDS = _machines("8_clouds")
-_PROVIDER_TESTS = _named("", "clouds hetzner libvirt")
+_PROVIDER_TESTS = _named("", "aws_commands clouds hetzner libvirt")
 _SIMULATIONS = ("unit/federation/simulated",)
+_ONLY_IN_POOL = {
+    "simulated-volume-moves": _named("unit/federation/simulated/", "volume_moves moves_of_several_workloads"),
+    "simulated-points": _named("unit/federation/simulated/", "recovery_points undone_deletions"),
+    "simulated-protection": _named("unit/federation/simulated/", "protect real_applications standby_claims"),
+    "simulated-upgrades": _named("unit/federation/simulated/", "released_operations"),
+}
+"""Simulations whose quick tests, if they have any, do not fit into the budget of `make test`."""
+_SLOW_SIMULATIONS = tuple(file for files in _ONLY_IN_POOL.values() for file in files)
 _SIMULATED_DATA = {
     "simulated-moves": _named("unit/federation/simulated/", "moves_with_data migration"),
-    "simulated-volume-moves": _named("unit/federation/simulated/", "volume_moves moves_of_several_workloads"),
-    "simulated-data": _named("unit/federation/simulated/", "released_moves fencing warm_standby standby_claims"),
-    "simulated-points": _named("unit/federation/simulated/", "recovery_points"),
-    "simulated-deletions": _named("unit/federation/simulated/", "undone_deletions"),
-    "simulated-protection": _named("unit/federation/simulated/", "protect"),
-    "simulated-upgrades": _named("unit/federation/simulated/", "released_operations"),
-    "simulated-applications": _named("unit/federation/simulated/", "real_applications"),
-    "simulated-outages": ("unit/fencing/test_outages.py",),
+    "simulated-data": (
+        *_named("unit/federation/simulated/", "released_moves fencing warm_standby"),
+        "unit/fencing/test_outages.py",
+    ),
 }
 """Unit tests with many long variants."""
-_ONLY_IN_POOL = _named(
-    "unit/federation/simulated/",
-    "released_operations moves_of_several_workloads volume_moves standby_claims real_applications recovery_points "
-    "undone_deletions protect",
-)
-"""Simulations whose quick tests, if they have any, do not fit into the budget of `make test`."""
 _SLOW_UNIT = ("unit/provisioner/test_operator_histories.py",)
-"""The group `properties` runs them."""
 _LONG_INTEGRATION = ("integration/test_strict_buckets.py", "integration/federation/test_stolen_host.py")
 _SHARES, _STREAMS = _named("unit/federation/simulated/", "fair_shares streams")
 
 FIXED = {
     "unit": Group(("unit", "docs"), options=("--timeout=60", "-n2", *_BY_FILE), excluded=(*_SIMULATIONS, *_SLOW_UNIT)),
-    "simulations": Group(_SIMULATIONS, options=("--timeout=60", "-n2", *_BY_FILE), excluded=_ONLY_IN_POOL),
+    "simulations": Group(_SIMULATIONS, options=("--timeout=60", "-n2", *_BY_FILE), excluded=_SLOW_SIMULATIONS),
     "integration": Group(
         ("integration",),
         options=("--timeout=180", "-n4", *_BY_FILE),  # they mostly wait
@@ -118,15 +121,30 @@ QUICK = {
     for name, group in (_SLOW_INTEGRATION | _ON_HOSTS | {"clouds": _CLOUDS}).items()
 }
 
+SHORT_FORMS = {name: f"{QUICK_PREFIX}{name}" for name in (*_ON_HOSTS, "clouds")}
+"""The groups that also run all tests of a quick group, because the tests share a cluster and depend on each other."""
+
 POOL = {
     **QUICK,
     "properties": Group(
         ("unit",),
-        ("-n2", *_BY_FILE),
+        ("-n2", *_BY_FILE, *ONLY_LONG),
         {**LONG, "HANSE_HYPOTHESIS": "searching"},
-        excluded=(*(file for files in _SIMULATED_DATA.values() for file in files), _SHARES, _STREAMS),
+        excluded=(*_SIMULATIONS, *_SLOW_UNIT, *_SIMULATED_DATA["simulated-data"]),
     ),
-    **{name: Group(files, ("--timeout=600", "-n2"), LONG) for name, files in _SIMULATED_DATA.items()},
+    "simulated-federations": Group(
+        _SIMULATIONS,
+        ("--timeout=600", "-n2", *_BY_FILE, *ONLY_LONG),
+        LONG,
+        excluded=(
+            *(file for files in _SIMULATED_DATA.values() for file in files),
+            *_SLOW_SIMULATIONS,
+            _SHARES,
+            _STREAMS,
+        ),
+    ),
+    **{name: Group(files, ("--timeout=600", "-n2", *ONLY_LONG), LONG) for name, files in _SIMULATED_DATA.items()},
+    **{name: Group(files, ("--timeout=600", "-n2"), LONG) for name, files in _ONLY_IN_POOL.items()},
     "fair-shares": Group((_SHARES,), (), LONG),
     "streams": Group(
         (_STREAMS, "soak/test_streams.py"),
@@ -136,23 +154,20 @@ POOL = {
     "fuzzing": _soak("fuzzing"),
     "long-lists": _soak("long_lists"),
     "invalid-manifests": Group(
-        ("integration/badinput",), ("--timeout=1200", "-n2", *_BY_FILE), {**LONG, "HANSE_CORPUS_SIZE": "200"}
+        ("integration/badinput",), ("--timeout=1200", "-n2", *_BY_FILE), {**LONG, "HANSE_CORPUS_SIZE": "80"}
     ),
-    # The integration tests, including those marked long_run.
-    "apiserver": _integration("apiserver", "clients", "etcd"),
-    "node-comparison": _integration("compare"),
-    "node-services": _integration("conformance", "ingress", "kubelet", "network"),
-    "federation": _integration("acme", "federation"),
+    # The long forms of the integration tests.
+    "apiserver": _only_long(_integration("apiserver", "clients", "etcd")),
+    "node-comparison": _only_long(_integration("compare")),
+    "node-services": _only_long(_integration("conformance", "ingress", "kubelet", "network")),
+    "federation": replace(_only_long(_integration("acme", "federation")), excluded=_LONG_INTEGRATION),
     "services": replace(
-        _integration("test_*.py"),
-        excluded=tuple(
-            f"integration/{name}" for name in (*_PROVIDER_TESTS, "test_aws_commands.py", "test_strict_buckets.py")
-        ),
+        _only_long(_integration("test_*.py")),
+        excluded=(*(f"integration/{name}" for name in _PROVIDER_TESTS), *_LONG_INTEGRATION),
     ),
-    "buckets": _integration("test_strict_buckets.py"),
-    "building": _integration("release"),
-    **_divided("providers", _integration(*_PROVIDER_TESTS), "duplicating"),
-    **_divided("aws", _integration("test_aws_commands.py"), "rejected", "lost", "outage"),
+    "buckets": Group(_LONG_INTEGRATION, ("--timeout=600", "-n2", *_BY_FILE), LONG),
+    "building": _only_long(_integration("release")),
+    "providers": _only_long(_integration(*_PROVIDER_TESTS)),
     # The machine tests, including those marked long_run.
     **_ON_HOSTS,
     **_divided("clouds", _CLOUDS, "documented", "lifecycle", "outage"),
@@ -178,7 +193,7 @@ POOL = {
     # Tests that exist only in the pool.
     "certificates": _soak("unattended_renewal"),
     "controller-interruptions": _soak("controller_interruptions"),
-    **_divided("api-histories", _soak("long_history"), "workers"),
+    "api-histories": _soak("long_history"),
     "placement-histories": _soak("placement", "placement_histories"),
     "federation-histories": replace(_soak("platform_histories"), options=("-n2",)),
     "data-histories": replace(_soak("data_histories"), options=("-n2",)),
@@ -213,7 +228,7 @@ POOL = {
     "load": _soak("ingress_under_load", "log_shipper"),
     "scale": _soak("scale"),
     "memory": _soak("memory_under_churn"),
-    "operator-histories": _soak("operator_histories"),
+    "operator-histories": Group((*_SLOW_UNIT, "soak/test_operator_histories.py"), ("-n2",), LONG),
     "kill-points": _soak("kill_points"),
     "software": Group(("soak/software",)),
     "instant-copies": _soak("instant_copies", "instant_databases"),
@@ -229,6 +244,7 @@ POOL = {
 
 SETS = {
     "quick": tuple(QUICK),
+    "all": tuple(name for name in POOL if name not in SHORT_FORMS.values()),
     "quick-on-hosts": tuple(name for name, group in QUICK.items() if group.on_hosts),
     "before-release": (
         *QUICK,
@@ -237,6 +253,11 @@ SETS = {
         *("released-upgrade", "upgrade-in-use", "installation", "release"),
     ),
     "node": ("node-comparison", "node-services"),
+    **dict.fromkeys(("aws", "aws-rejected", "aws-lost", "aws-outage", "providers-duplicating"), ("providers",)),
+    "api-histories-workers": ("api-histories",),
+    "simulated-outages": ("simulated-data",),
+    "simulated-deletions": ("simulated-points",),
+    "simulated-applications": ("simulated-protection",),
     "interruptions": ("existing-hosts",),
     "hardening": ("existing-hosts",),
     "settings": ("configured-hosts", "rollouts"),

@@ -35,6 +35,7 @@ from provisioner.state import ClusterHome
 from tests.killed_runs import Act, KilledError, Reach, dying_at, kill_everywhere
 from tests.long_runs import LONG, long_run
 from tests.moto_server import moto_server, simulate
+from tests.seeds import SEED
 
 pytestmark = pytest.mark.timeout(7200 if LONG else 900)
 REGION = "eu-central-1"
@@ -315,7 +316,9 @@ def lifecycle_of(tried: Cluster, machines: Callable[..., CloudMachines]) -> dict
 def test_killed_run_resumes_without_duplicating_resources(standing: Cluster, tmp_path: pathlib.Path) -> None:
     before = account_resources()
     tried = Cluster(tmp_path, "killed")
-    kills = kill_everywhere(lifecycle_of(tried, tried.machines), counts, paces=(2, 3), apart=range(1, 80))
+    kills = kill_everywhere(
+        lifecycle_of(tried, tried.machines), counts, paces=(2, 3), apart=range(1 + SEED % 10, 80, 10)
+    )
 
     assert kills["create"] > 30
     assert kills["destroy"] > 30

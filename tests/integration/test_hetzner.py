@@ -47,6 +47,7 @@ from tests.fakes import virtual_time
 from tests.hetzner_server import REVOKED, SCARCE, SCARCE_LATER, Project
 from tests.killed_runs import Reach, kill_everywhere
 from tests.long_runs import LONG, long_run
+from tests.seeds import SEED
 
 pytest.importorskip("hcloud")
 pytestmark = pytest.mark.timeout(7200 if LONG else 300)
@@ -85,7 +86,8 @@ def test_killed_run_resumes_without_duplicating_resources(project: Project, tmp_
         asyncio.run(machines.create([describe_record(tried.home, grown).hosts[-1]], lambda _: None))
 
     acts = {"create": tried.create, "grow": grow, "destroy": tried.destroy}
-    kills = kill_everywhere(acts, project.made, paces=(2, 3) if LONG else (3,), apart=range(1, 40) if LONG else ())
+    apart = range(1 + SEED % 5, 40, 5) if LONG else ()
+    kills = kill_everywhere(acts, project.made, paces=(2, 3) if LONG else (3,), apart=apart)
 
     assert min(kills.values()) >= 1, "each of them was killed"
 

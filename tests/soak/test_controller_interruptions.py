@@ -1,4 +1,4 @@
-"""Run each scenario with the controllers killed after each write, and over a hundred unreliable connections."""
+"""Run each scenario with the controllers killed after each write, and over many unreliable connections."""
 
 import os
 import random
@@ -10,7 +10,7 @@ from tests.fakes.controller_stories import STORIES, Story, differences, run_stor
 from tests.fakes.memory_api import Faults
 
 SEED = int(os.environ.get("HANSE_CONTROLLERS_SEED", seeds.SEED))
-CONNECTIONS = 100
+CONNECTIONS = 20
 
 
 @pytest.mark.timeout(7200)

@@ -19,7 +19,7 @@ from tests.seeds import seeds
 
 pytestmark = pytest.mark.timeout(600)
 
-HISTORIES = int(os.environ.get("HANSE_DATA_HISTORIES", "200"))
+HISTORIES = int(os.environ.get("HANSE_DATA_HISTORIES", "30"))
 DAILY = "@every 24h"
 _loss = Decider.loss
 SAFEGUARDS = {

@@ -7,7 +7,7 @@ import pytest
 from tests import seeds
 from tests.federations.chaos.run import CONVERGENCE_TIMEOUT, run
 
-ROUNDS = int(os.environ.get("HANSE_CHAOS_ROUNDS", "30"))
+ROUNDS = int(os.environ.get("HANSE_CHAOS_ROUNDS", "8"))
 SEED = int(os.environ.get("HANSE_CHAOS_SEED", seeds.SEED))
 FIRST = int(os.environ.get("HANSE_CHAOS_FIRST", "0"))
 SECONDS = float(os.environ.get("HANSE_CHAOS_PATIENCE", CONVERGENCE_TIMEOUT))

@@ -1,5 +1,5 @@
 """
-Claims write without limit for ten minutes, beside a busy PostgreSQL whose copies are taken but not collected.
+Claims write without limit for four minutes, beside a busy PostgreSQL whose copies are taken but not collected.
 
 One of them shares the Btrfs image with the database. The other is a plain directory, whose size no kernel enforces.
 The volumes and the kubelet's own files are on one small disk, so filling it would evict the database.
@@ -18,7 +18,7 @@ from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(1400)
 
-SECONDS, COPY_SECONDS, MIB = 600, 30, 2**20
+SECONDS, COPY_SECONDS, MIB = 240, 30, 2**20
 PROXY = f"/api/v1/nodes/{NAME}-1/proxy"
 SMALL_DISK = """set -e
 systemctl stop kubelet

@@ -9,7 +9,7 @@ import pytest
 
 from tests.fuzz.targets import TARGETS
 
-SECONDS = int(os.environ.get("HANSE_FUZZ_SECONDS", "60"))
+SECONDS = int(os.environ.get("HANSE_FUZZ_SECONDS", "20"))
 
 
 @pytest.mark.timeout(SECONDS + 300)

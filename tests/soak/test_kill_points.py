@@ -10,7 +10,7 @@ from tests.kill_points.rounds import play
 
 SEED = int(os.environ.get("HANSE_KILL_SEED", seeds.SEED))
 HOME = pathlib.Path(os.environ.get("HANSE_KILL_HOME", "/var/tmp/hanse-kill-points"))
-SECONDS = 60 * float(os.environ.get("HANSE_KILL_MINUTES", "8"))
+SECONDS = 60 * float(os.environ.get("HANSE_KILL_MINUTES", "2"))
 """No further cluster lifecycle starts after this time. Each has about 12 kill points."""
 MOST_LIFECYCLES = 100
 

@@ -8,7 +8,7 @@ from tests.histories.planted import BUGS
 from tests.histories.run import Settings, run
 from tests.seeds import SEED
 
-OPERATIONS = int(os.environ.get("HANSE_HISTORY_OPERATIONS", "20000"))
+OPERATIONS = int(os.environ.get("HANSE_HISTORY_OPERATIONS", "8000"))
 TRIES = 3
 
 

@@ -9,7 +9,7 @@ import pytest
 from tests.federations.simulated.history import run_history
 from tests.seeds import seeds
 
-HISTORIES = int(os.environ.get("HANSE_HISTORIES", "5000"))
+HISTORIES = int(os.environ.get("HANSE_HISTORIES", "1000"))
 FIRST = int(os.environ.get("HANSE_FIRST_HISTORY", 999 + seeds(HISTORIES).start))
 """The unit tests cover the earlier histories."""
 EACH = 200

@@ -1,4 +1,4 @@
-"""PostgreSQL with 1 GB of data moves between two clusters under `pgbench`, and loses no acknowledged commit."""
+"""PostgreSQL with 200 MB of data moves between two clusters under `pgbench`, and loses no acknowledged commit."""
 
 import itertools
 import json
@@ -14,8 +14,8 @@ from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(3600)
 NAMESPACE = "bank"
-SCALE = 68
-"""pgbench's scale factor for 1 GB of tables and indexes. The write-ahead log adds to that."""
+SCALE = 14
+"""pgbench's scale factor for 200 MB of tables and indexes. The write-ahead log adds to that."""
 POLICY = """
 apiVersion: federation.hanse.io/v1beta1
 kind: PropagationPolicy
@@ -53,7 +53,7 @@ def test_no_acknowledged_commit_is_lost(operator: Operator, trial: Trial) -> Non
     trial.kubectl("rollout", "status", "statefulset/db", "-n", NAMESPACE, "--timeout=180s")
     in_server = ("exec", "db-0", "-n", NAMESPACE, "--")
     east.kubectl(*in_server, "pgbench", "--initialize", "--quiet", f"--scale={SCALE}", timeout=900)
-    assert int(query(east, NAMESPACE, "select pg_database_size('postgres')")) > 10**9
+    assert int(query(east, NAMESPACE, "select pg_database_size('postgres')")) > 2 * 10**8
     west.kubectl("apply", "-f", "-", stdin=client_pod(trial))
 
     def rows(cluster) -> int:

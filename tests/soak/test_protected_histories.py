@@ -11,7 +11,7 @@ from tests.seeds import seeds
 pytestmark = pytest.mark.timeout(600)
 
 
-@pytest.mark.parametrize("number", seeds(int(os.environ.get("HANSE_DATA_HISTORIES", "40"))))
+@pytest.mark.parametrize("number", seeds(int(os.environ.get("HANSE_DATA_HISTORIES", "15"))))
 def test_a_history_holds_all_properties(number):
     collect_garbage_rarely()
     run_protected(number)

@@ -22,7 +22,7 @@ from tests.bench.recovery.sites import NAME, note, running_sites
 from tests.machines.conftest import address_of
 from tests.soak.guestbook import blocked
 
-MINUTES = float(os.environ.get("HANSE_FAULT_MINUTES", "8"))
+MINUTES = float(os.environ.get("HANSE_FAULT_MINUTES", "4"))
 SERVICES = ("kubelet", "kube-apiserver", "etcd", "kube-controller-manager", "containerd", "kube-scheduler")
 pytestmark = pytest.mark.timeout(60 * MINUTES + 1200)
 

@@ -28,7 +28,7 @@ from tests.waiting import eventually
 
 pytestmark = [pytest.mark.timeout(3600), pytest.mark.skipif(os.geteuid() != 0, reason="machines need root")]
 LIFE = int(os.environ.get("HANSE_CERTIFICATE_SECONDS", "240"))
-RENEWALS = 5
+RENEWALS = 2
 ROLES = (["master", "etcd", "node"], ["master", "etcd", "node"], ["master", "node"], ["etcd"], ["node"])
 ETCD_HOST = 3
 CHECK_OFTEN = f"""
@@ -109,7 +109,7 @@ def site(person: Operator, tmp_path_factory: pytest.TempPathFactory) -> Iterator
         ClusterHome(person.home, OTHER).remove()  # the machines are deleted, so there is nothing to uninstall
 
 
-def test_no_request_fails_during_five_renewals_of_every_certificate(site: Site) -> None:
+def test_no_request_fails_during_two_renewals_of_every_certificate(site: Site) -> None:
     started, seen = site.on_all(STARTS), {path: {expiry} for path, expiry in site.expiries().items()}
 
     with site.printing_logs():

@@ -7,6 +7,7 @@ from tests.integration.badinput.conftest import ServerUnderTest, check_rejection
 from tests.integration.badinput.kinds import collection, valid_objects
 from tests.integration.badinput.mutations import mutations
 from tests.integration.badinput.raw_http import Connection
+from tests.seeds import SEED
 
 EACH = int(os.environ.get("HANSE_CORPUS_SIZE", "20"))
 """Mutations per kind. `make soak` tests all of them."""
@@ -21,7 +22,7 @@ def test_valid_object_of_every_kind_is_accepted(under_test: ServerUnderTest) -> 
 
 
 def test_mutated_objects_get_well_formed_response(under_test: ServerUnderTest) -> None:
-    choice = random.Random(EACH)
+    choice = random.Random(EACH + SEED - 1)
     with under_test.stays_healthy(), Connection(under_test.plane) as talk:
         for obj in valid_objects():
             path = f"{collection(obj)}?dryRun=All&fieldValidation=Strict"

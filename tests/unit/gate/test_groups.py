@@ -1,6 +1,7 @@
 """Every test file is in a group, the tiers fit their budgets, and the pool runs its most urgent groups first."""
 
 import json
+import re
 import subprocess
 import sys
 
@@ -12,7 +13,7 @@ from tests.groups.coverage import is_covered, shortened
 from tests.groups.group import ROOT
 from tests.groups.records import Record, read_records, write_record
 from tests.groups.running import measure
-from tests.groups.table import FIXED, POOL, QUICK, SETS
+from tests.groups.table import FIXED, ONLY_LONG, POOL, QUICK, SETS, SHORT_FORMS
 from tests.machines.commands import unused_commands
 
 RECORDS = read_records()
@@ -28,10 +29,32 @@ def run_groups(*arguments):
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
 
-def test_every_test_file_is_in_a_group():
+def test_every_test_file_is_in_a_group_that_runs_its_short_tests():
     files = {str(file.relative_to(ROOT)) for file in (ROOT / "tests").rglob("test_*.py")}
 
-    assert files - files_of(GROUPS.values()) == set()
+    assert files - files_of(group for group in GROUPS.values() if group.options[-2:] != ONLY_LONG) == set()
+
+
+def test_a_long_group_selects_marked_tests_properties_and_modules_that_have_a_long_form(tmp_path):
+    (tmp_path / "test_sized.py").write_text("from tests.long_runs import LONG\ndef test_sized(): ...")
+    (tmp_path / "test_mixed.py").write_text(
+        "import pytest\nfrom hypothesis import given, strategies\nfrom tests.long_runs import long_run\n"
+        "@pytest.mark.parametrize('size', [1, pytest.param(2, marks=long_run)])\ndef test_variant(size): ...\n"
+        "@given(strategies.none())\ndef test_property(value): ..."
+    )
+    command = [sys.executable, "-m", "pytest", "-cpyproject.toml", "-ptests.conftest", "--collect-only", "-q", tmp_path]
+
+    output = subprocess.run([*command, *ONLY_LONG], cwd=ROOT, capture_output=True, text=True, check=True).stdout
+
+    assert set(re.findall("::(.+)", output)) == {"test_sized", "test_variant[2]", "test_property"}
+
+
+def test_the_whole_pool_leaves_out_only_the_quick_groups_that_a_longer_one_includes():
+    longer, quick = Record(900, 1000, passed_commit="abc", covers="cluster/"), Record(60, 70).after_failure(1)
+
+    assert set(run_groups("--list").stdout.split()) == POOL.keys() - set(SHORT_FORMS.values())
+    assert all(POOL[name].files() == POOL[short].files() for name, short in SHORT_FORMS.items())
+    assert quick.after_pass_of(longer) == Record(60, 70, passed_commit="abc", covers="cluster/")
 
 
 def test_every_file_with_long_tests_is_in_a_group_that_runs_them():
