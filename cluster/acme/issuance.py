@@ -71,7 +71,7 @@ class Issuance:
     async def _put_back(self) -> bool:
         """Recreate a Secret that is deleted repeatedly, and return whether that was done."""
         progress, now = self.stored.progress, unix_time()
-        if (spare := progress.spare_for_deleted_secret(now)) is None:
+        if (spare := progress.certificate_to_reuse(now)) is None:
             return False
         secret = with_certificate(self.request, None, spare.chain, spare.key, spare.server, progress.scheduled)
         issued = issued_in({"kind": "Secret", **secret})

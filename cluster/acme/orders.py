@@ -95,7 +95,7 @@ class Progress:
         unscheduled = (*self.unscheduled, now) if now < self.scheduled else self.unscheduled
         return Progress(scheduled=renews, unscheduled=unscheduled[-MAX_UNSCHEDULED:], spare=spare)
 
-    def spare_for_deleted_secret(self, now: float) -> Spare | None:
+    def certificate_to_reuse(self, now: float) -> Spare | None:
         """A deleted Secret gets one new certificate a week. More would use up what the server issues."""
         was_replaced = any(now - replaced < DUPLICATE_PERIOD for replaced in self.unscheduled)
         return self.spare if was_replaced and self.order is None else None

@@ -154,6 +154,7 @@ DEPLOYMENTS = named("deployments.apps")
 REPLICA_SETS = named("replicasets.apps")
 DAEMON_SETS = named("daemonsets.apps")
 LEASES = named("leases.coordination.k8s.io")
+NODE_LEASE_NAMESPACE = "kube-node-lease"
 CLUSTER_TRUST_BUNDLES = named("clustertrustbundles.certificates.k8s.io")
 POD_CERTIFICATE_REQUESTS = named("podcertificaterequests.certificates.k8s.io")
 DEVICE_TAINT_RULES = named("devicetaintrules.resource.k8s.io")

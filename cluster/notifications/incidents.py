@@ -114,7 +114,7 @@ def owed(incidents: Sequence[Incident], receiver: str) -> Iterator[Incident]:
             yield incident
 
 
-def after_telling(incidents: Sequence[Incident], message: Incident, receiver: str) -> list[Incident]:
+def mark_delivered(incidents: Sequence[Incident], message: Incident, receiver: str) -> list[Incident]:
     def told(incident: Incident) -> Incident:
         if message.has_ended:
             return replace(incident, told_end=(*incident.told_end, receiver))

@@ -16,7 +16,7 @@ from cluster.clock import monotonic, unix_time
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.notifications import delivery
-from cluster.notifications.incidents import Incident, advance, after_telling, owed
+from cluster.notifications.incidents import Incident, advance, mark_delivered, owed
 from cluster.notifications.problems import Findings, Severity
 from cluster.notifications.receivers import NAME, Channel, Receiver, receivers_in
 from cluster.process.supervision import restart_on_error
@@ -114,7 +114,7 @@ class Notifier:
         record, findings = await self._read(), await self._find()
         for message, name in self._unsaved:
             if message.id in {due.id for due in owed(record.incidents, name) if due.has_ended == message.has_ended}:
-                record.incidents = after_telling(record.incidents, message, name)
+                record.incidents = mark_delivered(record.incidents, message, name)
         record.incidents = advance(record.incidents, findings, [receiver.name for receiver in listeners], unix_time())
         await record.save()  # first, so that a message that is repeated after a crash has the same ID
         self._unsaved.clear()
@@ -154,7 +154,7 @@ class Notifier:
             if not await self._attempt(receiver, delivery.send(receiver, message, self._source)):
                 return False
             self._unsaved.append((message, receiver.name))
-            record.incidents = after_telling(record.incidents, message, receiver.name)
+            record.incidents = mark_delivered(record.incidents, message, receiver.name)
             await record.save()
         if is_repeated:
             if not await self._attempt(receiver, delivery.send_alerts(receiver, firing, self._source)):

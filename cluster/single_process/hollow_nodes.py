@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from cluster import settings
 from cluster.api import resources
+from cluster.api.resources import NODE_LEASE_NAMESPACE
 from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
@@ -30,7 +31,6 @@ log = logging.getLogger(__name__)
 RENEW_SECONDS = 10.0
 """The kubelet's Lease renewal interval."""
 LEASE_SECONDS = 40
-LEASES_NAMESPACE = "kube-node-lease"
 _NOT_READY = "node.kubernetes.io/not-ready"
 
 
@@ -105,9 +105,9 @@ class HollowNodes:
             "renewTime": format_micro_time(utc_now()),
         }
         try:
-            await self._client.patch(resources.LEASES, name, {"spec": spec}, namespace=LEASES_NAMESPACE)
+            await self._client.patch(resources.LEASES, name, {"spec": spec}, namespace=NODE_LEASE_NAMESPACE)
         except NotFound:
-            metadata = {"name": name, "namespace": LEASES_NAMESPACE}
+            metadata = {"name": name, "namespace": NODE_LEASE_NAMESPACE}
             lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata, "spec": spec}
             await self._client.create(resources.LEASES, lease)
 

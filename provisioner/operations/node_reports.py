@@ -3,11 +3,11 @@
 from collections.abc import Collection
 
 from cluster.api import resources
+from cluster.api.resources import NODE_LEASE_NAMESPACE
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import is_ready
 from cluster.waiting import Wait
 
-NAMESPACE = "kube-node-lease"
 LEASE_TIMEOUT = 15.0  # seconds; kubelets renew their Lease every ten
 
 
@@ -30,5 +30,5 @@ async def still_reporting(client: ApiClient, names: Collection[str], max_wait: f
 
 
 async def _renewals(client: ApiClient) -> dict[str, str]:
-    leases = (await client.list(resources.LEASES, namespace=NAMESPACE))["items"]
+    leases = (await client.list(resources.LEASES, namespace=NODE_LEASE_NAMESPACE))["items"]
     return {lease["metadata"]["name"]: str((lease.get("spec") or {}).get("renewTime")) for lease in leases}

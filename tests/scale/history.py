@@ -10,7 +10,8 @@ import json
 import time
 from dataclasses import dataclass, field
 
-from cluster.controller_manager.nodes.node_lifecycle import LEASES_NAMESPACE, readiness
+from cluster.api.resources import NODE_LEASE_NAMESPACE
+from cluster.controller_manager.nodes.node_lifecycle import readiness
 from cluster.machinery.objects import Object
 from cluster.store.backend import range_end
 from cluster.store.etcd_client import EtcdClient
@@ -41,7 +42,7 @@ class History:
             if holders[-1:] != [holder]:
                 holders.append(holder)
             self._renew(name, name, now)
-        elif obj["metadata"]["namespace"] == LEASES_NAMESPACE:
+        elif obj["metadata"]["namespace"] == NODE_LEASE_NAMESPACE:
             self._renew("nodes", name, now)
 
     def _renew(self, group: str, name: str, now: float) -> None:

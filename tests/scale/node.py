@@ -14,6 +14,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 
 from cluster.api import resources
+from cluster.api.resources import NODE_LEASE_NAMESPACE
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
@@ -27,7 +28,7 @@ from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_micro_time
 from cluster.single_process.hollow import node_objects
 from cluster.single_process.hollow.pod_status import simulate
-from cluster.single_process.hollow_nodes import LEASE_SECONDS, LEASES_NAMESPACE, RENEW_SECONDS
+from cluster.single_process.hollow_nodes import LEASE_SECONDS, RENEW_SECONDS
 from tests.scale.control_plane import POD_CIDR
 
 log = logging.getLogger(__name__)
@@ -93,10 +94,10 @@ class SimulatedNode:
         spec = {"holderIdentity": self._name, "leaseDurationSeconds": LEASE_SECONDS, "renewTime": now}
         lease, self._lease = self._lease, None
         try:
-            lease = lease or await self._client.get(resources.LEASES, self._name, namespace=LEASES_NAMESPACE)
+            lease = lease or await self._client.get(resources.LEASES, self._name, namespace=NODE_LEASE_NAMESPACE)
         except NotFound:
             owner = {"apiVersion": "v1", "kind": "Node", "name": self._name, "uid": self._node["metadata"]["uid"]}
-            metadata = {"name": self._name, "namespace": LEASES_NAMESPACE, "ownerReferences": [owner]}
+            metadata = {"name": self._name, "namespace": NODE_LEASE_NAMESPACE, "ownerReferences": [owner]}
             lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata, "spec": spec}
             self._lease = await self._client.create(resources.LEASES, lease)
         else:

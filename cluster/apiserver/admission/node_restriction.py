@@ -8,10 +8,10 @@ Source: kubernetes, plugin/pkg/admission/noderestriction.
 
 from cluster.api import resources
 from cluster.api.pod_references import forbidden_reference
-from cluster.api.resources import Resource
+from cluster.api.resources import NODE_LEASE_NAMESPACE, Resource
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.admission.token_audiences import check_audience
-from cluster.apiserver.authorization.node import NODE_LEASE_NAMESPACE, node_name_of
+from cluster.apiserver.authorization.node import node_name_of
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, Attributes, metadata_of, refuse
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object

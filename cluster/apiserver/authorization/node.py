@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable
 
 from cluster.api import resources
 from cluster.api.pod_references import references_of
+from cluster.api.resources import NODE_LEASE_NAMESPACE
 from cluster.api.versions import Gate, enabled
 from cluster.apiserver.authorization.ingress import IngressAuthorizer
 from cluster.apiserver.authorization.rbac import PolicyRule
@@ -21,7 +22,6 @@ from cluster.machinery.objects import Object
 
 NODE_USER_PREFIX = "system:node:"
 NODE_GROUP = "system:nodes"
-NODE_LEASE_NAMESPACE = "kube-node-lease"
 
 PERSISTENT_VOLUME_CLAIMS = resources.named("persistentvolumeclaims")
 PERSISTENT_VOLUMES = resources.named("persistentvolumes")

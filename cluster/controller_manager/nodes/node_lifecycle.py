@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Mapping, Sequence
 from dataclasses import dataclass
 
 from cluster.api import resources
+from cluster.api.resources import NODE_LEASE_NAMESPACE
 from cluster.api.versions import Gate, enabled
 from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import Context
@@ -29,7 +30,6 @@ log = logging.getLogger(__name__)
 
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"
-LEASES_NAMESPACE = "kube-node-lease"
 WATCHED = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 EXCLUDED = "node.kubernetes.io/exclude-disruption"
 """Label that excludes a Node from zone health calculations."""
@@ -248,7 +248,7 @@ class NodeLifecycleController:
     async def _has_unseen_renewal(self, name: str, health: NodeHealth) -> bool:
         """Read the Lease from the API server, because the cache may be stale. Raises ApiError."""
         try:
-            lease = await self._client.get(resources.LEASES, name, namespace=LEASES_NAMESPACE)
+            lease = await self._client.get(resources.LEASES, name, namespace=NODE_LEASE_NAMESPACE)
         except NotFound:
             return False
         known = ("", health.renewed, health.confirmed)
@@ -257,7 +257,7 @@ class NodeLifecycleController:
 
     def _observe_heartbeat(self, node: Object, now: float) -> NodeHealth:
         name = node["metadata"]["name"]
-        lease = self._leases.get(Key(LEASES_NAMESPACE, name)) or {}
+        lease = self._leases.get(Key(NODE_LEASE_NAMESPACE, name)) or {}
         renewed = str((lease.get("spec") or {}).get("renewTime") or "")
         ready = condition(node, "Ready") or {}
         heartbeat = str(ready.get("lastHeartbeatTime") or "") if ready.get("status") != "Unknown" else ""

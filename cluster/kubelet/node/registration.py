@@ -10,6 +10,7 @@ import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from cluster.api import resources
+from cluster.api.resources import NODE_LEASE_NAMESPACE
 from cluster.api.storage import volume_problems
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
@@ -35,7 +36,6 @@ from cluster.net.node_addresses import PROVIDED_IPS, internal_ips
 
 log = logging.getLogger(__name__)
 
-LEASE_NAMESPACE = "kube-node-lease"
 EAGER_SECONDS = 0.5
 """Status check interval while the node is not Ready."""
 SHUTDOWN_REPORT_SECONDS = 5.0
@@ -258,12 +258,12 @@ class NodeRegistration:
         spec = {"holderIdentity": name, "leaseDurationSeconds": self._settings.lease_seconds, "renewTime": now}
         if lease is None:
             try:
-                lease = await client.get(resources.LEASES, name, namespace=LEASE_NAMESPACE)
+                lease = await client.get(resources.LEASES, name, namespace=NODE_LEASE_NAMESPACE)
             except NotFound:
                 fresh: Object = {
                     "apiVersion": "coordination.k8s.io/v1",
                     "kind": "Lease",
-                    "metadata": {"name": name, "namespace": LEASE_NAMESPACE, **self._owner()},
+                    "metadata": {"name": name, "namespace": NODE_LEASE_NAMESPACE, **self._owner()},
                     "spec": spec,
                 }
                 return await client.create(resources.LEASES, fresh)

@@ -35,8 +35,8 @@ def with_risks(state: DataState, situation: Situation) -> DataState:
         holds = [_why_nowhere(state, situation)]
     else:
         listed = places(state, situation, situation.standbys(state))
-        holds = [*_of_source(state, situation, listed), *_of_backups(state, situation)]
-        holds += (*_of_places(state, situation, listed, holds), *failed_drills(state, in_all=True))
+        holds = [*_source_risks(state, situation, listed), *_backup_risks(state, situation)]
+        holds += (*_place_risks(state, situation, listed, holds), *failed_drills(state, in_all=True))
     message = state.message if state.cluster else _why_nowhere(state, situation).message[:_MAX_MESSAGE]
     shown = tuple(replace(place, obstacle=place.obstacle and _cut(place.obstacle)) for place in listed[:_MAX_PLACES])
     warnings = [warning for warning in warnings if warning not in holds]
@@ -75,7 +75,7 @@ def _why_nowhere(state: DataState, situation: Situation) -> Hold:
     return Hold(Reason.REPOSITORY_NOT_READ, why)
 
 
-def _of_source(state: DataState, situation: Situation, listed: Sequence[Place]) -> Iterator[Hold]:
+def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place]) -> Iterator[Hold]:
     cluster, restore = state.cluster, situation.command("restore")
     if state.moving:
         yield Hold(Reason.MOVE_UNFINISHED, state.message)
@@ -129,7 +129,7 @@ def _failing_backups(situation: Situation) -> Iterator[Hold]:
             yield Hold(reason, condition.get("message") or reason)
 
 
-def _of_backups(state: DataState, situation: Situation) -> Iterator[Hold]:
+def _backup_risks(state: DataState, situation: Situation) -> Iterator[Hold]:
     spec, key = situation.schedule["spec"], situation.key
     if spec["repository"]["url"].startswith("claim:"):
         yield Hold(Reason.LOCAL_REPOSITORY, "no other cluster can read a repository in a claim; use S3")
@@ -156,7 +156,7 @@ def _of_backups(state: DataState, situation: Situation) -> Iterator[Hold]:
         yield Hold(Reason.CLAIMS_NOT_BACKED_UP, f"the last backup lacks these claims: {', '.join(sorted(missing))}")
 
 
-def _of_places(
+def _place_risks(
     state: DataState, situation: Situation, listed: Sequence[Place], known: Sequence[Hold]
 ) -> Iterator[Hold]:
     if not set(situation.candidates) - {state.cluster}:

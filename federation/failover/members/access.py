@@ -64,7 +64,9 @@ class Members:
 
     def site_reader(self, name: str, *, cached: bool = False) -> SiteReader:
         """All applications share it, because it reads all Pods."""
-        return self._site_readers.setdefault((name, cached), SiteReader(30 if cached else 1))
+        if (name, cached) not in self._site_readers:
+            self._site_readers[name, cached] = SiteReader(30 if cached else 1)
+        return self._site_readers[name, cached]
 
     async def close_unused(self) -> None:
         for name, cached in [entry for entry in self._site_readers if self._clusters.get(Key("", entry[0])) is None]:

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 
-from cluster.api.resources import LEASES
+from cluster.api.resources import LEASES, NODE_LEASE_NAMESPACE
 from cluster.backups.selection import list_all
 from cluster.backups.waiting import for_each
 from cluster.clock import monotonic, utc_now
@@ -17,7 +17,6 @@ from federation.failover.upkeep.job import TICK
 
 log = logging.getLogger(__name__)
 
-_NAMESPACE = "kube-node-lease"
 _READ_SECONDS = 1.5
 
 
@@ -56,7 +55,7 @@ class HeartbeatWatch:
     async def _read(self, cluster: str) -> None:
         try:
             async with asyncio.timeout(_READ_SECONDS):
-                leases = await list_all(self._members.client(cluster), LEASES, _NAMESPACE)
+                leases = await list_all(self._members.client(cluster), LEASES, NODE_LEASE_NAMESPACE)
         except FAILURES as error:
             log.debug("cannot read the Leases of the nodes of %s: %s", cluster, describe_failure(error))
         else:

@@ -9,7 +9,16 @@ import msgspec
 
 from cluster.api.node_pools import autoscaler_status
 from cluster.api.quota import is_terminal
-from cluster.api.resources import CONFIG_MAPS, LEASES, NAMESPACES, NODES, PODS, REPLICA_SETS, by_kind
+from cluster.api.resources import (
+    CONFIG_MAPS,
+    LEASES,
+    NAMESPACES,
+    NODE_LEASE_NAMESPACE,
+    NODES,
+    PODS,
+    REPLICA_SETS,
+    by_kind,
+)
 from cluster.api.storage.annotations import BIND_COMPLETED, PROVISIONED_BY, SELECTED_NODE
 from cluster.api.storage.classes import LOCAL_PROVISIONER, LOCAL_SUBVOLUME
 from cluster.api.storage.local_volumes import HOSTNAME
@@ -18,7 +27,6 @@ from cluster.backups.kinds import CLAIMS
 from cluster.backups.workloads import mounted_claims
 from cluster.clock import unix_time
 from cluster.controller_manager.context import ManagerSettings
-from cluster.controller_manager.nodes.node_lifecycle import LEASES_NAMESPACE
 from cluster.machinery.objects import Key, Object, annotations_of, key_of, name_of
 from cluster.scheduler.cycle import Unschedulable
 from tests.fakes.fake_member import FakeMember
@@ -50,7 +58,7 @@ class Nodes(StoreUser):
         self._booting, self._is_behind = 0, True
         self._silence, self._seconds = Counter[str](), 0
         self._store.listeners.append(self._changed)
-        self.create(NAMESPACES, {"name": LEASES_NAMESPACE})
+        self.create(NAMESPACES, {"name": NODE_LEASE_NAMESPACE})
 
     def _changed(self, change: Change) -> None:
         self._is_behind |= change.place[1] in _WATCHED or (change.place[1], change.type) == ("leases", "DELETED")
@@ -100,7 +108,7 @@ class Nodes(StoreUser):
             if name not in self._storage.silent_nodes:
                 if len(names) > 1 and (name in self._silence or self._seconds % 10 == 0):
                     spec = {"leaseDurationSeconds": 40, "renewTime": stamp().replace("Z", ".000000Z")}
-                    self.create(LEASES, {"name": name, "namespace": LEASES_NAMESPACE}, spec=spec)
+                    self.create(LEASES, {"name": name, "namespace": NODE_LEASE_NAMESPACE}, spec=spec)
                 if self._silence.pop(name, 0) >= GRACE_SECONDS:
                     self._set_ready(name, "True", "KubeletReady", "kubelet is posting ready status")
                     self.taint(name, UNREACHABLE)

@@ -7,7 +7,7 @@ import random
 import msgspec
 import pytest
 
-from cluster.notifications.incidents import MAX_INCIDENTS, RETRY_SECONDS, advance, after_telling, owed
+from cluster.notifications.incidents import MAX_INCIDENTS, RETRY_SECONDS, advance, mark_delivered, owed
 from cluster.notifications.problems import Findings, Problem, Severity, exit_code
 from cluster.notifications.receivers import receivers_in
 from federation.problems.find import Observed, find_problems
@@ -25,7 +25,7 @@ def messages_of(passes, is_up=lambda: True):
             if not is_up():
                 break
             sent.append((number, message.has_ended, message.id))
-            incidents = after_telling(incidents, message, "hook")
+            incidents = mark_delivered(incidents, message, "hook")
     return sent
 
 
