@@ -81,7 +81,8 @@ TABLE: Mapping[Type, Mapping[Stage, Row]] = {
 
 def advanced(kind: Type, status: Status, outcome: Outcome, now: str) -> Status:
     """Return the status after a step. An operation that has ended orders nothing."""
-    following = TABLE[kind][status.stage or Stage.PLANNING][outcome.event]
+    stage = Stage.PLANNING if outcome.event is Event.RESUMED else status.stage or Stage.PLANNING
+    following = TABLE[kind][stage][outcome.event]
     failure = status.failure or (outcome.message if outcome.event in (Event.FAILED, Event.CANCEL) else "")
     status = replace(status, message=outcome.message, failure=failure, attempts=0, holds=())
     if isinstance(following, Result):

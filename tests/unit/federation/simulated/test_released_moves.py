@@ -135,7 +135,7 @@ EVERY_HOW = ("federated", "namespace", "with standby")
         ),
     ],
 )
-async def test_an_unfinished_move_is_finished_or_rolled_back(released, sites, how, finished, undone):
+async def test_an_unfinished_move_is_finished_or_rolled_back(released, sites, how, finished, undone, caplog):
     what = await install(sites, how)
     for point in (*undone, *finished):
         route = sites.writer, OTHER[sites.writer]
@@ -149,3 +149,4 @@ async def test_an_unfinished_move_is_finished_or_rolled_back(released, sites, ho
 
         await sites.check_runs_in(route[point not in undone])
         await check_nothing_is_left(sites)
+    assert [record.message for record in caplog.records if record.exc_info and "operations" in record.name] == []
