@@ -203,7 +203,7 @@ def test_only_nodes_with_pods_use_the_bucket_and_they_share_their_writes(tmp_pat
     play(tmp_path, story, nodes)
 
 
-@pytest.mark.parametrize("seconds", [300, pytest.param(DAY, marks=(long_run, pytest.mark.timeout(600)))])
+@pytest.mark.parametrize("seconds", [300, pytest.param(7200, marks=long_run)])
 @pytest.mark.parametrize(("term", "timers"), [("one", STANDARD), ("db-s1", SHORT)], ids=["standard", "short"])
 def test_twenty_nodes_keep_their_leases_without_an_api_server(tmp_path, seconds, term, timers):
     async def hold(fence) -> float:

@@ -15,7 +15,7 @@ from federation.failover.fencing import guard
 from federation.failover.members.access import PRIORITY_CLASSES
 from federation.failover.records.requests import RESTORE_IN
 from tests.fakes.member.controllers import STATEFUL_SETS
-from tests.federations.simulated.data_history import POLICY, DataHistory, application, running_application
+from tests.federations.simulated.data_history import POLICY, SCHEDULE, DataHistory, application, running_application
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.staged_application import put
 from tests.long_runs import long_run
@@ -209,7 +209,8 @@ async def test_announced_maintenance_delays_a_failover_until_it_expires(tmp_path
 
 
 def quick_application(home, **settings):
-    manifests = application(fencing=True, warm=True, is_quick=True)
+    """Backups are rare, because a failover would restore one that is newer than the copy."""
+    manifests = application(fencing=True, warm=True, is_quick=True, spec=SCHEDULE | {"schedule": "@every 15m"})
     return running_application(home, warm=True, has_probes=True, manifests=manifests, **settings)
 
 
