@@ -1,11 +1,13 @@
 """The first step of a Move. It trusts only the spec, and makes the plan itself."""
 
+from collections.abc import Collection
 from pathlib import PurePath
 
 from msgspec.structs import replace
 
 from cluster.backups.stopping import WORKLOADS
 from cluster.machinery.objects import key_of
+from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.failover.moves import journal
 from federation.failover.moves.plan import plan_move
@@ -14,12 +16,13 @@ from federation.failover.moves.record import MoveRecord
 from federation.failover.moves.staging import Staging
 from federation.failover.moves.state import MoveState
 from federation.failover.operations.table import DONE, Event, Outcome
-from federation.failover.records.operation import Stage
+from federation.failover.records.operation import Stage, Type
 from federation.migration.pinned_policies import title_of
 from federation.migration.progress import read_placement
 from federation.migration.promote import Refused
 from federation.placement.policies import propagation_policy_of
 
+_HAND_OVER_SECONDS = 30.0
 _UNDONE_BY = {Stage.STARTING: Stage.RETURNING, Stage.RETURNING: Stage.RETURNING}
 
 
@@ -38,6 +41,7 @@ async def plan(state: MoveState) -> Outcome:
             require_undoable(stage, request.target)
             stage = _UNDONE_BY.get(stage, Stage.UNDOING)
         if not earlier.has_ended:
+            await _wait_for_hand_over(state, earlier.templates.schedules)
             await context.hold(earlier.templates.schedules, checks_origins=False)
         record = replace(earlier, request=request)
         await context.save(move=record.encode(), stage=stage, source=request.source, target=request.target)
@@ -54,6 +58,18 @@ async def plan(state: MoveState) -> Outcome:
     if state.settings.repository:
         await Staging(state).repository()
     return DONE
+
+
+async def _wait_for_hand_over(state: MoveState, schedules: Collection[str]) -> None:
+    """The earlier release's switch became a Declare, which ends soon after the application is ready."""
+
+    def is_handing_over(schedule: str) -> bool:
+        data = state.context.data(schedule)
+        return data is not None and data.operation is not None and data.operation.type == Type.DECLARE
+
+    wait = Wait(_HAND_OVER_SECONDS)
+    while any(map(is_handing_over, schedules)) and await wait.pause():
+        pass
 
 
 async def _require_own_policies(state: MoveState, record: MoveRecord) -> None:
