@@ -153,7 +153,8 @@ class Storage:
             mounts = [
                 mount for mount in pod["spec"]["containers"][0].get("volumeMounts", ()) if mount["name"] in folders
             ]
-            self._mounts[uid] = {SCRATCH: scratch, **{mount["mountPath"]: folders[mount["name"]] for mount in mounts}}
+            self._mounts[uid] = dict.fromkeys((SCRATCH, "/scratch"), scratch)  # the second is that of 0.3.0
+            self._mounts[uid] |= {mount["mountPath"]: folders[mount["name"]] for mount in mounts}
         return self._mounts[uid]
 
 

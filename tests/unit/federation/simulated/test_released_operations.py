@@ -23,7 +23,7 @@ from tests.released.manager import ReleasedManager, importable
 STAGES = {
     "Restore": ("Planning", "Waiting", "Stopping", "BackingUp", "Restoring", "Switching"),
     "Failover": ("Planning", "Waiting", "Restoring", "Switching"),
-    "Declare": ("Stopping", "Switching"),
+    "Declare": ("Waiting", "Switching"),
     "Move": ("Planning", "Clearing", "Preparing", "Copying", "Stopping", "Starting", "Finishing"),
     "Rollback": ("Returning", "Undoing"),
 }
@@ -59,9 +59,10 @@ def run(home, manager, policy, live):
         virtual_time.run(history(), START)
 
 
-async def begin(application, kind):
+async def begin(application, kind, policy):
     if kind == "Failover":
-        await application.east.change(power=False)
+        # Without fencing, a site whose power returns starts its stale Pods.
+        await (application.history.lose_power() if POLICIES[policy] else application.history.cut_off())
     elif kind in ("Restore", "Declare"):
         spec = {
             "type": kind,
@@ -109,7 +110,7 @@ def test_an_unfinished_operation_ends_and_the_application_is_protected_again(tmp
 
     async def live(application):
         async with contextlib.AsyncExitStack() as commands:
-            await commands.enter_async_context(background(begin(application, kind)))
+            await commands.enter_async_context(background(begin(application, kind, policy)))
             if kind == "Rollback":
                 await commands.enter_async_context(background(roll_back_when_starting(application)))
             await asyncio.wait_for(manager.hangs.wait(), 300)
