@@ -8,6 +8,7 @@ from cluster.api.resources import NAMESPACES, SECRETS
 from cluster.backups.drills.isolation import namespace_name
 from cluster.backups.kinds import DRILLS, SCHEDULES
 from cluster.clock import utc_now
+from cluster.machinery.objects import copy_object
 from federation.api.resources import OVERRIDE_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
 from federation.problems.find import Observed, find_problems
 from tests.fakes.member.controllers import STATEFUL_SETS
@@ -148,7 +149,7 @@ async def test_standbys_drill_and_their_results_measure_the_objectives(app, befo
     assert not app.east.member.objects(DRILLS)
 
     token = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "token", "namespace": NAMESPACE}}
-    app.east.member.put(SECRETS, token)
+    app.east.member.put(SECRETS, copy_object(token))
     volumes = [{"name": "token", "secret": {"secretName": "token"}}]
     await app.tenant.patch(
         STATEFUL_SETS, NAME, {"spec": {"template": {"spec": {"volumes": volumes}}}}, namespace=NAMESPACE
@@ -158,7 +159,7 @@ async def test_standbys_drill_and_their_results_measure_the_objectives(app, befo
     assert (status["state"], "needs Secret token" in status["drills"][0]["error"]) == ("AtRisk", True)
     assert {("DrillFailed", "west"), ("DrillFailed", "north")} <= await problems(app)
 
-    app.west.member.put(SECRETS, token)
+    app.west.member.put(SECRETS, copy_object(token))
     await app.east.change(power=False)
     await app.runs_in(app.west, before)
     await app.until(lambda _: not app.west.member.objects(DRILLS))
