@@ -305,7 +305,10 @@ async def open_repository(
         if repository.claim:
             raise
         namespace = "kube-system"
-    async with open_session(client, namespace, f"hanse-backup-{secrets.token_hex(3)}") as session:
+    async with (
+        open_session(client, namespace, f"hanse-backup-{secrets.token_hex(3)}") as session,
+        session.watching_nodes(),
+    ):
         yield (await Volumes.mount(session, [], repository, image, writable=for_restore)).restic
 
 

@@ -7,7 +7,7 @@ from cluster.api.resources import EVENTS, NAMESPACES, PODS, SECRETS
 from cluster.api.storage.claims import volume_mode
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.copy_pods import CopyPod, Substitutes, egress_policy
-from cluster.backups.dead_nodes import require_live_nodes
+from cluster.backups.dead_nodes import node_of, pods_on_dead_nodes, require_live_nodes
 from cluster.backups.distribution import is_upstream
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import is_lost
@@ -150,9 +150,13 @@ async def _create(session: Session, plan: CopyPod, repository: Repository) -> Re
 
 async def _wait_until_running(client: ApiClient, pod: Key, seconds: float, read_claims: Sequence[str]) -> None:
     async def obstacle() -> str:
-        status = (await client.get(PODS, pod.name, namespace=pod.namespace)).get("status") or {}
-        if status.get("phase") == "Running":
+        current = await client.get(PODS, pod.name, namespace=pod.namespace)
+        if (status := current.get("status") or {}).get("phase") == "Running":
             return ""
+        if await pods_on_dead_nodes(client, [current]):
+            raise BackupError(
+                f"Pod {pod.name}, which copies the files, is on node {node_of(current)}, which is not ready"
+            )
         for name in read_claims:
             if is_lost(await client.get(CLAIMS, name, namespace=pod.namespace)):
                 raise BackupError(f"claim {name} has lost its files")

@@ -303,7 +303,11 @@ class ScheduleRun(Run):
         try:
             repository = (await self._repository()).of(self._namespace)
             # With this Lease, the next backup removes the lock of a killed prune.
-            async with self._shares.backup(self._namespace), open_session(self._client, self._namespace) as session:
+            async with (
+                self._shares.backup(self._namespace),
+                open_session(self._client, self._namespace) as session,
+                session.watching_nodes(),
+            ):
                 restic = (await Volumes.mount(session, [], repository, self._spec.get("image", ""))).restic
                 await check(restic)
                 if self._spec.get("retention") and _has_passed(_DAY, pruned):

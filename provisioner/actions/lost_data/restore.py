@@ -2,17 +2,18 @@
 
 import asyncio
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
-from cluster.api.resources import Resource
+from cluster.api.resources import NODES, Resource
 from cluster.backups.errors import Reason
 from cluster.backups.kinds import RESTORES, SCHEDULES
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, is_ready, key_of
 from cluster.machinery.status_errors import ApiError, BadRequest, NotFound
+from cluster.waiting import Wait
 from cluster.wording import printable
 from inventory.model import Role
 from provisioner.actions.admin_client import admin_client
@@ -26,6 +27,7 @@ from provisioner.run import Run
 VERB = "backup restore-lost"
 FAILURE_TIMEOUT = 180.0
 """Seconds for which a restore may keep failing. The nodes of a rebuilt cluster have only just started."""
+NOTICE_TIMEOUT = 90.0  # seconds; a cluster needs 50 by default
 POLL_INTERVAL = 1.0  # seconds
 
 
@@ -73,6 +75,7 @@ async def restore_lost_claims(run: Run, dead: Sequence[str] = (), lost_disks: Se
             if losses.claims or losses.contents or running:
                 with run.progress.phase("Restore the lost claims"):
                     await mark_losses(run, client, losses)
+                    await _wait_until_not_ready(client, losses.dead_nodes)
                     for node in sorted(losses.dead_nodes):
                         await force_delete_pods(client, node)
                     await _restore(run, client, [claim for claim, _ in losses.claims], running, outcome)
@@ -81,6 +84,15 @@ async def restore_lost_claims(run: Run, dead: Sequence[str] = (), lost_disks: Se
             "cannot restore the lost claims", why=str(error), next_step=f"Run `{run.home.command(VERB)}`."
         ) from error
     return outcome
+
+
+async def _wait_until_not_ready(client: ApiClient, dead: Collection[str]) -> None:
+    """Until the cluster has noticed that a node is dead, the scheduler may put a restored claim on it."""
+    wait = Wait(NOTICE_TIMEOUT)
+    while ready := [name for name in sorted(dead) if is_ready(await get_or_none(client, NODES, name) or {})]:
+        current_phase().waiting_for = f"node {ready[0]} to become NotReady"
+        if not await wait.pause():
+            return
 
 
 async def list_if_served(client: ApiClient, resource: Resource, selector: str = "") -> list[Object]:

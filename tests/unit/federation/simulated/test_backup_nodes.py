@@ -91,6 +91,17 @@ async def test_nothing_waits_for_a_dead_node(tmp_path, monkeypatch):
         assert east.node_of(status["setAside"][0]) == dead != east.node_of()
 
 
+async def test_a_restore_does_not_wait_for_a_pod_on_a_node_that_had_just_died(tmp_path):
+    async with backup_sites(tmp_path, "east", "west") as (_, east, west):
+        await east.start_database()
+        await east.schedule(schedule="@yearly")
+        await west.change_node("west", power=False)
+
+        assert "node west, which" in (await west.restore())["message"]
+        west.nodes.add_node("west-2")
+        assert (await west.restore())["phase"] == "Completed"
+
+
 async def test_a_backup_has_the_claims_that_an_operator_has_created_for_a_selected_object(tmp_path):
     async with backup_sites(tmp_path, "east") as (_, east):
         offer_class(east)
