@@ -46,20 +46,22 @@ def _named(folder: str, names: str) -> tuple[str, ...]:
 _SLOW_INTEGRATION = {
     "federation": _integration(
         *_named("federation/", "chaos charts dashboard federate_command members registration_guide runbooks tunnels"),
-        "federation/test_lost_together.py",
+        *_named("federation/", "lost_together recovery route53 tunnel_servers zone_leaders"),
     ),
     "provisioner": _integration(
-        *_named("", "aws_commands clouds hetzner libvirt killed_commands packages shared_state")
+        *_named("", "aws_commands clouds hetzner libvirt killed_commands packages shared_state"),
+        "test_cloud_load_balancers.py",
     ),
     "node": _integration(
         *_named("compare/", "containers dns node services storage"),
-        *_named("kubelet/", "environment refusals termination"),
+        *_named("kubelet/", "environment refusals termination web_page"),
         *_named("network/", "pods services virtual_address"),
         "conformance/test_projections.py",
     ),
     "apiserver": _integration(
-        *("apiserver/test_etcd_faults.py", "badinput/test_bodies.py", "etcd/test_client.py"),
-        *_named("", "single_process page_tasks web_page"),
+        *_named("apiserver/", "etcd_faults history upstream_answers workers"),
+        *("badinput/test_bodies.py", "clients/test_kopf_operator.py", "etcd/test_client.py"),
+        *_named("", "single_process page_tasks pods_with_claims web_page"),
     ),
 }
 """The integration tests that are too slow for `make test`."""
@@ -101,12 +103,24 @@ _SIMULATED_DATA = {
 }
 """Unit tests with many long variants."""
 _SLOW_UNIT = ("unit/provisioner/test_operator_histories.py",)
+_HISTORIES = (
+    *_named("unit/provisioner/", "kubernetes_upgrade federation_host_histories offsite_histories"),
+    *_named("unit/federation/", "placement_histories rollout_stories"),
+    "unit/controller_manager/test_interruptions.py",
+    *_named("unit/federation/simulated/", "platform_histories migration every_kind released_moves rollouts"),
+    *_named("unit/federation/simulated/", "notifications service_gateways"),
+)
+"""The unit tests that are too slow for `make test`."""
 _LONG_INTEGRATION = ("integration/test_strict_buckets.py", "integration/federation/test_stolen_host.py")
 _SHARES, _STREAMS = _named("unit/federation/simulated/", "fair_shares streams")
 
 FIXED = {
-    "unit": Group(("unit", "docs"), options=("--timeout=60", "-n2", *_BY_FILE), excluded=(*_SIMULATIONS, *_SLOW_UNIT)),
-    "simulations": Group(_SIMULATIONS, options=("--timeout=60", "-n2", *_BY_FILE), excluded=_SLOW_SIMULATIONS),
+    "unit": Group(
+        ("unit", "docs"), options=("--timeout=60", "-n2", *_BY_FILE), excluded=(*_SIMULATIONS, *_SLOW_UNIT, *_HISTORIES)
+    ),
+    "simulations": Group(
+        _SIMULATIONS, options=("--timeout=60", "-n2", *_BY_FILE), excluded=(*_SLOW_SIMULATIONS, *_HISTORIES)
+    ),
     "integration": Group(
         ("integration",),
         options=("--timeout=180", "-n4", *_BY_FILE),  # they mostly wait
@@ -119,7 +133,7 @@ FIXED = {
 QUICK = {
     f"{QUICK_PREFIX}{name}": replace(group, environment={})
     for name, group in (_SLOW_INTEGRATION | _ON_HOSTS | {"clouds": _CLOUDS}).items()
-}
+} | {f"{QUICK_PREFIX}histories": Group(_HISTORIES, ("--timeout=60", "-n2", *_BY_FILE))}
 
 SHORT_FORMS = {name: f"{QUICK_PREFIX}{name}" for name in (*_ON_HOSTS, "clouds")}
 """The groups that also run all tests of a quick group, because the tests share a cluster and depend on each other."""
