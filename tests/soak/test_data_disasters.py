@@ -79,7 +79,7 @@ SAFEGUARDS = {
     ),
     "federation.failover.deletions.restoring.rebind": (
         mock.AsyncMock(return_value=Rebound(is_bound=True)),
-        "lacks",
+        "data-db-0 has lost",
         Shape(schedule=DAILY),
         ["undo_deletion namespace 20", "lose_site"],
     ),
@@ -105,6 +105,11 @@ def test_a_history_holds_all_properties(number):
 def test_an_application_survives_an_emptied_bucket(shape, script):
     collect_garbage_rarely()
     run_disaster(0, script, shape)
+
+
+def test_a_replica_can_take_over_after_its_policy_was_deleted_and_restored():
+    collect_garbage_rarely()
+    run_disaster(0, ["undo_deletion policy 20", "wait 70", "lose_site"], Shape(is_replicated=True))
 
 
 @pytest.mark.parametrize("safeguard", SAFEGUARDS)

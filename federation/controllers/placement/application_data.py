@@ -299,8 +299,10 @@ class ApplicationData:
                 return None
             is_released = rebalance_request(info.template) not in ("", before.rebalanced)
             is_deletion_kept = self.deleted_claims(Key(info.ref.namespace, before.follows.schedule))
+            # An orphaned replica would keep its claims in use after the policy has been restored.
+            replicas = before.follows.replicas if is_deletion_kept else None
             return (
-                msgspec.structs.replace(before.follows, claims=(), replicas=None)
+                msgspec.structs.replace(before.follows, claims=(), replicas=replicas)
                 if (before.follows.has_moved or is_deletion_kept) and not is_released
                 else None
             )
