@@ -55,14 +55,18 @@ class Deletions(Faults):
         manifests = [manifest for manifest in self._history.manifests if manifest[0].namespaced]
         protection = (PROPAGATION_POLICIES, SECRETS, SCHEDULES)
         workloads = [each for each in manifests if each[0] not in protection and "metadata" in each[1]]
+        policies = (await self._stack.tenant.list(PROPAGATION_POLICIES, namespace=NAMESPACE))["items"]
         chosen = {
             "application": manifests,
             "workloads": workloads,
             "claim": [each for each in manifests if each[0] == CLAIMS] or workloads[:1],
-            "policy": [each for each in manifests if each[0] == PROPAGATION_POLICIES],
+            "policy": [(PROPAGATION_POLICIES, policy) for policy in policies],
         }[what]
         for kind, manifest in self._chance.sample(chosen, len(chosen)):
             with contextlib.suppress(NotFound):
                 name = name_of(manifest) if "metadata" in manifest else NAME
-                await self._stack.tenant.delete(kind, name, namespace=NAMESPACE)
+                # The tenant may not delete the policy of `federate protect`, which acts on all kinds.
+                await (self._stack.api if what == "policy" else self._stack.tenant).delete(
+                    kind, name, namespace=NAMESPACE
+                )
             await asyncio.sleep(self._chance.choice((0, 0, 0.3, 2)))
