@@ -8,10 +8,14 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from cluster.backups.errors import BackupError
+from cluster.clock import monotonic
+from cluster.machinery.status_errors import ServiceUnavailable, Timeout, TooManyRequests
 from cluster.wording import pluralize
 
 T = TypeVar("T")
 Report = Callable[[str], Awaitable[None]]
+_OUTAGE_SECONDS = 60.0
+"""How long an API server may be unavailable, as during a restart, before that ends a copy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,10 +82,16 @@ class Copier(ABC):
 
 async def watched(copy: Awaitable[T], why_end: Callable[[], Awaitable[str]]) -> T:
     """A copy has no timeout. Ask every second for a reason to end it, and raise BackupError with that."""
-    task = asyncio.ensure_future(copy)
+    task, answered = asyncio.ensure_future(copy), monotonic()
     try:
         while not (await asyncio.wait([task], timeout=1))[0]:
-            if why := await why_end():
+            try:
+                why, answered = await why_end(), monotonic()
+            except (ServiceUnavailable, Timeout, TooManyRequests):
+                if monotonic() - answered < _OUTAGE_SECONDS:
+                    continue
+                raise
+            if why:
                 raise BackupError(why)
         return task.result()
     finally:
