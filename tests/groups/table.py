@@ -104,9 +104,9 @@ _SIMULATED_DATA = {
 """Unit tests with many long variants."""
 _SLOW_UNIT = ("unit/provisioner/test_operator_histories.py",)
 _HISTORIES = (
-    *_named("unit/provisioner/", "kubernetes_upgrade federation_host_histories offsite_histories"),
-    *_named("unit/federation/", "placement_histories rollout_stories"),
-    "unit/controller_manager/test_interruptions.py",
+    *_named("unit/provisioner/", "kubernetes_upgrade federation_host_histories offsite_histories node_autoscaler"),
+    *_named("unit/federation/", "placement_histories rollout_stories rollout_guarantees rollout_histories"),
+    *("unit/controller_manager/test_interruptions.py", "unit/node_autoscaler/test_seeded_autoscaling.py"),
     *_named("unit/federation/simulated/", "platform_histories migration every_kind released_moves rollouts"),
     *_named("unit/federation/simulated/", "notifications service_gateways"),
 )

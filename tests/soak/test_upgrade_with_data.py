@@ -77,7 +77,7 @@ def containers(guestbook: Guestbook) -> set[str]:
 
 
 def marker_births(guestbook: Guestbook) -> set[str]:
-    """Return when the standby created the file `marker` of each copy. A copy that begins again creates it anew."""
+    """Return when the standby created the file `marker` of each copy. A copy that begins again creates a new file."""
     return set(guestbook.west.shell("find /var/lib/hanse/volumes -name marker -exec stat -c %W {} + || true").split())
 
 
