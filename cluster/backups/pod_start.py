@@ -7,7 +7,7 @@ from cluster.api.resources import EVENTS, NAMESPACES, PODS, SECRETS
 from cluster.api.storage.claims import volume_mode
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.copy_pods import CopyPod, Substitutes, egress_policy
-from cluster.backups.dead_nodes import node_of, pods_on_dead_nodes, require_live_nodes
+from cluster.backups.dead_nodes import require_live_nodes
 from cluster.backups.distribution import is_upstream
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import is_lost
@@ -73,11 +73,12 @@ async def start_pods(
             is_bound=all(claims[name]["spec"].get("volumeName") for name in group.claims),
         )
         started.append(await _create(session, plan, repository))
-    for restic, group in zip(started, groups, strict=True):
-        seconds = _GROWTH_SECONDS if writable or substitutes.clones else _START_SECONDS
-        await _wait_until_running(client, restic.pod, seconds, () if writable else group.claims)
-        if repository.ca:
-            await restic.write_file(CA_FILE, repository.ca.encode())
+    seconds = _GROWTH_SECONDS if writable or substitutes.clones else _START_SECONDS
+    async with session.watching_nodes():
+        for restic, group in zip(started, groups, strict=True):
+            await _wait_until_running(client, restic.pod, seconds, () if writable else group.claims)
+            if repository.ca:
+                await restic.write_file(CA_FILE, repository.ca.encode())
     return started
 
 
@@ -153,10 +154,6 @@ async def _wait_until_running(client: ApiClient, pod: Key, seconds: float, read_
         current = await client.get(PODS, pod.name, namespace=pod.namespace)
         if (status := current.get("status") or {}).get("phase") == "Running":
             return ""
-        if await pods_on_dead_nodes(client, [current]):
-            raise BackupError(
-                f"Pod {pod.name}, which copies the files, is on node {node_of(current)}, which is not ready"
-            )
         for name in read_claims:
             if is_lost(await client.get(CLAIMS, name, namespace=pod.namespace)):
                 raise BackupError(f"claim {name} has lost its files")

@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 
+from cluster.backups.copying.copier import watched
+from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.waiting import Wait
 from tests.fakes import virtual_time
 
@@ -45,3 +47,23 @@ def test_blocking_form() -> None:
     obstacles = iter([["a", "b"], ["b"], [], ["c"], ["d"]])
     assert Wait(60, 0).last_obstacle_blocking(lambda: next(obstacles)) == []
     assert Wait(0, 0).last_obstacle_blocking(lambda: next(obstacles)) == ["c"]
+
+
+def _copy_during_outage(seconds):
+    async def run():
+        outage = Wait(seconds)
+
+        async def why_end():
+            if not outage.is_over:
+                raise ServiceUnavailable("the API server is restarting")
+            return ""
+
+        return await watched(asyncio.sleep(300, "copied"), why_end)
+
+    return virtual_time.run(run())
+
+
+def test_a_copy_outlasts_a_restart_of_the_api_server_but_not_its_loss():
+    assert _copy_during_outage(45) == "copied"
+    with pytest.raises(ServiceUnavailable):
+        _copy_during_outage(200)

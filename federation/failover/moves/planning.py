@@ -63,13 +63,11 @@ async def plan(state: MoveState) -> Outcome:
 async def _wait_for_hand_over(state: MoveState, schedules: Collection[str]) -> None:
     """The earlier release's switch became a Declare, which ends soon after the application is ready."""
 
-    def is_handing_over(schedule: str) -> bool:
-        data = state.context.data(schedule)
-        return data is not None and data.operation is not None and data.operation.type == Type.DECLARE
+    async def is_handing_over() -> bool:
+        states = filter(None, map(state.context.data, schedules))
+        return any(data.operation is not None and data.operation.type == Type.DECLARE for data in states)
 
-    wait = Wait(_HAND_OVER_SECONDS)
-    while any(map(is_handing_over, schedules)) and await wait.pause():
-        pass
+    await Wait(_HAND_OVER_SECONDS).last_obstacle(is_handing_over)
 
 
 async def _require_own_policies(state: MoveState, record: MoveRecord) -> None:

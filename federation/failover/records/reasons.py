@@ -39,6 +39,7 @@ class Reason(StrEnum):
     STANDBY_LACKS_SECRET = "StandbyLacksSecret", "A standby lacks the repository's Secret."
     STANDBY_LACKS_STORAGE_CLASS = "StandbyLacksStorageClass", "A standby lacks the StorageClass of a claim."
     STANDBY_LACKS_OBJECT = "StandbyLacksObject", "A standby lacks an object or a kind that the Pods need."
+    CLAIM_IN_USE = "ClaimInUse", "A Pod in a standby uses a claim that a failover has to replace."
     CANNOT_SCHEDULE = "CannotSchedule", "A standby's nodes could not run the application's Pods."
     STANDBY_CANNOT_RESTORE = "StandbyCannotRestore", "A standby cannot read the application's backups."
     LOCAL_REPOSITORY = "LocalRepository", "The repository is in a claim, which no other cluster can read."

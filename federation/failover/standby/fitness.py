@@ -8,6 +8,7 @@ from cluster.backups.inventory import InventoryReader, why_not_ready
 from cluster.backups.kinds import DEFINITIONS, RESTORES
 from cluster.backups.selection import list_all
 from cluster.backups.standby.scheduling import SiteReader, why_cannot_start
+from cluster.backups.workloads import is_using, mounted_claims
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import is_ready, name_of
 from cluster.machinery.status_errors import NotFound
@@ -38,6 +39,7 @@ async def what_standby_lacks(
             problem = await _lacks_storage(data, member, cluster, situation)
             if cluster != state.cluster:
                 problem = problem or await _lacks_objects(data, member, cluster, state, situation)
+                problem = problem or await _has_claim_in_use(member, cluster, state, situation)
                 problem = problem or await _lacks_nodes(data, member, cluster, situation, sites)
             return problem or await _is_outdated(member, cluster)
     except FAILURES as error:
@@ -101,6 +103,22 @@ async def _lacks_objects(
             remedy = "add it to the schedule's spec.secrets, or " * (needed.kind == "Secret")
             why = f"standby {cluster} lacks {needed.kind} {needed.name}; {remedy}create it in the federation"
             return Hold(Reason.STANDBY_LACKS_OBJECT, why)
+    return None
+
+
+async def _has_claim_in_use(member: ApiClient, cluster: str, state: DataState, situation: Situation) -> Hold | None:
+    """A replica's Pods keep their claims, and a restore outlasts a Pod that is being deleted."""
+    has_replica = any(replica.cluster == cluster for replica in state.replicas)
+    replicated = (state.replicated or state.claims) if has_replica else ()
+    for pod in await list_all(member, resources.PODS, situation.key.namespace):
+        claims = [
+            name
+            for name in mounted_claims(pod).values()
+            if matches(name, state.claims) and not matches(name, replicated)
+        ]
+        if is_using(pod, claims) and not pod["metadata"].get("deletionTimestamp"):
+            why = f"in standby {cluster}, Pod {name_of(pod)} uses claim {claims[0]}; stop that Pod"
+            return Hold(Reason.CLAIM_IN_USE, why)
     return None
 
 

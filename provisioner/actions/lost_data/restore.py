@@ -75,7 +75,7 @@ async def restore_lost_claims(run: Run, dead: Sequence[str] = (), lost_disks: Se
             if losses.claims or losses.contents or running:
                 with run.progress.phase("Restore the lost claims"):
                     await mark_losses(run, client, losses)
-                    await _wait_until_not_ready(client, losses.dead_nodes)
+                    await _wait_until_not_ready(run, client, losses.dead_nodes)
                     for node in sorted(losses.dead_nodes):
                         await force_delete_pods(client, node)
                     await _restore(run, client, [claim for claim, _ in losses.claims], running, outcome)
@@ -86,13 +86,21 @@ async def restore_lost_claims(run: Run, dead: Sequence[str] = (), lost_disks: Se
     return outcome
 
 
-async def _wait_until_not_ready(client: ApiClient, dead: Collection[str]) -> None:
+async def _wait_until_not_ready(run: Run, client: ApiClient, dead: Collection[str]) -> None:
     """Until the cluster has noticed that a node is dead, the scheduler may put a restored claim on it."""
-    wait = Wait(NOTICE_TIMEOUT)
-    while ready := [name for name in sorted(dead) if is_ready(await get_or_none(client, NODES, name) or {})]:
-        current_phase().waiting_for = f"node {ready[0]} to become NotReady"
-        if not await wait.pause():
-            return
+
+    async def ready_node() -> str:
+        for name in sorted(dead):
+            if is_ready(await get_or_none(client, NODES, name) or {}):
+                current_phase().waiting_for = f"node {name} to become NotReady"
+                return name
+        return ""
+
+    if node := await Wait(NOTICE_TIMEOUT).last_obstacle(ready_node):
+        run.progress.line(
+            f"warning: node {node} is still Ready, so its Pods may still write, and a restored claim may be placed on "
+            "it. Turn the host off."
+        )
 
 
 async def list_if_served(client: ApiClient, resource: Resource, selector: str = "") -> list[Object]:

@@ -226,6 +226,20 @@ async def test_the_restore_of_one_claim_gets_a_backup_and_leaves_the_standby_war
     assert record(app.west).renamed == (SECOND,)
 
 
+@warm(stateful_set("db"))
+async def test_a_pod_that_uses_a_claim_in_a_standby_rules_that_standby_out(app, before):
+    await updated(app)
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": CLAIM}}]
+    spec = {"containers": [{"name": "shell", "image": "registry.test/shell:1"}], "volumes": volumes}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "debug", "namespace": NAMESPACE}, "spec": spec}
+    app.west.member.put(PODS, pod)
+    assert f"in standby west, Pod debug uses claim {CLAIM}" in (await app.held_by("ClaimInUse"))["message"]
+    await app.until(lambda status: status["prediction"]["cluster"] == "north")
+
+    app.west.nodes.delete(PODS, app.west.member.get(PODS, "debug", NAMESPACE))
+    await app.until(lambda status: status["prediction"]["cluster"] == "west")
+
+
 @long_run
 @warm(stateful_set("db"), stateful_set("cache", apart=["db"]))
 async def test_a_drill_gets_its_claims_beside_a_usable_copy(app, before):
