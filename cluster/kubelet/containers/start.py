@@ -146,10 +146,8 @@ class ContainerStart:
         await self._create(start, spec)
 
     def _require_permission(self) -> None:
-        if why := self.node.fence_refusal(self.pod):
-            raise StartFailed("Fenced", why, FENCED_SECONDS)
-        if why := self.node.volume_refusal(self.pod["metadata"]["uid"]):
-            raise StartFailed("VolumeOverSize", why, FENCED_SECONDS)
+        if refusal := self.node.refusal(self.pod):
+            raise StartFailed(*refusal, FENCED_SECONDS)
 
     def _pull_secrets(self) -> list[Object | None]:
         """Return the pod's image pull Secrets, and record an Event if some do not exist."""

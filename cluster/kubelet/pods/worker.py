@@ -521,7 +521,7 @@ class PodWorker:
 
     async def _start_one(self, starter: ContainerStart, start: Start) -> None:
         name, now = start.container.name, self.node.clock()
-        if start.follows_exit and name not in self._retry_at and not self.node.fence_refusal(self.pod):
+        if start.follows_exit and name not in self._retry_at and not self.node.refusal(self.pod):
             self._backoff.grow(crash_key(start.container.spec), now)
         try:
             await starter.run(start, self.observed)

@@ -79,6 +79,12 @@ class NodeContext:
     _masked_paths: tuple[str, ...] = field(default_factory=thermal_throttle_paths)
     _dns: tuple[float, DnsConfig] = field(default=(0.0, DnsConfig()))
 
+    def refusal(self, pod: Object) -> tuple[str, str] | None:
+        """Return the reason and the message if no container of the pod may start. Such a stop is not a crash."""
+        if why := self.fence_refusal(pod):
+            return "Fenced", why
+        return ("VolumeOverSize", why) if (why := self.volume_refusal(pod["metadata"]["uid"])) else None
+
     @property
     def view(self) -> NodeView:
         settings = self.settings
