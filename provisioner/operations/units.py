@@ -77,7 +77,11 @@ async def _systemctl(transport: Transport, verb: str, units: Sequence[str]) -> N
         ["systemctl", "list-units", "--plain", "--no-legend", "--state=failed,activating,auto-restart"]
     )
     broken = [line.split()[0] for line in failed.stdout.splitlines() if line.split()[:1]]
-    named = [unit for unit in _services(units) if unit in broken] or list(_services(units))
+    named = [unit for unit in _services(units) if unit in broken]
+    # On a slow host, one unit can exceed its start timeout and succeed on restart while the others are still starting.
+    if verb == "start" and failed.exit_code == 0 and not named and not await stopped_units(transport, units):
+        return
+    named = named or _services(units)
     log = await transport.run(
         ["journalctl", "--no-pager", "-o", "cat", "-n", _LAST_LINES, *(f"--unit={u}" for u in named)]
     )

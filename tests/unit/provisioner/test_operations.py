@@ -1,5 +1,7 @@
 """Operations and add-ons, on a fake host."""
 
+import contextlib
+
 import pytest
 
 from cluster.client.pod_exec import exit_code_of
@@ -27,6 +29,17 @@ async def test_unit_that_fails_to_start_is_reported_with_its_log() -> None:
 
     with pytest.raises(ProvisionError, match=r"dev-1: cannot start etcd.service: bind: address already in use"):
         await start_units(transport, ["etcd"])
+
+
+@pytest.mark.parametrize("state", ["active", "inactive"])
+async def test_failed_start_counts_only_if_the_unit_has_not_recovered_since(state):
+    transport = FakeTransport()
+    shown = {"show": f"Id=kubelet.service\nActiveState={state}\nJob=\n"}
+    transport.answers["systemctl"] = lambda argv, stdin: CommandResult(argv[1] == "start", shown.get(argv[1], ""), "")
+    transport.answers["journalctl"] = lambda argv, stdin: CommandResult(0, "", "")
+
+    with contextlib.nullcontext() if state == "active" else pytest.raises(ProvisionError, match="cannot start"):
+        await start_units(transport, ["kubelet"])
 
 
 async def test_units_are_started_with_one_command() -> None:
