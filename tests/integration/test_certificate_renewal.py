@@ -34,6 +34,7 @@ from provisioner.phases.apply_addons import apply_addons
 from tests.integration.conftest import TOKEN, Api, serving
 from tests.integration.control_plane_processes import process
 from tests.long_runs import LONG
+from tests.waiting import until
 
 LIFE, AGE, SEEN = (20, 0, 4) if LONG else (3600, 3420, 2)
 """
@@ -106,15 +107,9 @@ async def cluster(home: Path) -> AsyncIterator[tuple[Api, Path]]:
             f"--cluster-signing-duration={LIFE}s",
             "--controllers=csrsigning",
         ):
+            # A request times out, and a certificate may expire, sooner than the process starts on a busy machine.
+            await until(lambda: "signing-controller" in (home / "manager.log").read_text(), "the signer to start")
             yield api, pki
-
-
-async def wait_for_signer(api: Api, pki: Path) -> None:
-    install_node_certificates(pki, 3600, 0)
-    user = f"{{client-certificate: {pki}/kubelet-client.crt, client-key: {pki}/kubelet-client.key}}"
-    content, usages = CertificateContent("system:node:n1", ("system:nodes",)), ("client auth", "digital signature")
-    async with ApiClient(load_kubeconfig(config(api, pki, "first", user))) as client:
-        await ask_for_certificate(client, content, signer=KUBELET_CLIENT, usages=usages, prefix="first")
 
 
 async def test_all_certificates_renew_repeatedly_without_failed_requests(
@@ -123,7 +118,6 @@ async def test_all_certificates_renew_repeatedly_without_failed_requests(
     monkeypatch.setattr(credential_files, "CHECK_INTERVAL", 0.2)
     monkeypatch.setattr(certificates, "FIRST_PAUSE", 0.5)
     async with cluster(tmp_path) as (api, pki):
-        await wait_for_signer(api, pki)  # the certificates may expire sooner than it starts
         install_node_certificates(pki, LIFE, AGE)
         clients = {
             name: ApiClient(
