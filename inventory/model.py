@@ -214,6 +214,11 @@ class HostSpec:
         return f"https://{url_host(self.advertised_address)}:{self.public_ports.api}"
 
     @property
+    def private_api_url(self) -> str:
+        """The URL of the apiserver without NAT."""
+        return f"https://{url_host(self.address)}:{self.ports.api}"
+
+    @property
     def etcd_client_url(self) -> str:
         return f"https://{url_host(self.advertised_address)}:{self.public_ports.etcd_client}"
 

@@ -14,8 +14,8 @@ import yaml
 
 from cluster import text_file
 from cluster.cli_support.operator_files import home_folder
+from cluster.machinery.kubeconfig.client_config import servers_extension
 from cluster.process.atomic_file import write_atomically
-from cluster.settings import SERVERS_EXTENSION
 from provisioner.errors import ProvisionError
 from provisioner.state import CLUSTER
 
@@ -26,7 +26,9 @@ def context_name(cluster: str, kind: str = CLUSTER) -> str:
     return f"hanse-{cluster}" if kind == CLUSTER else f"hanse-{kind}-{cluster}"
 
 
-def render(name: str, server: str, servers: Sequence[str], pki: Path) -> Config:
+def render(
+    name: str, server: str, servers: Sequence[str], pki: Path, private: Sequence[tuple[str, str]] = ()
+) -> Config:
     """
     Return a self-contained kubeconfig.
 
@@ -35,8 +37,8 @@ def render(name: str, server: str, servers: Sequence[str], pki: Path) -> Config:
         server: The URL for clients that support only one server.
         servers: All apiservers, for Hanse's clients, which fail over.
         pki: The directory with ca.crt, admin.crt and admin.key.
+        private: The URL of each server behind NAT, and its URL in its own network.
     """
-    extension = {"name": SERVERS_EXTENSION, "extension": {"servers": list(servers)}}
     return {
         "apiVersion": "v1",
         "kind": "Config",
@@ -47,7 +49,7 @@ def render(name: str, server: str, servers: Sequence[str], pki: Path) -> Config:
                 "cluster": {
                     "server": server,
                     "certificate-authority-data": _read_base64(pki / "ca.crt"),
-                    "extensions": [extension],
+                    "extensions": [servers_extension(servers, private)],
                 },
             }
         ],

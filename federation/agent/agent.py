@@ -62,7 +62,8 @@ async def run(invited: AgentOptions, member_config: ClientConfig) -> None:
                 tasks.create_task(report(federation, member, invited.cluster), name="facts")
                 tasks.create_task(propagate(reading, federation, own, invited.cluster, watchers), name="propagation")
                 if invited.tunnel:
-                    tasks.create_task(serve_tunnels(federation, own, invited.cluster), name="tunnel")
+                    tunnels = serve_tunnels(federation, own, invited.cluster, lambda: login.private_servers)
+                    tasks.create_task(tunnels, name="tunnel")
         except* LeavingError:
             await depart(federation, member, invited.cluster)
 

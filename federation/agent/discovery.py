@@ -30,6 +30,8 @@ class ClusterInfo:
     """The CA certificates in PEM format."""
     servers: tuple[str, ...]
     """URLs of the API servers. The list is unauthenticated, so each server must present a certificate from the CA."""
+    private_servers: tuple[tuple[str, str], ...] = ()
+    """As in ClientConfig."""
 
 
 async def discover(server: str, pins: Collection[str], user_agent: str) -> ClusterInfo:
@@ -66,4 +68,4 @@ def parse_cluster_info(info: bytes) -> ClusterInfo:
         parsed = parse_kubeconfig(orjson.dumps(config), source=INFO_PATH, base=Path("/nonexistent"), context="-")
     except (orjson.JSONDecodeError, KeyError, TypeError, AttributeError, KubeconfigError) as error:
         raise DiscoveryError(f"cannot parse {INFO_PATH}: {error!r}. Run `federate join --pull` again.") from error
-    return ClusterInfo(parsed.ca_data, parsed.servers)
+    return ClusterInfo(parsed.ca_data, parsed.servers, parsed.private_servers)

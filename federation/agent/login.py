@@ -71,6 +71,8 @@ class Login:
     clients: Sequence[ApiClient]
     """Clients of the federation API."""
     now: Callable[[], dt.datetime] = utc_now
+    private_servers: dict[str, str] = field(default_factory=dict)
+    """The URL in its own network of each server behind NAT. `follow` keeps it current."""
     _identity: str = ""
     _refused: asyncio.Event = field(default_factory=asyncio.Event)
     _credentials: Credentials | None = None
@@ -114,6 +116,7 @@ class Login:
             credentials = self._credentials
             try:
                 info = await fetch_cluster_info(self.clients[0], self.invited.pins)
+                self.private_servers = dict(info.private_servers)
                 if credentials is not None and credentials is self._credentials and info.servers != credentials.servers:
                     log.info("the federation's servers are %s", ", ".join(info.servers))
                     await self._use_and_store(dataclasses.replace(credentials, servers=info.servers))

@@ -9,6 +9,7 @@ import asyncio
 import logging
 import random
 import socket
+from collections.abc import Callable, Mapping
 
 import aiohttp
 from aiohttp import web
@@ -40,8 +41,14 @@ _HEADERS = 8192
 _HEAD_LIMIT = 64 << 10
 
 
-async def serve_tunnels(federation: ApiClient, member: ApiClient, cluster: str) -> None:
-    """Serve tunnels until cancelled. New tunnels use the current certificate and server list of `federation`."""
+async def serve_tunnels(
+    federation: ApiClient, member: ApiClient, cluster: str, private_servers: Callable[[], Mapping[str, str]] = dict
+) -> None:
+    """
+    Serve tunnels until cancelled. New tunnels use the current certificate and server list of `federation`.
+
+    Many routers do not forward a port for their own network, so a server behind NAT is also tried at its private URL.
+    """
     held: dict[str, asyncio.Task[None]] = {}
     async with new_session(proxy=member.config.proxy_url) as onward, asyncio.TaskGroup() as tasks:
         while True:
@@ -50,26 +57,32 @@ async def serve_tunnels(federation: ApiClient, member: ApiClient, cluster: str) 
                 held.pop(server).cancel()
             for server in servers:
                 if server not in held:
-                    keeping = _keep_connected(federation, server, member, cluster, onward)
+                    keeping = _keep_connected(federation, server, member, cluster, onward, private_servers)
                     held[server] = tasks.create_task(keeping, name=f"tunnel to {server}")
             await asyncio.sleep(POLL_SECONDS)
 
 
 async def _keep_connected(
-    federation: ApiClient, server: str, member: ApiClient, cluster: str, onward: aiohttp.ClientSession
+    federation: ApiClient,
+    server: str,
+    member: ApiClient,
+    cluster: str,
+    onward: aiohttp.ClientSession,
+    private_servers: Callable[[], Mapping[str, str]],
 ) -> None:
     """Keep a tunnel open to one server, reconnecting as needed."""
-    pause = FIRST_PAUSE
-    failing = ""
+    pause, failing = FIRST_PAUSE, dict[str, str]()
     while True:
-        try:
-            await _serve_tunnel(federation, server, member, cluster, onward)
-            pause, failing = FIRST_PAUSE, ""
-        except (aiohttp.ClientError, ApiError, OSError, TimeoutError, FrameError) as error:
-            why = str(error) or type(error).__name__
-            if why != failing:
-                log.warning("cannot open a tunnel to %s: %s", server, why)
-                failing = why
+        for url in filter(None, (server, private_servers().get(server))):
+            try:
+                await _serve_tunnel(federation, url, member, cluster, onward)
+                pause, failing = FIRST_PAUSE, {}
+                break
+            except (aiohttp.ClientError, ApiError, OSError, TimeoutError, FrameError) as error:
+                why = str(error) or type(error).__name__
+                if why != failing.get(url):
+                    log.warning("cannot open a tunnel to %s: %s", url, why)
+                    failing[url] = why
         await asyncio.sleep(pause * (1 + random.random()))  # noqa: S311 - jitter
         pause = min(2 * pause, LAST_PAUSE)
 

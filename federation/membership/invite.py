@@ -14,12 +14,12 @@ from cluster.api import resources
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.machinery.kubeconfig.client_config import servers_extension
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError
 from cluster.pki.authority import PkiError
 from cluster.pki.pinning import pins_of
-from cluster.settings import SERVERS_EXTENSION
 from federation.api.kinds import CLUSTER_VERSION
 from federation.api.resources import CLUSTERS
 from federation.membership.agents import is_pull
@@ -144,7 +144,7 @@ async def _publish(federation: ApiClient) -> None:
     cluster: Object = {
         "server": servers[0],
         "certificate-authority-data": base64.b64encode(authority_of(federation.config)).decode(),
-        "extensions": [{"name": SERVERS_EXTENSION, "extension": {"servers": list(servers)}}],
+        "extensions": [servers_extension(servers, federation.config.private_servers)],
     }
     kubeconfig = {"apiVersion": "v1", "kind": "Config", "clusters": [{"name": "", "cluster": cluster}]}
     metadata: Object = {"name": INFO, "namespace": PUBLIC}

@@ -15,10 +15,10 @@ from cluster.api import resources
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.machinery.kubeconfig.client_config import servers_extension
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
 from cluster.net.cluster_proxy import is_hosts_proxy
-from cluster.settings import SERVERS_EXTENSION
 from federation.api.kinds import SYSTEM_NAMESPACE
 
 ACCOUNT = "federation-controller"
@@ -214,7 +214,7 @@ def kubeconfig_with(config: ClientConfig, token: str) -> bytes:
     authority = authority_data(config)
     cluster: Object = {
         "server": config.servers[0],
-        "extensions": [{"name": SERVERS_EXTENSION, "extension": {"servers": list(config.servers)}}],
+        "extensions": [servers_extension(config.servers)],
     }
     if authority:
         cluster["certificate-authority-data"] = base64.b64encode(authority).decode()

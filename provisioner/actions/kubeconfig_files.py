@@ -85,7 +85,8 @@ def write_for(run: Run, server: str) -> None:
     Write `kubeconfig` and `admin.conf`. The latter uses a master's own address, which works before the virtual IP does.
     """
     servers, name = run.spec.api_urls, kubeconfig.context_name(run.spec.name, run.spec.kind)
+    private = [(host.api_url, host.private_api_url) for host in run.spec.masters if host.public_address]
     for path, first in ((run.home.kubeconfig, server), (run.home.path / "admin.conf", servers[0])):
-        content = kubeconfig.to_bytes(kubeconfig.render(name, first, servers, run.home.pki))
+        content = kubeconfig.to_bytes(kubeconfig.render(name, first, servers, run.home.pki, private))
         if not path.exists() or path.read_bytes() != content:
             write_atomically(path, content, mode=0o600)

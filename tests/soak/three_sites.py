@@ -268,6 +268,10 @@ class ThreeSites:
         if site.is_behind_nat:
             change = {"spec": {"publicAddresses": [site.router_address]}}
             self.federation.kubectl("patch", "cluster", site.name, "--type=merge", f"--patch={json.dumps(change)}")
+            # The router forwards no port for its own network, and this host may be the leader.
+            server = f"--server=https://{site.router_address}:{FEDERATION_API_PORT}"
+            request = (server, "get", "--raw", f"/apis/federation/v1beta1/clusters/{site.name}/proxy/version")
+            self.wait_until(lambda: not self.federation.try_kubectl(*request).code, "its own site has a tunnel", 3)
 
     def deploy(self, services: Services) -> None:
         kubectl = self.federation.kubectl

@@ -35,6 +35,8 @@ class ClientConfig:
 
     servers: tuple[str, ...]
     """Base URLs, e.g. https://10.0.0.1:6443, in order of preference. At least one."""
+    private_servers: tuple[tuple[str, str], ...] = ()
+    """The URL of each server behind NAT, and its URL in its own network."""
     ca_file: Path | None = None
     ca_data: bytes = b""
     """PEM; takes precedence over `ca_file`. If neither is set, the system CAs are used."""
@@ -142,6 +144,7 @@ def read_config(
     return replace(
         config,
         servers=_servers(cluster, of_cluster.source, secure=bool(config.ca_file or config.ca_data or config.insecure)),
+        private_servers=_private_servers(cluster, of_cluster.source),
         exec=None if has_credentials else read_exec(user, user_name, cluster, of_user),
         provisioned=extension(cluster, SERVERS_EXTENSION) is not None,
     )
@@ -163,6 +166,19 @@ def _servers(cluster: Mapping[str, Any], source: str, *, secure: bool) -> tuple[
     if not servers:
         raise KubeconfigError(f"{source}: the cluster has no server. Set clusters[].cluster.server.")
     return servers
+
+
+def _private_servers(cluster: Mapping[str, Any], source: str) -> tuple[tuple[str, str], ...]:
+    private = (extension(cluster, SERVERS_EXTENSION) or {}).get("private") or {}
+    if not isinstance(private, dict):
+        raise KubeconfigError(f"{source}: `private` in the extension {SERVERS_EXTENSION} must be a mapping of URLs.")
+    return tuple((str(public), str(url)) for public, url in private.items())
+
+
+def servers_extension(servers: Sequence[str], private: Sequence[tuple[str, str]] = ()) -> dict[str, Any]:
+    """Return the extension of a cluster's entry that lists all its servers."""
+    listed = {"servers": list(servers), **({"private": dict(private)} if private else {})}
+    return {"name": SERVERS_EXTENSION, "extension": listed}
 
 
 def _proxy_url(cluster: Mapping[str, Any], source: str) -> str:

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from cluster.api import resources
+from cluster.machinery.kubeconfig.client_config import servers_extension
 from cluster.testing import ControlPlane
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership import agents
@@ -18,6 +19,7 @@ from tests.integration.federation.processes import Endpoint
 from tests.integration.federation.working_member import LINES, working_member
 from tests.kubectl import needs_kubectl
 from tests.long_runs import long_run
+from tests.ports import free_ports
 from tests.waiting import eventually
 
 pytestmark = [needs_kubectl, pytest.mark.timeout(300)]
@@ -80,3 +82,16 @@ def test_every_server_reaches_the_member_and_survives_the_loss_of_other_servers(
             eventually(lambda: world.cluster("edge")["phase"] == "Ready", "the member is Ready again")
         log = (tmp_path / "agent.log").read_text()
         assert "Traceback" not in log, log
+
+
+def test_an_agent_in_the_network_of_a_server_behind_nat_uses_its_private_address(empty_etcd, member, tmp_path):
+    with federation_of_servers(tmp_path, empty_etcd, 2) as (world, (first, behind_nat)):
+        config, public = json.loads(world.kubeconfig.read_text()), f"https://127.0.0.1:{free_ports(1)[0]}"
+        extension = servers_extension([first.url, public], [(public, behind_nat.url)])
+        config["clusters"][0]["cluster"]["extensions"] = [extension]
+        world.kubeconfig.write_text(json.dumps(config))
+
+        invited = world.federate("join", "edge", "--pull")
+
+        with agent(tmp_path / "agent.log", member.kubeconfig, invited["arguments"]):
+            eventually(lambda: shows(world, behind_nat), "the server behind NAT sees the member's Pods")
