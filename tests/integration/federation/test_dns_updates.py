@@ -210,12 +210,12 @@ async def test_load_balancer_hostnames_are_resolved_and_refreshed_after_their_tt
     try:
         for address in ("192.0.2.1", "192.0.2.2"):
             assert await put(provider, "a", {name: group(name, address)}) == {}
+            now += 5.0  # only now, so that no lookup precedes the update
             hostnames.addresses(name)
             async with asyncio.timeout(TIMEOUT):
                 await reported.wait()
             reported.clear()
             assert hostnames.addresses(name) == (address,)
-            now += 5.0
     finally:
         task.cancel()
 
