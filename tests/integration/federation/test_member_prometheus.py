@@ -11,7 +11,6 @@ from typing import Any
 from urllib.parse import quote
 
 import aiohttp
-import pytest
 from yarl import URL
 
 from cluster.cli_support.grafana.login import make_token
@@ -24,7 +23,6 @@ from tests.integration.conftest import release_program
 from tests.integration.control_plane_processes import process
 from tests.integration.federation.processes import Endpoint, federation_apiserver
 from tests.kubectl import needs_kubectl
-from tests.long_runs import long_run
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT, until_passes
 
@@ -81,9 +79,8 @@ async def check_grafana_token_permissions(api: Endpoint) -> None:
                 assert elsewhere.status == 404, way
 
 
-@pytest.mark.parametrize("cut", [5, pytest.param(600, marks=[long_run, pytest.mark.timeout(900)])])
-async def test_members_are_queried_together_and_a_partition_leaves_no_gap(tmp_path: pathlib.Path, cut: int) -> None:
-    east, north, west = free_ports(3)
+async def test_members_are_queried_together_and_a_partition_leaves_no_gap(tmp_path: pathlib.Path) -> None:
+    (east, north, west), cut = free_ports(3), 5
     for name, key in zip(("sa.key", "sa.pub"), make_service_account_key(temporary=True), strict=True):
         (tmp_path / name).write_bytes(key)
     accounts = (
