@@ -11,7 +11,7 @@ from tests.groups.budget import STATIC, TEST_SECONDS, by_urgency, fitting, relea
 from tests.groups.changes import has_changed
 from tests.groups.records import Record, read_records, write_record
 from tests.groups.running import measure, run_group
-from tests.groups.table import FIXED, POOL, QUICK, SETS, SHORT_FORMS
+from tests.groups.table import FIXED, POOL, QUICK, SETS, SHORT_FORMS, TOO_SLOW
 
 STATIC_CHECKS = ("make", "--no-print-directory", "static")
 
@@ -96,7 +96,8 @@ def _run_pool(names: list[str], arguments: argparse.Namespace) -> int:
 def _check_release() -> int:
     records = read_records()
     changed = {name for name in POOL if has_changed(records[name])}
-    problems = list(release_problems(POOL, SETS["before-release"], records, changed))
+    names = [name for name in POOL if name not in TOO_SLOW]
+    problems = list(release_problems(names, SETS["before-release"], records, changed))
     for problem in problems:
         print(f"Cannot release: the group {problem}. Run it with `make soak`, and commit its record.", file=sys.stderr)
     return int(bool(problems))

@@ -257,9 +257,12 @@ POOL = {
     "release": _soak("release"),
 }
 
+TOO_SLOW = ("libvirt",)
+"""Groups that exceed a group's time on two cores. They run only by name, and the README's limits name them."""
+
 SETS = {
     "quick": tuple(QUICK),
-    "all": tuple(name for name in POOL if name not in SHORT_FORMS.values()),
+    "all": tuple(name for name in POOL if name not in (*SHORT_FORMS.values(), *TOO_SLOW)),
     "quick-on-hosts": tuple(name for name, group in QUICK.items() if group.on_hosts),
     "before-release": (
         *QUICK,

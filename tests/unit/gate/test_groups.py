@@ -13,7 +13,7 @@ from tests.groups.coverage import is_covered, shortened
 from tests.groups.group import ROOT
 from tests.groups.records import Record, read_records, write_record
 from tests.groups.running import measure
-from tests.groups.table import FIXED, ONLY_LONG, POOL, QUICK, SETS, SHORT_FORMS
+from tests.groups.table import FIXED, ONLY_LONG, POOL, QUICK, SETS, SHORT_FORMS, TOO_SLOW
 from tests.machines.commands import unused_commands
 
 RECORDS = read_records()
@@ -49,10 +49,11 @@ def test_a_long_group_selects_marked_tests_properties_and_modules_that_have_a_lo
     assert set(re.findall("::(.+)", output)) == {"test_sized", "test_variant[2]", "test_property"}
 
 
-def test_the_whole_pool_leaves_out_only_the_quick_groups_that_a_longer_one_includes():
+def test_the_whole_pool_leaves_out_only_included_quick_groups_and_those_that_the_readme_names():
     longer, quick = Record(900, 1000, passed_commit="abc", covers="cluster/"), Record(60, 70).after_failure(1)
 
-    assert set(run_groups("--list").stdout.split()) == POOL.keys() - set(SHORT_FORMS.values())
+    assert set(run_groups("--list").stdout.split()) == POOL.keys() - {*SHORT_FORMS.values(), *TOO_SLOW}
+    assert all(f"`{name}`" in (ROOT / "README.md").read_text().partition("## Limits")[2] for name in TOO_SLOW)
     assert all(POOL[name].files() == POOL[short].files() for name, short in SHORT_FORMS.items())
     assert quick.after_pass_of(longer) == Record(60, 70, passed_commit="abc", covers="cluster/")
 
