@@ -61,6 +61,9 @@ def test_install_upgrade_rollback_and_uninstall(run_as_user: Run, namespace: str
 
 
 def test_server_dry_run_renders_but_stores_nothing(run_as_user: Run, namespace: str, helm: pathlib.Path) -> None:
+    run_as_user("kubectl", "apply", "--server-side", "--force-conflicts", "-f", CHART / "crds")  # a dry run does not
+    run_as_user("kubectl", "wait", "--for=condition=Established", "-f", CHART / "crds")
+
     shown = run_as_user(helm, "install", "shop", CHART, *QUIET, "--dry-run=server", "-n", namespace).stdout
 
     assert "kind: Deployment" in shown
