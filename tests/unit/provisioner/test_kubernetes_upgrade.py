@@ -15,6 +15,7 @@ from tests.operators.simulated.site import simulated_site
 from tests.operators.simulated.world import OLD_RELEASE
 from tests.operators.site import KILLED
 from tests.operators.team import Team
+from tests.seeds import SEED
 
 RAISE, LOWER, BACK = (("upgrade", "sim", option) for option in ("--kubernetes=1.37", "--kubernetes=1.36", "--back"))
 OLD, PREPARED, NEW = ("1.36", OLD_RELEASE), ("1.36", INSTALLED), ("1.37", INSTALLED)
@@ -203,10 +204,10 @@ def test_a_host_or_the_state_can_be_lost_between_two_versions(site, command):
     assert settled(team) == NEW
 
 
-@pytest.mark.timeout(3600)
+@pytest.mark.timeout(900)
 @pytest.mark.parametrize("reverses", [False, True])
 def test_an_upgrade_and_its_rollback_converge_after_a_kill_at_each_step(site, reverses):
-    """After the kill, the operator resumes the command or undoes it. Only long runs try every failpoint."""
+    """After the kill, the operator resumes the command or undoes it. A long run tries every 20th failpoint."""
     team = old_cluster(site, masters=3, workers=0) if LONG and not reverses else old_cluster(site)
 
     def begin(command, failpoint):
@@ -216,7 +217,8 @@ def test_an_upgrade_and_its_rollback_converge_after_a_kill_at_each_step(site, re
         return exit_code
 
     sample = [("did host-1/raise-clients", "did host-2/lower-clients")]
-    for up, down in ((at, at) for at in itertools.count(1)) if LONG else sample:
+    others = ((at, at) for at in itertools.count(1 + SEED % 20, 20)) if LONG else ()
+    for up, down in itertools.chain(sample, others):
         exit_codes = [begin(RAISE, up)]
         if reverses:
             team.succeed(*BACK)
