@@ -14,6 +14,7 @@ from cluster.api import resources
 from cluster.backups import pod_start
 from cluster.backups.kinds import NETWORK_POLICIES
 from cluster.backups.repository import Bucket, Repository
+from cluster.backups.session import Session
 from federation.agent import proxy as agent_proxy
 from inventory.errors import InvalidInventoryError
 from inventory.load import load_cluster
@@ -85,8 +86,7 @@ async def test_copy_pods_get_the_proxy_without_the_hosts_password(tenant_url):
     client = MemoryClient(api := await _api())
     deny = {"podSelector": {}, "policyTypes": ["Egress"]}
     await api.create(NETWORK_POLICIES, {"metadata": {"name": "deny", "namespace": "shop"}, "spec": deny})
-    metadata = {"name": "copy", "namespace": "shop", "labels": {"a": "b"}}
-    session = SimpleNamespace(client=client, namespace="shop", name="copy", metadata=lambda: metadata)
+    session = Session(client, {"metadata": {"name": "copy", "namespace": "shop", "uid": "1"}})
     bucket = Bucket("https://s3.test/bucket", {})
     await apply_addons(client, load(proxy={"url": URL} | ({"tenant_url": tenant_url} if tenant_url else {})))
 
@@ -95,7 +95,8 @@ async def test_copy_pods_get_the_proxy_without_the_hosts_password(tenant_url):
     variables = (await pod_start._with_proxy(client, bucket)).variables
     assert variables["HTTPS_PROXY"] == (tenant_url or "http://192.0.2.9:3128")
     assert "sesame" not in str(variables)
-    assert api.get(NETWORK_POLICIES, "shop", "copy")["spec"]["egress"] == [
+    [added] = (policy for policy in api.list(NETWORK_POLICIES) if policy["metadata"]["name"] != "deny")
+    assert added["spec"]["egress"] == [
         {"ports": [{"protocol": "TCP", "port": 3128}], "to": [{"ipBlock": {"cidr": "192.0.2.9/32"}}]}
     ]
 
