@@ -64,12 +64,13 @@ def test_requiretty_is_reported_with_the_line_that_lifts_it(person: Operator, ho
 
 
 def test_bastion_without_forwarding_is_reported(person: Operator, hosts: Hosts, inventory: str) -> None:
+    """Unlike a reload, a restart of sshd returns only when it listens again."""
     setting = "/etc/ssh/sshd_config.d/refuse.conf"
-    hosts.sh(MASTER, f"echo 'AllowTcpForwarding no' > {setting}; systemctl reload ssh")
+    hosts.sh(MASTER, f"echo 'AllowTcpForwarding no' > {setting}; systemctl restart ssh")
     try:
         done = static(person, inventory, "--accept-new-host-keys")
     finally:
-        hosts.sh(MASTER, f"rm {setting}; systemctl reload ssh")
+        hosts.sh(MASTER, f"rm {setting}; systemctl restart ssh")
 
     assert_error(done, 4, "plain-1: the bastion does not forward connections to the host",
                  f"{USER}@{hosts.spec.hosts[MASTER].address}:22",
