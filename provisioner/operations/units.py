@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from cluster.process.systemd import failure_reason
 from provisioner.errors import ProvisionError
+from provisioner.polling import still_pending
 from provisioner.transports.base import Transport
 
 _LAST_LINES = "12"
@@ -15,6 +16,8 @@ always safe.
 """
 _STOPPED = ("inactive", "failed")
 _TIMED_OUT = 124  # exit code of `timeout`
+_START_TIMED_OUT = "a timeout was exceeded"  # in the error of systemctl
+_RECOVERY_SECONDS = 20.0
 
 
 async def start_units(transport: Transport, units: Sequence[str]) -> None:
@@ -71,17 +74,13 @@ async def _stop(transport: Transport, units: Sequence[str]) -> None:
 
 async def _systemctl(transport: Transport, verb: str, units: Sequence[str]) -> None:
     result = await transport.run(["systemctl", verb, *_services(units)])
-    if result.exit_code == 0:
+    if result.exit_code == 0 or (_START_TIMED_OUT in result.stderr and await _recovers(transport, units)):
         return
     failed = await transport.run(
         ["systemctl", "list-units", "--plain", "--no-legend", "--state=failed,activating,auto-restart"]
     )
     broken = [line.split()[0] for line in failed.stdout.splitlines() if line.split()[:1]]
-    named = [unit for unit in _services(units) if unit in broken]
-    # On a slow host, one unit can exceed its start timeout and succeed on restart while the others are still starting.
-    if verb == "start" and failed.exit_code == 0 and not named and not await stopped_units(transport, units):
-        return
-    named = named or _services(units)
+    named = [unit for unit in _services(units) if unit in broken] or _services(units)
     log = await transport.run(
         ["journalctl", "--no-pager", "-o", "cat", "-n", _LAST_LINES, *(f"--unit={u}" for u in named)]
     )
@@ -91,6 +90,16 @@ async def _systemctl(transport: Transport, verb: str, units: Sequence[str]) -> N
         next_step=f"Read `journalctl -u {named[0]}` on the host, correct the cause, then run again.",
         host=transport.host,
     )
+
+
+async def _recovers(transport: Transport, units: Sequence[str]) -> bool:
+    """systemd restarts a unit that has exceeded its start timeout. On a slow host, the next start can succeed."""
+
+    async def obstacle() -> str:
+        states = (await transport.run(["systemctl", "is-active", *_services(units)])).stdout.split()
+        return "" if states == ["active"] * len(units) else f"{', '.join(units)} to start again after a timeout"
+
+    return not await still_pending(obstacle, _RECOVERY_SECONDS, again=1.0, hosts=[transport])
 
 
 def _last_log_lines(log: str) -> str:

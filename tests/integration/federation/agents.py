@@ -17,8 +17,8 @@ from cluster.api import resources
 from cluster.api.resources import NAMESPACES
 from cluster.client.kubeconfig import ClientConfig, load_kubeconfig
 from cluster.client.rest import ApiClient
+from cluster.machinery.kubeconfig.client_config import servers_extension
 from cluster.machinery.status_errors import ApiError, NotFound
-from cluster.settings import SERVERS_EXTENSION
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.host.home import FederationConfig, Home
@@ -100,8 +100,7 @@ def federation_of_servers(home: pathlib.Path, etcd: str, count: int) -> Iterator
     made, argv = prepared(home)
     urls = [made.url, *(f"https://127.0.0.1:{port}" for port in free_ports(count - 1))]
     config = json.loads(made.kubeconfig.read_text())
-    extension = {"name": SERVERS_EXTENSION, "extension": {"servers": urls}}
-    config["clusters"][0]["cluster"]["extensions"] = [extension]
+    config["clusters"][0]["cluster"]["extensions"] = [servers_extension(urls)]
     made.kubeconfig.write_text(json.dumps(config))
     with contextlib.ExitStack() as stack:
         servers = []

@@ -1,6 +1,7 @@
 """Operations and add-ons, on a fake host."""
 
 import contextlib
+import itertools
 
 import pytest
 
@@ -9,7 +10,7 @@ from inventory.load import load_cluster
 from inventory.sources.nspawn import local_cluster
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
-from provisioner.operations.units import kill_unit, start_units, stop_units
+from provisioner.operations.units import kill_unit, restart_units, start_units, stop_units
 from provisioner.phases.apply_addons import addons, contains
 from provisioner.phases.join_nodes import not_ready
 from provisioner.transports.base import CommandResult
@@ -31,15 +32,19 @@ async def test_unit_that_fails_to_start_is_reported_with_its_log() -> None:
         await start_units(transport, ["etcd"])
 
 
-@pytest.mark.parametrize("state", ["active", "inactive"])
-async def test_failed_start_counts_only_if_the_unit_has_not_recovered_since(state):
-    transport = FakeTransport()
-    shown = {"show": f"Id=kubelet.service\nActiveState={state}\nJob=\n"}
-    transport.answers["systemctl"] = lambda argv, stdin: CommandResult(argv[1] == "start", shown.get(argv[1], ""), "")
-    transport.answers["journalctl"] = lambda argv, stdin: CommandResult(0, "", "")
+@pytest.mark.parametrize("operation", [start_units, restart_units])
+@pytest.mark.parametrize("recovers", [True, False])
+async def test_a_start_timeout_counts_only_if_the_next_start_fails_too(monkeypatch, operation, recovers):
+    monkeypatch.setattr("provisioner.operations.units._RECOVERY_SECONDS", 60 if recovers else 0.01)
+    transport, states = FakeTransport(), itertools.chain(["activating"], itertools.repeat("active" * recovers))
+    timeout = CommandResult(1, "", "Job for kubelet.service failed because a timeout was exceeded.")
+    transport.answers["systemctl"] = lambda argv, stdin: (
+        CommandResult(0, f"{next(states)}\nactive\n", "") if argv[1] == "is-active" else timeout
+    )
+    transport.answers["journalctl"] = transport.answers["python3"] = lambda argv, stdin: CommandResult(0, "", "")
 
-    with contextlib.nullcontext() if state == "active" else pytest.raises(ProvisionError, match="cannot start"):
-        await start_units(transport, ["kubelet"])
+    with contextlib.nullcontext() if recovers else pytest.raises(ProvisionError, match="a timeout was exceeded"):
+        await operation(transport, ["kubelet", "kube-proxy"])
 
 
 async def test_units_are_started_with_one_command() -> None:
