@@ -199,13 +199,7 @@ def assert_settings_in_effect(person, tmp_path):
 
 
 @long_run
-def test_one_inventory_configures_a_cloud_cluster(person, cloud, inventory, tmp_path):
-    with one_instance(person, cloud, f"--inventory={inventory}"):
-        assert_settings_in_effect(person, tmp_path)
-
-
-@long_run
-def test_the_same_inventory_configures_local_machines(person, inventory, tmp_path):
+def test_the_inventory_of_a_cloud_cluster_configures_local_machines(person, inventory, tmp_path):
     try:
         done = person.provision("cluster", NAME, "--nodes=1", f"--inventory={inventory}", "--no-merge", timeout=1200)
         assert done.code == 0, done.err
@@ -235,9 +229,11 @@ def test_documented_command_creates_a_public_cluster_at_first(
 
 
 @long_run
-def test_cloud_cluster_lifecycle(person: Operator, cloud: Aws | Hetzner, tmp_path: pathlib.Path) -> None:
+def test_cloud_cluster_lifecycle(person, cloud, inventory, tmp_path):
     """`tests/integration/test_clouds.py` and `test_hetzner.py` cover the API calls without real hosts."""
-    with one_instance(person, cloud) as (hosts, must):
+    with one_instance(person, cloud, f"--inventory={inventory}") as (hosts, must):
+        assert_settings_in_effect(person, tmp_path)
+
         must("nodes", "add", NAME)
         assert node_names(person, cloud) == {f"{NAME}-1", f"{NAME}-2"}
         must("verify", NAME)
