@@ -172,7 +172,8 @@ POOL = {
     ),
     # The long forms of the integration tests.
     "apiserver": _only_long(_integration("apiserver", "clients", "etcd")),
-    "node-comparison": _only_long(_integration("compare")),
+    # Each suite keeps a core busy.
+    "node-comparison": Group(("integration/compare",), ("--timeout=600", "-n2", *_BY_FILE, *ONLY_LONG), LONG),
     "node-services": _only_long(_integration("conformance", "ingress", "kubelet", "network")),
     "federation": replace(_only_long(_integration("acme", "federation")), excluded=_LONG_INTEGRATION),
     "services": replace(

@@ -14,3 +14,6 @@
   reason: >-
     Hanse admits a critical Pod beyond the node's allocatable resources. Upstream's kubelet evicts other Pods for it, or
     rejects it if that is not enough.
+- scenarios: http/response-control-character-in-header
+  path: probeResult
+  reason: Hanse replaces control characters in the message of an Event, so that a Pod's response cannot control a terminal.
