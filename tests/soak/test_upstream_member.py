@@ -117,6 +117,10 @@ def move_releases(upstream, folder):
         assert done.returncode == 0, done.stderr
         return done.stdout
 
+    def completions(cluster):
+        jobs = json.loads(cluster.did("get", "jobs", "-n", "shop", "-o", "json"))["items"]
+        return {job["metadata"]["name"]: job["status"]["completionTime"] for job in jobs}
+
     with federation(folder / "home") as world, control_plane(hollow_nodes=1) as plane:
         clusters = {"old": upstream, "new": Endpoint(folder, plane.url, plane.kubeconfig)}
         for name, cluster in clusters.items():
@@ -127,11 +131,12 @@ def move_releases(upstream, folder):
         for revision, (source, target) in enumerate((("old", "new"), ("new", "old")), start=2):
             move = ("migrate", "move", "namespace/shop", f"--from={source}", f"--to={target}", "--privileged")
             assert "runs Kubernetes" in world.federate(*move, "--dry-run")["warnings"][0]
+            hooks = completions(clusters[source])
             world.federate(*move)
 
             there = clusters[target]
             assert "Running" not in clusters[source].did("get", "pods", "-n", "shop")
-            assert not there.did("get", "jobs", "-n", "shop", "-o", "name").count("post-upgrade")
+            assert completions(there) == hooks != {}, "the hooks are copied, and none runs again"
             for version in PINS:
                 rendered = helm(there, version, "get manifest")
                 diff = there.kubectl("diff", "-n", "shop", "-f", "-", stdin=rendered, PATH="/usr/bin:/bin")
