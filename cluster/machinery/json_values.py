@@ -32,19 +32,20 @@ def json_equal(left: Any, right: Any) -> bool:
 def json_key(value: Any) -> bytes:
     """Return an encoding that is the same for equal values, for sets and dictionaries."""
     encoded = _encoded(value)
-    return _encoded(plain_numbers(json.loads(encoded))) if b".0" in encoded or b"e+" in encoded else encoded
+    has_floats = b".0" in encoded or b"e+" in encoded
+    return _encoded(plain_numbers(json.loads(encoded), _LONG_FORM)) if has_floats else encoded
 
 
-def plain_numbers(value: Any) -> Any:
-    """Convert 1.0 to 1, as Go serializes it. Nested values are changed in place."""
+def plain_numbers(value: Any, limit: float = 2**63) -> Any:
+    """Convert 1.0 to 1 below `limit`, as Go serializes it. Nested values change in place. orjson needs 64 bits."""
     if type(value) is float:
-        return int(value) if value.is_integer() and abs(value) < _LONG_FORM else value
+        return int(value) if value.is_integer() and abs(value) < limit else value
     if type(value) is dict:
         for key, inner in value.items():
             if type(inner) in _NUMBERED:
-                value[key] = plain_numbers(inner)
+                value[key] = plain_numbers(inner, limit)
     elif type(value) is list:
-        value[:] = [plain_numbers(inner) if type(inner) in _NUMBERED else inner for inner in value]
+        value[:] = [plain_numbers(inner, limit) if type(inner) in _NUMBERED else inner for inner in value]
     return value
 
 

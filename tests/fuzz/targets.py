@@ -178,6 +178,7 @@ TARGETS = {
             b"timestamp('2026-01-01T00:00:00Z') + duration('1.5h') > timestamp(9)",
             b"quantity('1Gi').add(2).asInteger() % int(1e3) + self.?x.orValue(1)",
             b"cidr('fd00::/8').containsIP('::1') ? '%.2f %s'.format([1.0, self]) : url('http://a:1/?b').getPort()",
+            b"url('h://a:_[_]b').getPort()",
             b"semver('1.2.3-a').major() + self.s.substring(1, 2).indexOf('b', 0) + {1: [2]}[1][0]",
         ),
     ),
@@ -190,6 +191,7 @@ TARGETS = {
             b'{"spec":{"$retainKeys":["containers"],"$setElementOrder/containers":[{"name":"c"}],'
             b'"containers":[{"name":"c","env":[{"name":"A","$patch":"delete"}]}]}}',
             b'{"metadata":{"name":"a"},"spec":{"containers":[{"name":"c","ports":[{"containerPort":2}]}]}}',
+            b'{"metadata":{"name":"a"},"spec":{"containers":[{"name":"c","ports":[{"containerPort":1e20}]}]}}',
         ),
     ),
     "documents": Target(

@@ -63,15 +63,22 @@ def _url(value: Any) -> Url:
     elif not _SCHEME.match(text) and not text.startswith("/"):
         error = "invalid URI for request" if text else "empty url"
     else:
-        try:
-            parts = urlsplit(text)
-            _ = parts.port
-            error = 'invalid character " " in host name' if " " in parts.netloc else ""
-        except ValueError:
-            error = f'invalid port ":{urlsplit(text).netloc.rpartition(":")[2]}" after host'
+        error = _host_error(text)
     if error:
         raise EvaluationError(f'URL parse error during conversion from string: parse "{text}": {error}')
     return Url(text)
+
+
+def _host_error(url: str) -> str:
+    try:
+        parts = urlsplit(url)
+    except ValueError as error:
+        return f"invalid host: {error}"
+    try:
+        _ = parts.port
+    except ValueError:
+        return f'invalid port ":{parts.netloc.rpartition(":")[2]}" after host'
+    return 'invalid character " " in host name' if " " in parts.netloc else ""
 
 
 def _url_part(read: Callable[[Any], str]) -> Callable[[Url], str]:
