@@ -3,7 +3,6 @@
 import contextlib
 import copy
 import json
-import pathlib
 import subprocess
 import time
 import urllib.request
