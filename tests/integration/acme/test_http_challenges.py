@@ -220,6 +220,8 @@ async def _check_refusals(user: User) -> None:
     ):
         await user.apply(obj)
         await user.sees(f"team/{obj['metadata']['name']}", reason, message)
+    # It would get the host, and order a certificate, as soon as the other namespace deletes its Ingress.
+    await user.client.delete(INGRESSES, "taken", namespace="team")
 
 
 async def _check_federated_copy(user: User) -> None:
