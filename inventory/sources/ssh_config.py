@@ -1,13 +1,15 @@
 """Look up a host name in the operator's SSH configuration. OpenSSH itself evaluates it, with `ssh -G`."""
 
 import os
+import re
 import subprocess
 from pathlib import Path
 from typing import Any, NamedTuple
-from urllib.parse import urlsplit
 
 CONFIG_FILE = "HANSE_SSH_CONFIG"
 """The environment variable for a file to use instead of ~/.ssh/config."""
+_ONE_JUMP = re.compile(r"(?:(?P<user>[^,]+)@)?(?P<host>\[[^,\]]+\]|[^,:@]+)(?::(?P<port>\d+))?")
+"""`ssh -G` prints IPv4 addresses in brackets too, which a URL parser rejects."""
 
 
 class SshConfigError(Exception):
@@ -45,11 +47,11 @@ def look_up(name: str) -> SshAlias:
 
 
 def _bastion(jump: str) -> str:
-    parts = urlsplit(f"//{jump.removeprefix('ssh://')}")
-    options = {} if "," in jump else _options(parts.hostname or "", os.environ.get(CONFIG_FILE, ""))
-    if not options or options.keys() & {"proxyjump", "proxycommand"}:
+    parts = _ONE_JUMP.fullmatch(jump)
+    options = _options(parts["host"].strip("[]"), os.environ.get(CONFIG_FILE, "")) if parts else {}
+    if not parts or options.keys() & {"proxyjump", "proxycommand"}:
         raise SshConfigError("only one jump host is supported")
-    return f"{parts.username or options['user'][0]}@{options['hostname'][0]}:{parts.port or options['port'][0]}"
+    return f"{parts['user'] or options['user'][0]}@{options['hostname'][0]}:{parts['port'] or options['port'][0]}"
 
 
 def _options(name: str, config: str) -> dict[str, list[str]]:

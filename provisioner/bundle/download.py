@@ -3,6 +3,7 @@
 import hashlib
 import http.client
 import io
+import re
 import shutil
 import time
 import urllib.error
@@ -66,8 +67,7 @@ def _file_digest(path: Path, algorithm: str) -> str:
 
 def redacted(url: str) -> str:
     """Return the URL without its user name and password."""
-    parts = urlsplit(url)
-    return url.replace(parts.netloc, parts.netloc.rpartition("@")[2], 1)
+    return re.sub(r"^([^/?#]*//)[^/?#]*@", r"\1", url)  # a URL parser would fail on an invalid host
 
 
 def _copy(url: str, out: IO[bytes], proxy: str) -> None:

@@ -63,6 +63,23 @@ def test_alias_provides_the_settings_that_the_inventory_omits(tmp_path: pathlib.
         load(tmp_path, "hosts: [{name: tunnel}]")
 
 
+@pytest.mark.parametrize(
+    ("jump", "bastion"),
+    [
+        ("jump@198.51.100.7", "jump@198.51.100.7:22"),
+        ("ssh://jump@198.51.100.7:2200", "jump@198.51.100.7:2200"),
+    ],
+)
+def test_jump_host_can_be_an_address(tmp_path, ssh_config, jump, bastion):
+    ssh_config.write_text(
+        f"Host m1\n HostName 192.0.2.11\n ProxyJump {jump}\nHost m2\n HostName 192.0.2.12\n ProxyJump gate,{jump}\n"
+    )
+
+    assert load(tmp_path, "hosts: [{name: m1}]").ssh.bastion == bastion
+    with pytest.raises(InventoryError, match="only one jump host"):
+        load(tmp_path, "hosts: [{name: m2}]")
+
+
 def test_host_name_is_resolved_and_errors_keep_their_lines(tmp_path: pathlib.Path) -> None:
     assert load(tmp_path, "hosts: [{name: a, address: localhost}]").address == "127.0.0.1"
     with pytest.raises(InvalidInventoryError, match=r'hosts.yaml:3:15: hosts\[1\].address: "192.0.2" is not an IP'):

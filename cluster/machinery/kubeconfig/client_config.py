@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 
 from cluster.machinery.base64_text import from_base64
 from cluster.machinery.kubeconfig.documents import (
@@ -165,7 +165,18 @@ def _servers(cluster: Mapping[str, Any], source: str, *, secure: bool) -> tuple[
     servers = tuple(dict.fromkeys(str(server).rstrip("/") for server in (first, *more) if server))
     if not servers:
         raise KubeconfigError(f"{source}: the cluster has no server. Set clusters[].cluster.server.")
+    if not all(map(_is_url, servers)):
+        raise KubeconfigError(f"{source}: the cluster's server has an invalid host or port.")
     return servers
+
+
+def _is_url(text: str) -> bool:
+    try:
+        parts = urlsplit(text)
+        _ = parts.port
+    except ValueError:
+        return False
+    return bool(parts.hostname)
 
 
 def _private_servers(cluster: Mapping[str, Any], source: str) -> tuple[tuple[str, str], ...]:
@@ -183,7 +194,7 @@ def servers_extension(servers: Sequence[str], private: Sequence[tuple[str, str]]
 
 def _proxy_url(cluster: Mapping[str, Any], source: str) -> str:
     url = str(cluster.get("proxy-url") or "")
-    if url and (url.partition("://")[0] not in PROXY_SCHEMES or not url.partition("://")[2]):
+    if url and (url.partition("://")[0] not in PROXY_SCHEMES or not _is_url(url)):
         raise KubeconfigError(f"{source}: invalid proxy-url; supported schemes: {', '.join(PROXY_SCHEMES)}.")
     return url
 

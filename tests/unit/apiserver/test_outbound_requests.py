@@ -145,7 +145,14 @@ async def test_webhook_kubeconfig_supports_standard_kubeconfig_features(
 
 @pytest.mark.parametrize(
     ("text", "said"),
-    [("[1]", "not a mapping"), ("a: [", "not YAML"), ("clusters: [{name: c, cluster: {x: y}}]", "has no server")],
+    [
+        ("[1]", "not a mapping"),
+        ("a: [", "not YAML"),
+        ("clusters: [{name: c, cluster: {x: y}}]", "has no server"),
+        ("clusters: [{name: c, cluster: {server: 'https://[a'}}]", "invalid host or port"),
+        ("clusters: [{name: c, cluster: {server: 'https://a:b'}}]", "invalid host or port"),
+        ("clusters: [{name: c, cluster: {server: 'https://a', proxy-url: 'http://[a'}}]", "invalid proxy-url"),
+    ],
 )
 def test_invalid_kubeconfig_error_names_the_file(text: str, said: str, tmp_path: Path) -> None:
     (tmp_path / "hook.conf").write_text(text)

@@ -1,9 +1,10 @@
 """JSON equality: a boolean is not a number, but 1 is 1.0."""
 
+import orjson
 import pytest
 from hypothesis import given, strategies as st
 
-from cluster.machinery.json_values import json_equal, json_key
+from cluster.machinery.json_values import json_equal, json_key, plain_numbers
 
 _SCALARS = st.sampled_from([None, True, False, 0, 1, 1.0, 0.0, 0.5, 10**16, 1e16, "", "1", "true", "1.0"])
 _VALUES = st.recursive(
@@ -37,3 +38,7 @@ def test_equality_and_keys_agree_with_the_definition(left, right):
 def test_booleans_are_not_numbers(left, right, expected):
     assert json_equal(left, right) is expected
     assert (json_key(left) == json_key(right)) is expected
+
+
+def test_a_whole_number_beyond_64_bits_stays_a_float_that_can_be_encoded():
+    assert orjson.dumps(plain_numbers({"a": [1.0, 1e18, 1e20]})) == b'{"a":[1,1000000000000000000,1e+20]}'

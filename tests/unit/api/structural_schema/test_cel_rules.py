@@ -41,6 +41,7 @@ def rule_errors(rule: str, spec: dict[str, Any], old: dict[str, Any] | None = No
         "self.when > timestamp('2020-01-01T00:00:00Z')",
         "self.long == duration('90m')",
         "isURL('https://a.example/x') && url('https://a.example:8/x').getHost() == 'a.example:8'",
+        "!isURL('h://a:_[_]b') && !isURL('h://a:b')",
         "quantity('1Gi').isGreaterThan(quantity('1M')) && !isQuantity('x')",
         "isIP('10.0.0.1') && !isIP('10.0.0')",
         "self.?missing.orValue(3) == 3",
