@@ -95,9 +95,14 @@ async def until_equal(query: Callable[[], Any], expected: Any, timeout: float = 
 
 
 async def cancel_and_wait(task: "asyncio.Task[Any]", timeout: float = TIMEOUT) -> None:  # noqa: ASYNC109
-    """Cancel a task and wait until it ends. A failure shows where the tasks that ignored a cancellation are waiting."""
+    """
+    Cancel a task, wait until it ends, and raise its error if it had already failed.
+
+    A timeout shows where the tasks that ignored a cancellation are waiting.
+    """
     __tracebackhide__ = True
-    task.cancel()
+    if not task.cancel() and not task.cancelled():
+        task.result()
     if (await asyncio.wait([task], timeout=timeout))[1]:
         stuck = [f"{other.get_name()} at {task_location(other)}" for other in asyncio.all_tasks() if other.cancelling()]
         raise _timed_out(f"{task.get_name()} to stop", timeout, "; ".join(stuck))

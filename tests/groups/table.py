@@ -24,8 +24,8 @@ def _machines(*names: str) -> Group:
     return Group(patterns, ("--timeout=1200",), LONG, on_hosts=True)
 
 
-def _integration(*patterns: str) -> Group:
-    return Group(tuple(f"integration/{name}" for name in patterns), ("--timeout=600", "-n4", *_BY_FILE), LONG)
+def _integration(*patterns: str, workers: int = 4) -> Group:
+    return Group(tuple(f"integration/{name}" for name in patterns), ("--timeout=600", f"-n{workers}", *_BY_FILE), LONG)
 
 
 def _only_long(group: Group) -> Group:
@@ -172,8 +172,7 @@ POOL = {
     ),
     # The long forms of the integration tests.
     "apiserver": _only_long(_integration("apiserver", "clients", "etcd")),
-    # Each suite keeps a core busy.
-    "node-comparison": Group(("integration/compare",), ("--timeout=600", "-n2", *_BY_FILE, *ONLY_LONG), LONG),
+    "node-comparison": _only_long(_integration("compare", workers=2)),  # each suite keeps a core busy
     "node-services": _only_long(_integration("conformance", "ingress", "kubelet", "network")),
     "federation": replace(_only_long(_integration("acme", "federation")), excluded=_LONG_INTEGRATION),
     "services": replace(

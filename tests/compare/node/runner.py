@@ -275,13 +275,6 @@ def _failure(run: Run, step: Object, error: Exception) -> str:
     return f"{json.dumps(step)[:300]}: {error!r}; status {status}; Events {event_lines(run.events.versions)}"
 
 
-async def _end_watch(watch: asyncio.Task[None]) -> None:
-    """Raise the error of a watch that has failed, because the scenario has then missed changes."""
-    await cancel_and_wait(watch)
-    if not watch.cancelled():
-        watch.result()
-
-
 @contextlib.asynccontextmanager
 async def _watching(run: Run, pod: str) -> AsyncIterator[None]:
     async def follow(history: History, resource: str, selector: str, opened: asyncio.Event) -> None:
@@ -302,6 +295,6 @@ async def _watching(run: Run, pod: str) -> AsyncIterator[None]:
         ):
             opened = asyncio.Event()
             watch = asyncio.create_task(follow(history, resource, selector, opened))
-            stack.push_async_callback(_end_watch, watch)
+            stack.push_async_callback(cancel_and_wait, watch)
             await asyncio.wait_for(opened.wait(), TIMEOUT)
         yield
