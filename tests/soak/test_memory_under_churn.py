@@ -29,7 +29,8 @@ from tests.integration.control_plane_processes import TOKEN, ControlPlane, runni
 from tests.soak.churn import SLOW, Tenant
 from tests.waiting import cancel_and_wait, until
 
-SECONDS = 60 * float(os.environ.get("HANSE_CHURN_MINUTES", "9"))
+SECONDS = 60 * float(os.environ.get("HANSE_CHURN_MINUTES", "18"))
+"""Caches grow until their first entries expire after ten minutes, which must be before the fourth sixth ends."""
 CORES = float(os.environ.get("HANSE_CHURN_CORES", "1"))
 SERVICES = ("apiserver", "controller_manager", "scheduler")
 TENANTS_AT_A_TIME = 5
