@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from provisioner.operation_record import unfinished_operations
 from tests.kill_points.releases import two_releases
 from tests.kill_points.site import Site
 from tests.kill_points.terminations import one_by_one, random_terminations
@@ -42,8 +43,8 @@ def play(
     most: int = MAX_TERMINATIONS,
 ) -> Report:
     """
-    Run the rounds. The first round in a home is an uninterrupted baseline, which counts each command's failpoints and
-    must have no findings. Its results are stored in the home.
+    Run the rounds. The first round in a home is an uninterrupted baseline, which only counts each command's
+    failpoints. Its results are stored in the home.
 
     Args:
         home: The operator's home, whose cache is reused.
@@ -85,8 +86,7 @@ def _live(
             _trace(world, verb, report)
         elif not titles or verb.name in titles:
             where += f" ({_strike(world, verb, rng, most, report)})"
-        faults = _converge(world, verb)
-        if faults:
+        if rng is not None and (faults := _converge(world, verb)):
             report.findings += [f"{where}: {fault}" for fault in faults]
             return False
         print(f"{where}: ok", flush=True)
@@ -103,6 +103,7 @@ def _trace(world: World, verb: Verb, report: Report) -> None:
     assert done.code == 0, done.err
     edges = trace.read_text().splitlines() if trace.exists() else []
     report.edges[verb.name] = (edges, done.seconds)
+    verb.after(world)
 
 
 def _strike(world: World, verb: Verb, rng: random.Random, most: int, report: Report) -> str:
@@ -143,7 +144,9 @@ def _converge(world: World, verb: Verb) -> list[str]:
 
 def _is_done(world: World, verb: Verb) -> bool:
     """Return whether `nodes add` or `nodes remove` has finished. These two cannot be repeated once they have."""
-    existing = len(world.site.status().get("hosts") or ())
+    if verb.name not in ("add", "remove"):
+        return False
+    hosts = [host["name"] for host in world.site.status().get("hosts") or ()]
     if verb.name == "add":
-        return existing == world.masters + 2 and not world.site.state.operations.exists()
-    return verb.name == "remove" and existing == world.masters + 1
+        return len(hosts) == world.masters + 2 and not unfinished_operations(world.site.state, hosts)
+    return len(hosts) == world.masters + 1

@@ -92,10 +92,10 @@ class Site:
         assert done.returncode == 0, f"{address}: {done.stderr}"
         return done.stdout
 
-    def left_on_hosts(self) -> list[str]:
+    def left_on_hosts(self, status: dict[str, Any]) -> list[str]:
         return [
             f"{host['name']}: {line}"
-            for host in self.status()["hosts"]
+            for host in status["hosts"]
             for line in self.on_host(host["address"], _LEFT_ON_HOSTS).splitlines()
         ]
 
@@ -123,9 +123,9 @@ class Site:
             return False
         return is_this_cluster and not Path("/proc", folder.name.split("-")[2]).exists()
 
-    def members(self) -> list[tuple[str, bool]]:
+    def members(self, status: dict[str, Any]) -> list[tuple[str, bool]]:
         """Return each etcd member's name and whether it is a learner."""
-        host = next(host for host in self.status()["hosts"] if "etcd" in host["roles"])
+        host = next(host for host in status["hosts"] if "etcd" in host["roles"])
         pki = "/etc/kubernetes/pki/etcd"
         message = self.on_host(
             host["address"],

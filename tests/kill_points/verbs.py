@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import Any
 
 from tests.kill_points.site import Site
 
@@ -70,7 +71,7 @@ class World:
             return problems
         hosts = sorted(host["name"] for host in status["hosts"])
         etcd = sorted(host["name"] for host in status["hosts"] if "etcd" in host["roles"])
-        if (members := site.members()) != [(name, False) for name in etcd]:
+        if (members := site.members(status)) != [(name, False) for name in etcd]:
             problems.append(f"etcd members are {members}")
         if (nodes := sorted(node["metadata"]["name"] for node in site.objects("nodes"))) != hosts:
             problems.append(f"nodes are {nodes}, hosts {hosts}")
@@ -88,12 +89,11 @@ class World:
         again = site.provision("cluster", site.name)
         if "Nothing to do" not in again.out:
             problems.append(f"a second run made changes: {again.err}{again.out}")
-        return problems + self.remains()
+        return problems + self._remains(status)
 
-    def remains(self) -> list[str]:
+    def _remains(self, status: dict[str, Any]) -> list[str]:
         site = self.site
-        hosts = site.left_on_hosts() if site.state.read_record() else []
-        leftovers = [f"left: {leftover}" for leftover in (*hosts, *site.left_here())]
+        leftovers = [f"left: {leftover}" for leftover in (*site.left_on_hosts(status), *site.left_here())]
         with site.state.lock():  # raises if a process still holds the lock
             return leftovers
 
