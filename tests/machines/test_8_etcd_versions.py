@@ -100,7 +100,7 @@ def test_failure_on_the_last_member_rolls_back_all_members(three: Operator, work
     program = (work / "tree" / "bin" / "etcd").read_bytes()
     broken = other_release(three, work, "sick-etcd", {"bin/etcd": SICK_ON_THE_LAST, "bin/etcd.real": program})
 
-    with writing(three.home / "clusters" / THREE / "kubeconfig") as writes:
+    with writing(three.home / "clusters" / THREE / "kubeconfig", rate=10) as writes:
         done = three.provision("upgrade", THREE, f"--to={broken}", timeout=900)
 
     assert done.code == 1, done.err + done.out
@@ -110,24 +110,28 @@ def test_failure_on_the_last_member_rolls_back_all_members(three: Operator, work
     assert writes.lost == []
 
 
-def test_etcd_is_upgraded_last_and_a_watch_continues(three: Operator, older: str, installed: str) -> None:
+def test_etcd_is_upgraded_last_and_a_watch_continues(three: Operator, installed: str, tmp_path: pathlib.Path) -> None:
     planned = three.provision("upgrade", THREE, f"--to={installed}", "--dry-run")
     assert planned.out.count(f"etcd: {OLDER} -> 3.5.") == 3, planned.out
     done = three.provision("upgrade", THREE, f"--to={installed}", "--pause-after", HOSTS[-1], timeout=900)
     assert done.code == 0, done.err
     assert (releases(three), etcd_versions(three)) == ({installed}, [OLDER] * 3)
 
-    with writing(three.home / "clusters" / THREE / "kubeconfig") as writes:
+    # kubectl would stop at a full pipe.
+    with (
+        writing(three.home / "clusters" / THREE / "kubeconfig", rate=10) as writes,
+        (tmp_path / "watch").open("w") as output,
+    ):
         watch = subprocess.Popen(
-            kubectl_command(three, "get", "configmaps", "-n", writes.namespace, "--watch", "-o", "name"),
-            stdout=subprocess.PIPE, text=True,
-        )  # fmt: skip
+            kubectl_command(three, "get", "configmaps", "-n", writes.namespace, "--watch", "-o", "name"), stdout=output
+        )
         eventually(lambda: writes.since(1), "writes")
         done = three.provision("upgrade", THREE, f"--to={installed}", "--pause-after", HOSTS[-1], timeout=900)
         time.sleep(2)
         continued = watch.poll() is None
         watch.terminate()
-        seen = {line.strip().removeprefix("configmap/") for line in watch.communicate()[0].splitlines()}
+        watch.wait()
+    seen = {line.removeprefix("configmap/") for line in (tmp_path / "watch").read_text().splitlines()}
 
     assert done.code == 0, done.err
     print(writes)
