@@ -10,7 +10,7 @@ import pytest
 
 from provisioner.bundle.debian.fetch import unpack_packages
 from tests.machines.conftest import KEEP, NAME, Operator, long_run
-from tests.machines.other_releases import other_release
+from tests.machines.other_releases import installed_archive, other_release
 from tests.machines.writes import writing
 from tests.waiting import eventually
 
@@ -97,7 +97,7 @@ def test_snapshot_verify_and_restore_work_without_etcdutl(three: Operator) -> No
 
 
 def test_failure_on_the_last_member_rolls_back_all_members(three: Operator, work: pathlib.Path, older: str) -> None:
-    program = (work / "tree" / "bin" / "etcd").read_bytes()
+    program = subprocess.check_output(["tar", "--zstd", "-xOf", installed_archive(three), "./bin/etcd"])
     broken = other_release(three, work, "sick-etcd", {"bin/etcd": SICK_ON_THE_LAST, "bin/etcd.real": program})
 
     with writing(three.home / "clusters" / THREE / "kubeconfig", rate=10) as writes:
