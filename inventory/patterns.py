@@ -8,7 +8,11 @@ LABEL_PATTERN: Final = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
 
 DNS_NAME_PATTERN: Final = r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?"
 
-ENDPOINT: Final = r"([a-z0-9]([-a-z0-9.]*[a-z0-9])?|\[[0-9a-f:]+\])(:[0-9]{1,5})?"
+_GROUP: Final = r"[0-9a-f]{1,4}"
+_GROUPS: Final = rf"({_GROUP}(:{_GROUP})*)?"
+_BRACKETED_IPV6: Final = rf"\[({_GROUP}(:{_GROUP}){{7}}|(?!(:*{_GROUP}\b){{8}}){_GROUPS}::{_GROUPS})\]"
+
+ENDPOINT: Final = rf"([a-z0-9]([-a-z0-9.]*[a-z0-9])?|{_BRACKETED_IPV6})(:[0-9]{{1,5}})?"
 """HOST or HOST:PORT."""
 
 FILE_NAME: Final[Mapping[str, Any]] = {"pattern": r".+", "pattern_help": "a file name"}

@@ -33,8 +33,9 @@ from cluster.machinery.kubeconfig.credentials import Credentials, CredentialsErr
 from cluster.machinery.status_errors import ApiError, ServiceUnavailable, from_status
 from cluster.net.connection_errors import why
 from cluster.net.dialled import Dial, DialledConnector
-from cluster.net.proxy_connections import connector_through, http_proxy, shown
+from cluster.net.proxy_connections import connector_through, http_proxy
 from cluster.net.streams import read_body
+from cluster.net.urls import without_credentials
 
 log = logging.getLogger(__name__)
 
@@ -405,8 +406,9 @@ class ServerPool:
             self._connect_wait = min(2 * self._connect_wait, MAX_CONNECT_TIMEOUT)
         tried = ", ".join(self.config.servers)
         if self.config.proxy_url:
+            proxy = without_credentials(self.config.proxy_url)
             return ServiceUnavailable(
-                f"no response to {method} {path} from {tried} through the proxy {shown(self.config.proxy_url)}: "
+                f"no response to {method} {path} from {tried} through the proxy {proxy}: "
                 f"{why(failure)}. Check that the proxy can reach the server. To bypass it, add the host to "
                 "NO_PROXY, or remove proxy-url from the kubeconfig."
             )

@@ -15,6 +15,7 @@ from yarl import URL
 
 from cluster.net.proxy_environment import proxy_for, proxy_login
 from cluster.net.server_verification import verifying_context
+from cluster.net.urls import without_credentials
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -23,11 +24,6 @@ if TYPE_CHECKING:
     from aiohttp.client_reqrep import ClientRequest
     from aiohttp.connector import Connection
     from aiohttp.tracing import Trace
-
-
-def shown(proxy: str) -> str:
-    """Return the proxy URL without its credentials."""
-    return str(URL(proxy).with_user(None))
 
 
 def http_proxy(proxy: str) -> str | None:
@@ -65,7 +61,7 @@ async def connect_through(proxy: str, host: str, port: int) -> tuple[asyncio.Str
     try:
         stream = await Proxy.from_url(plain, rdns=True, proxy_ssl=tls).connect(host, port)
     except ProxyError as error:
-        raise ConnectionError(f"the proxy {shown(proxy)} refused the connection: {error}") from error
+        raise ConnectionError(f"the proxy {without_credentials(proxy)} refused the connection: {error}") from error
     return stream.reader, stream.writer
 
 

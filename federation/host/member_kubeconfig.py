@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from cluster.client.kubeconfig import ClientConfig, KubeconfigError, load_default_kubeconfig, load_kubeconfig
 from cluster.machinery.kubeconfig.credentials import Credentials, CredentialsError
-from cluster.net.proxy_connections import shown
+from cluster.net.urls import without_credentials
 from federation.errors import WrongInputError
 
 
@@ -43,8 +43,8 @@ async def reachable_from_hosts(name: str, config: ClientConfig) -> ClientConfig:
     if config.proxy_url and await is_loopback(config.proxy_url):
         raise WrongInputError(
             f"cluster {name} cannot join",
-            why=f"it is reached through the proxy {shown(config.proxy_url)}, which is local to this machine, but the "
-            "federation runs on other hosts",
+            why=f"it is reached through the proxy {without_credentials(config.proxy_url)}, which is local to "
+            "this machine, but the federation runs on other hosts",
             next_step="Set proxy-url in the kubeconfig to a proxy that those hosts can reach, or use --pull so that "
             "the cluster connects to the federation.",
         )

@@ -3,7 +3,6 @@
 import hashlib
 import http.client
 import io
-import re
 import shutil
 import time
 import urllib.error
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import IO
 from urllib.parse import unquote, urlsplit
 
+from cluster.net.urls import without_credentials
 from provisioner.bundle.errors import DownloadError, FileMissingError
 
 _TIMEOUT = 60.0  # seconds without data
@@ -46,7 +46,7 @@ def read_url(url: str, *, proxy: str = "") -> bytes:
 def require_sha256(url: str, actual: str, expected: str) -> None:
     if actual != expected:
         raise DownloadError(
-            f"checksum mismatch for {redacted(url)}",
+            f"checksum mismatch for {without_credentials(url)}",
             why=f"expected {_algorithm(expected)} {expected}, got {actual}",
             next_step="The file was not used. Check the server and any proxy in between, or use another source.",
         )
@@ -65,18 +65,13 @@ def _file_digest(path: Path, algorithm: str) -> str:
         return hashlib.file_digest(file, algorithm).hexdigest()
 
 
-def redacted(url: str) -> str:
-    """Return the URL without its user name and password."""
-    return re.sub(r"^([^/?#]*//)[^/?#]*@", r"\1", url)  # a URL parser would fail on an invalid host
-
-
 def _copy(url: str, out: IO[bytes], proxy: str) -> None:
-    failed = f"cannot download {redacted(url)}"
+    failed = f"cannot download {without_credentials(url)}"
     for delay in (*_RETRY_DELAYS, None):
         out.seek(0)
         out.truncate()
         try:
-            with _opener(url, proxy).open(redacted(url), timeout=_TIMEOUT) as response:
+            with _opener(url, proxy).open(without_credentials(url), timeout=_TIMEOUT) as response:
                 shutil.copyfileobj(response, out, 1 << 20)
                 # http.client does not raise when a connection closes in the middle of a sized read.
                 if getattr(response, "length", None):
@@ -104,7 +99,7 @@ def _opener(url: str, proxy: str) -> urllib.request.OpenerDirector:
     parts = urlsplit(url)
     passwords = urllib.request.HTTPPasswordMgrWithDefaultRealm()
     if parts.username:
-        passwords.add_password(None, redacted(url), unquote(parts.username), unquote(parts.password or ""))
+        passwords.add_password(None, without_credentials(url), unquote(parts.username), unquote(parts.password or ""))
     proxies = ({"http": proxy, "https": proxy} if proxy else {}) | urllib.request.getproxies()
     return urllib.request.build_opener(
         urllib.request.ProxyHandler(proxies), urllib.request.HTTPBasicAuthHandler(passwords)

@@ -3,9 +3,10 @@
 import tarfile
 from pathlib import Path, PurePosixPath
 
+from cluster.net.urls import without_credentials
 from inventory.model import ComponentBuild
 from provisioner.bundle.architectures import Architecture
-from provisioner.bundle.download import download, redacted
+from provisioner.bundle.download import download
 from provisioner.bundle.elf import elf_architecture
 from provisioner.errors import InventoryError
 
@@ -31,7 +32,7 @@ def upstream_programs(build: ComponentBuild, architecture: Architecture, downloa
     except (tarfile.TarError, ValueError) as error:
         raise InventoryError(
             f"{field} is not a usable build of {build.name}",
-            why=f"{redacted(source.url)}: {str(error).splitlines()[0].rstrip(':')}",
+            why=f"{without_credentials(source.url)}: {str(error).splitlines()[0].rstrip(':')}",
             next_step=f"Use upstream's containerd-VERSION-linux-{architecture}.tar.gz and runc.{architecture}.",
         ) from error
     return programs

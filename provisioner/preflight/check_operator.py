@@ -2,9 +2,9 @@
 
 import os
 from collections.abc import Iterator
-from urllib.parse import urlsplit
 
 from cluster.net.proxy_environment import proxy_for
+from cluster.net.urls import url_host, without_credentials
 from cluster.shell_quoting import export_command
 from provisioner.preflight.model import WARNING, Finding, Fleet, FleetChecks
 from provisioner.transports.key_file import KeyFileError, require_usable
@@ -33,9 +33,10 @@ def _proxies(fleet: Fleet) -> Iterator[Finding]:
     servers = dict.fromkeys([spec.api_endpoint, *([] if spec.control_plane.shared_address else spec.api_urls)])
     proxied = {url: proxy for url in servers if (proxy := proxy_for(url, os.environ))}
     if proxied:
-        hosts = [str(urlsplit(url).hostname) for url in proxied]
+        hosts = [url_host(url) for url in proxied]
         no_proxy = ",".join(filter(None, [os.environ.get("NO_PROXY") or os.environ.get("no_proxy") or "", *hosts]))
-        name = urlsplit(next(iter(proxied.values()))).hostname  # the full URL may contain a password
+        proxy = next(iter(proxied.values()))
+        name = url_host(proxy) or without_credentials(proxy)
         yield Finding(
             f"kubectl will connect to {', '.join(hosts)} through the proxy {name}",
             f"If that is not intended, run `{export_command('NO_PROXY', no_proxy)}`.",

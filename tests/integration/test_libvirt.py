@@ -69,6 +69,7 @@ def test_the_documented_command_creates_machines_that_destroy_removes(libvirtd, 
     [
         ({"provider_options": {"kvm": True}}, "has no KVM"),
         ({"provider_options": {"uri": "test:///default"}}, "not a system instance"),
+        ({"provider_options": {"uri": "qemu+ssh://[1/system"}}, "not a system instance"),
         ({"zones": ["a", "b"]}, "has one zone"),
     ],
 )

@@ -11,9 +11,9 @@ import re
 import unicodedata
 import uuid
 from collections.abc import Callable, Mapping
-from urllib.parse import urlsplit
 
 from cluster.machinery import names, timestamps
+from cluster.net.urls import parsed_url
 
 _DATE = re.compile(r"\d{4}-\d{2}-\d{2}")
 _DURATION = re.compile(
@@ -65,12 +65,8 @@ def _uri(text: str) -> bool:
         return False
     if text.startswith("/"):
         return True
-    try:
-        parts = urlsplit(text)
-        _ = parts.port
-    except ValueError:
-        return False
-    return bool(parts.scheme) and (bool(parts.netloc) or bool(parts.path))
+    parts = parsed_url(text)
+    return bool(parts and parts.scheme and (parts.netloc or parts.path))
 
 
 def _email(text: str) -> bool:

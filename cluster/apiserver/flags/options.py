@@ -6,7 +6,6 @@ Unknown flags are accepted with a warning, so that a systemd unit written for ku
 
 import argparse
 import os
-import re
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -20,11 +19,11 @@ from cluster.apiserver.configuration.durations import duration
 from cluster.apiserver.flags import access_options, feature_gates
 from cluster.apiserver.flags.access_options import AccessOptions
 from cluster.apiserver.flags.feature_gates import FeatureGates
+from cluster.net.urls import without_credentials
 from cluster.process import flag_values
 from cluster.store.embedded.address import SCHEME
 
 MAX_WORKERS = 64
-_URL_CREDENTIALS = re.compile(r"(?<=://)[^/@,]*@")
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +147,7 @@ def _as_text(name: str, value: object) -> str:
         case [*words]:
             return f"[{','.join(_as_text(name, word) for word in words)}]"
         case _:
-            return _URL_CREDENTIALS.sub("", str(value))
+            return without_credentials(str(value))
 
 
 def _parser(program: str, parents: list[argparse.ArgumentParser]) -> argparse.ArgumentParser:

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote
 
 from cluster.machinery.base64_text import from_base64
 from cluster.machinery.kubeconfig.documents import (
@@ -23,6 +23,7 @@ from cluster.machinery.kubeconfig.documents import (
 )
 from cluster.machinery.kubeconfig.exec_config import ExecConfig, read_exec
 from cluster.net.proxy_environment import proxy_for
+from cluster.net.urls import url_host, without_credentials
 from cluster.settings import SERVERS_EXTENSION
 
 PROXY_SCHEMES = ("http", "https", "socks5")
@@ -67,7 +68,10 @@ class ClientConfig:
         """Return the config with the proxy from the environment, as kubectl does, unless `proxy_url` is set."""
         if self.proxy_url or self.provisioned:
             return self
-        return replace(self, proxy_url=proxy_for(self.servers[0], environment))
+        proxy = proxy_for(self.servers[0], environment)
+        if proxy and not url_host(proxy):
+            raise KubeconfigError(f"the environment's proxy {without_credentials(proxy)} has an invalid host or port.")
+        return replace(self, proxy_url=proxy)
 
 
 def parse_kubeconfig(text: bytes, *, source: str, base: Path, context: str = "") -> ClientConfig:
@@ -165,18 +169,9 @@ def _servers(cluster: Mapping[str, Any], source: str, *, secure: bool) -> tuple[
     servers = tuple(dict.fromkeys(str(server).rstrip("/") for server in (first, *more) if server))
     if not servers:
         raise KubeconfigError(f"{source}: the cluster has no server. Set clusters[].cluster.server.")
-    if not all(map(_is_url, servers)):
+    if not all(map(url_host, servers)):
         raise KubeconfigError(f"{source}: the cluster's server has an invalid host or port.")
     return servers
-
-
-def _is_url(text: str) -> bool:
-    try:
-        parts = urlsplit(text)
-        _ = parts.port
-    except ValueError:
-        return False
-    return bool(parts.hostname)
 
 
 def _private_servers(cluster: Mapping[str, Any], source: str) -> tuple[tuple[str, str], ...]:
@@ -194,7 +189,7 @@ def servers_extension(servers: Sequence[str], private: Sequence[tuple[str, str]]
 
 def _proxy_url(cluster: Mapping[str, Any], source: str) -> str:
     url = str(cluster.get("proxy-url") or "")
-    if url and (url.partition("://")[0] not in PROXY_SCHEMES or not _is_url(url)):
+    if url and (url.partition("://")[0] not in PROXY_SCHEMES or not url_host(url)):
         raise KubeconfigError(f"{source}: invalid proxy-url; supported schemes: {', '.join(PROXY_SCHEMES)}.")
     return url
 

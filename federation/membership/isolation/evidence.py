@@ -9,7 +9,6 @@ import asyncio
 import os
 import socket
 from collections.abc import Callable, Iterable
-from urllib.parse import urlsplit
 
 from cluster.backups.kinds import SCHEDULES
 from cluster.client.rest import ApiClient
@@ -19,6 +18,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.net.destinations import may_contact
 from cluster.net.proxy_environment import proxy_for
+from cluster.net.urls import parsed_url
 from federation.dns.probes.attempt import attempt
 from federation.dns.probes.targets import Probe, is_reserved
 from federation.membership.health import PROBE_INTERVAL, UNREACHABLE_AFTER
@@ -33,11 +33,9 @@ def bucket_endpoints(schedules: Iterable[Object]) -> list[Endpoint]:
     for schedule in schedules:
         kind, _, url = schedule["spec"]["repository"]["url"].partition(":")
         if kind == "s3" and (schedule.get("status") or {}).get("lastBackup"):
-            try:
-                parts = urlsplit(url if "://" in url else f"https://{url}")
+            parts = parsed_url(url if "://" in url else f"https://{url}")
+            if parts:  # the schedule's own status reports an invalid URL
                 endpoints.add((parts.hostname or "", parts.port or (80 if parts.scheme == "http" else 443)))
-            except ValueError:
-                continue  # the schedule's own status reports an invalid URL
     return sorted(endpoints)[:MAX_ENDPOINTS]
 
 

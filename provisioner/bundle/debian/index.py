@@ -11,11 +11,12 @@ from pathlib import Path
 import pysequoia
 
 from cluster.clock import utc_now
+from cluster.net.urls import without_credentials
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.debian.mirrors import MIRROR_VARIABLE, SECURITY, Mirror
 from provisioner.bundle.debian.packages import Package, find_packages, parse_stanzas
 from provisioner.bundle.debian.versions import compare_versions
-from provisioner.bundle.download import read_url, redacted, require_sha256
+from provisioner.bundle.download import read_url, require_sha256
 from provisioner.bundle.errors import DownloadError, FileMissingError
 
 SIGNING_KEYS = Path(__file__).with_name("archive-keys.asc")
@@ -45,7 +46,8 @@ class PackageIndex:
         if not candidates:
             raise FileMissingError(
                 f"package {name} was not found",
-                why=f"{redacted(self._mirror.archive)} does not list it for Debian {release} ({self._architecture})",
+                why=f"{without_credentials(self._mirror.archive)} does not list it for "
+                f"Debian {release} ({self._architecture})",
                 next_step=USE_ANOTHER_MIRROR,
             )
         version_order = functools.cmp_to_key(compare_versions)
@@ -57,9 +59,9 @@ class PackageIndex:
                 self._suites[suite] = self._download(suite)
             except FileMissingError as error:
                 if suite == _EXPERIMENTAL:  # which many mirrors leave out
-                    self._report(f"warning: {redacted(self._mirror.archive)} has no {suite}")
+                    self._report(f"warning: {without_credentials(self._mirror.archive)} has no {suite}")
                 elif suite.endswith(SECURITY):
-                    security = redacted(self._mirror.security)
+                    security = without_credentials(self._mirror.security)
                     self._report(f"warning: {security} has no {suite}; security updates are skipped")
                 else:
                     raise DownloadError(error.what, why=error.why, next_step=USE_ANOTHER_MIRROR) from error
@@ -72,7 +74,9 @@ class PackageIndex:
         checksums = {row[2]: row[0] for row in map(str.split, release.get("sha256", "").splitlines()) if len(row) == 3}
         url = self._mirror.url(suite, f"dists/{suite}/{name}")
         if name not in checksums:
-            raise FileMissingError(f"cannot download {redacted(url)}", why="InRelease does not list it", next_step="")
+            raise FileMissingError(
+                f"cannot download {without_credentials(url)}", why="InRelease does not list it", next_step=""
+            )
         content = None
         if release.get("acquire-by-hash") == "yes":  # immune to a mirror update between the two downloads
             with contextlib.suppress(FileMissingError):
@@ -91,14 +95,14 @@ class PackageIndex:
             content = pysequoia.verify(signed, lambda _: keys).bytes or b""
         except RuntimeError as error:
             raise DownloadError(
-                f"{redacted(url)} has no valid signature from Debian",
+                f"{without_credentials(url)} has no valid signature from Debian",
                 why=str(error).partition("\n")[0],
                 next_step=USE_ANOTHER_MIRROR,
             ) from error
         release = next(parse_stanzas(content.decode()), {})
         if release.get("suite" if suite == _EXPERIMENTAL else "codename") != suite:
             raise DownloadError(
-                f"{redacted(url)} is not the index of {suite}",
+                f"{without_credentials(url)} is not the index of {suite}",
                 why=f"it is the index of {release.get('codename', 'an unknown suite')}",
                 next_step=USE_ANOTHER_MIRROR,
             )

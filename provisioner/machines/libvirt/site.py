@@ -5,6 +5,7 @@ import os
 import re
 from collections.abc import Sequence
 
+from cluster.net.urls import parsed_url
 from provisioner.errors import InventoryError
 from provisioner.machines.cloud.options import CloudOptions
 from provisioner.machines.cloud.provider_options import invalid_option
@@ -23,7 +24,7 @@ def choose_site(options: CloudOptions) -> Site:
     """Raises InventoryError, CloudError."""
     given = options.provider_options
     uri = given.get("uri") or os.environ.get("LIBVIRT_DEFAULT_URI") or "qemu:///system"
-    if not (parts := _URI.fullmatch(uri)):
+    if not (parts := _URI.fullmatch(uri)) or not parsed_url(uri):
         raise invalid_option("uri", f"{uri} is not a system instance such as qemu:///system or qemu+ssh://HOST/system")
     if parts["host"] and "bridge" not in given:
         raise InventoryError(

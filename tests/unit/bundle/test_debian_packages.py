@@ -13,7 +13,7 @@ from provisioner.bundle.debian.index import SIGNING_KEYS, PackageIndex
 from provisioner.bundle.debian.lock import LOCK_FILE, format_lock, read_lock, read_timestamp, resolve
 from provisioner.bundle.debian.mirrors import PUBLIC_MIRROR, Mirror, find_mirror, find_snapshot
 from provisioner.bundle.debian.versions import compare_versions, is_same_minor, upstream_version
-from provisioner.bundle.download import read_url, redacted
+from provisioner.bundle.download import read_url
 from provisioner.bundle.errors import BundleBuildError, DownloadError
 from provisioner.bundle.versions import minor_of, versions_in
 from tests.debian_mirror import SignedMirror, deb_file
@@ -312,10 +312,6 @@ def test_choice_of_mirror(tmp_path, files, environment, expected):
         (tmp_path / name).write_text(content)
 
     assert find_mirror(environment, tmp_path) == expected
-
-
-def test_password_of_a_mirror_is_not_printed():
-    assert redacted("https://user:secret@mirror.test/debian") == "https://mirror.test/debian"
 
 
 def test_a_mirror_with_an_invalid_host_is_reported_without_its_password():

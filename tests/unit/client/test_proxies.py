@@ -91,6 +91,14 @@ async def test_other_protocols_use_proxy(
         assert proxy.asked == [f"{SERVER}:6443"]
 
 
+@pytest.mark.parametrize("address", ["[1]", "proxy:port", "[proxy"])
+def test_invalid_proxy_of_the_environment_is_rejected_without_its_password(address):
+    with pytest.raises(KubeconfigError) as raised:
+        ClientConfig(servers=(f"https://{SERVER}",)).behind_proxy({"HTTPS_PROXY": f"http://user:se@cret@{address}"})
+
+    assert f"proxy http://{address} has an invalid host or port" in str(raised.value)
+
+
 @pytest.mark.parametrize("url", ["proxy:3128", "ftp://proxy", "http://"])
 def test_invalid_proxy_url_is_rejected(url: str) -> None:
     text = f"""

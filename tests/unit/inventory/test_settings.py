@@ -77,6 +77,8 @@ def test_host_overrides_its_groups_which_override_the_cluster() -> None:
     [
         ({"kubelet": {"maxpods": 5}}, 'did you mean "maxPods"'),
         ({"kubelet": {"maxPods": 500}}, "only 253 Pod addresses"),
+        ({"registries": {"docker.io": {"mirrors": ["https://[1]"]}}}, "an http or https URL"),
+        ({"registries": {"docker.io": {"mirrors": ["https://[1::2::3]"]}}}, "an http or https URL"),
         ({"kubelet": {"systemReserved": {"memory": "1GB"}}}, "is not a quantity"),
         ({"kubelet": {"evictionSoft": {"memory.available": "1Gi"}}}, "evictionSoftGracePeriod"),
         ({"control_plane": {"extra_args": {"apiserver": {"event-tll": "1h"}}}}, 'did you mean "event-ttl"'),
