@@ -126,7 +126,10 @@ def run_component(
     start_logging(options.v)
     try:
         run_service(run_until_signal(_run(options, name, lead, elected, pages, checks, background), name))
-    except (LeadershipLost, KubeconfigError) as error:
+    except LeadershipLost as lost:
+        log.error("%s. Exiting to restart as a follower.", lost)
+        return 1
+    except KubeconfigError as error:
         log.error("%s", error)
         return 1
     return 0

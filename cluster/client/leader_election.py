@@ -27,7 +27,7 @@ NO_SPACE = 507  # HTTP Insufficient Storage, which the API server returns during
 
 
 class LeadershipLost(Exception):
-    """Another instance may now be the leader. Exit the process; its supervisor restarts it as a follower."""
+    """Another instance may now be the leader."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +116,7 @@ class LeaderElector:
             if monotonic() - renewed >= self._settings.renew_deadline or self._held_by_another():
                 raise LeadershipLost(
                     f"the Lease {self._namespace}/{self._name} was not renewed for {self._settings.renew_deadline:g} s "
-                    f"or was taken over (holder: {self._holder() or 'none'}). Exiting to restart as a follower."
+                    f"or was taken over (holder: {self._holder() or 'none'})"
                 )
             # A restarting API server may return shortly before the deadline.
             pause = self._settings.retry_period / _TRIES_PER_PERIOD

@@ -1,6 +1,7 @@
-"""One run creates a cluster on hosts with a tenth of a core each."""
+"""One run creates a cluster on hosts with a tenth of a core each, with the manual's settings for slow hosts."""
 
 import pathlib
+import re
 
 import pytest
 
@@ -11,6 +12,7 @@ from tests.machines.plain_hosts import Hosts
 
 pytestmark = pytest.mark.timeout(3600)
 CGROUPS = pathlib.Path("/sys/fs/cgroup")
+REQUIREMENTS = pathlib.Path(__file__).parents[2] / "docs/start/requirements.md"
 
 
 def limit_to_a_tenth_of_a_core(machine: str) -> None:
@@ -25,7 +27,8 @@ def test_creation_succeeds_and_the_only_master_keeps_the_address(
     person: Operator, hosts: Hosts, tmp_path: pathlib.Path
 ) -> None:
     address = hosts.spec.control_plane.virtual_address
-    inventory = hosts.write_inventory(tmp_path / "hosts.yaml", more=f"control_plane: {{virtual_address: {address}}}")
+    [settings] = re.findall(r"(?s)```yaml\n(control_plane:.*?)```", REQUIREMENTS.read_text())
+    inventory = hosts.write_inventory(tmp_path / "hosts.yaml", more=f"{settings}  virtual_address: {address}")
     for machine in Traces.of(person.home, "plain").machines:
         limit_to_a_tenth_of_a_core(machine)
 
