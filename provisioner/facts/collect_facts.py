@@ -243,7 +243,9 @@ def units(names: "list[str]") -> "dict[str, dict[str, str]]":
     timestamps = "ActiveEnterTimestampMonotonic,ActiveExitTimestampMonotonic"
     properties = f"Id,ActiveState,StatusText,{timestamps},MainPID,FragmentPath"
     argv = ["systemctl", "show", f"--property={properties}", *(f"{name}.service" for name in names)]
-    done = subprocess.run(argv, capture_output=True, text=True, check=True)
+    done = subprocess.run(argv, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise SystemExit(f"systemctl show failed: {done.stderr.strip()}")
     states = {}
     for block in done.stdout.strip().split("\n\n"):
         data = dict(line.partition("=")[::2] for line in block.splitlines())

@@ -231,7 +231,9 @@ def remove_users() -> None:
     with open("/etc/passwd") as file:
         known = {line.partition(":")[0] for line in file}
     for user in known.intersection(USERS):
-        subprocess.run(["userdel", user], check=True, capture_output=True)
+        done = subprocess.run(["userdel", user], check=False, capture_output=True, text=True)
+        if done.returncode:
+            raise SystemExit(f"userdel {user} failed: {done.stderr.strip()}")
 
 
 def main() -> None:

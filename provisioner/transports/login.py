@@ -30,7 +30,7 @@ from provisioner.transports.host_python import RuntimeArchives
 from provisioner.transports.key_file import KeyFileError, is_encrypted, public_key, require_usable
 
 CONNECT_TIMEOUT = 10  # seconds each for the TCP connection and the banner
-AUTHENTICATION_TIMEOUT = 60  # seconds; the host has responded by then, and may only be slow
+AUTHENTICATION_TIMEOUT = 60  # seconds each for the key exchange and the login; the host has responded by then
 SUDO_TIMEOUT = 90.0  # seconds; sudo may query a directory service
 _IDLE_WAKEUP_INTERVAL = 2.0
 """Seconds. paramiko's default wakes each connection's thread ten times a second, which adds up with many hosts."""
@@ -263,10 +263,24 @@ def _pinned_as(connection: Any) -> str:
     return str(connection.host) if connection.port == 22 else f"[{connection.host}]:{connection.port}"
 
 
+class _PatientTransport(paramiko.Transport):
+    """paramiko limits the key exchange to the timeout of the TCP connection, which a slow host can exceed."""
+
+    def start_client(self, event: threading.Event | None = None, timeout: float | None = None) -> None:
+        self.handshake_timeout = timeout = AUTHENTICATION_TIMEOUT
+        super().start_client(event, timeout)
+        if not self.initial_kex_done:
+            raise paramiko.SSHException(f"the key exchange did not complete within {timeout} s")
+
+
 def _connection(
     access: SshAccess, user: str, address: str, port: int, *, key: str, gateway: Any = None, password: str = ""
 ) -> Any:
-    options: dict[str, Any] = {"banner_timeout": CONNECT_TIMEOUT, "auth_timeout": AUTHENTICATION_TIMEOUT}
+    options: dict[str, Any] = {
+        "banner_timeout": CONNECT_TIMEOUT,
+        "auth_timeout": AUTHENTICATION_TIMEOUT,
+        "transport_factory": _PatientTransport,
+    }
     if password:
         options["password"] = password
     if key and is_encrypted(key):
@@ -381,8 +395,8 @@ def local_address(spec: HostSpec, access: SshAccess) -> str:
     """
     connection = log_in(spec, access)
     try:
-        channel = connection.transport.open_session(timeout=CONNECT_TIMEOUT)
-        channel.settimeout(CONNECT_TIMEOUT)
+        channel = connection.transport.open_session(timeout=AUTHENTICATION_TIMEOUT)
+        channel.settimeout(AUTHENTICATION_TIMEOUT)
         channel.exec_command(shlex.join(["sh", "-c", _ADDRESSES]))
         output = channel.makefile("rb").read().decode(errors="replace")
     except (OSError, EOFError, paramiko.SSHException) as error:

@@ -247,6 +247,31 @@ async def test_closed_port_behind_a_bastion_is_unreachable(sshd: Sshd) -> None:
         await connect(HostSpec(name="gone", address="127.0.0.1", ssh=through), sshd.access(sshd.host_key))
 
 
+async def test_a_key_exchange_may_take_longer_than_connecting(sshd, monkeypatch):
+    monkeypatch.setattr(login, "CONNECT_TIMEOUT", 1)
+    from_sshd, to_sshd = await asyncio.open_connection("127.0.0.1", sshd.port)
+    banner, relayed = await from_sshd.readline(), asyncio.Event()
+
+    async def copy(reader, writer):
+        with contextlib.closing(writer), contextlib.suppress(ConnectionError):
+            while data := await reader.read(65536):
+                writer.write(data)
+
+    async def relay_after_a_pause(from_client, to_client):
+        to_client.write(banner)
+        await asyncio.sleep(1.5)
+        await asyncio.gather(copy(from_sshd, to_client), copy(from_client, to_sshd))
+        relayed.set()
+
+    async with await asyncio.start_server(relay_after_a_pause, "127.0.0.1") as relay:
+        slow = dataclasses.replace(sshd, port=relay.sockets[0].getsockname()[1])
+        connection = await asyncio.to_thread(login.log_in, slow.spec(), slow.access(sshd.host_key))
+
+        assert connection.transport.is_authenticated()
+        login.hang_up(connection)
+        await relayed.wait()
+
+
 async def test_connect_timeout_applies_behind_a_bastion(sshd: Sshd, monkeypatch: pytest.MonkeyPatch) -> None:
     open_connection = login._open
 

@@ -134,6 +134,7 @@ def test_the_machine_joins_and_its_settings_are_stable(site: Site) -> None:
     assert joined.code == 0, joined.err
     assert {"overlay", "br_netfilter", "vxlan"} <= set(site.vm.shell("cut -d' ' -f1 /proc/modules").split())
     planned = site.provision("cluster", NAME, "--dry-run", "--json")
+    assert planned.code == 0, planned.out
     assert [change for change in json.loads(planned.out.splitlines()[-1])["changes"] if change["host"] == "vm"] == []
 
 

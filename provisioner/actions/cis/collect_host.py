@@ -38,8 +38,10 @@ def flags_in(argv: list[str]) -> dict[str, str]:
 
 def unit_properties(unit: str) -> dict[str, str]:
     argv = ["systemctl", "show", "--property=MainPID,FragmentPath,DropInPaths", f"{unit}.service"]
-    output = subprocess.run(argv, capture_output=True, text=True, check=True).stdout
-    return {line.partition("=")[0]: line.partition("=")[2] for line in output.splitlines()}
+    done = subprocess.run(argv, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise SystemExit(f"systemctl show failed: {done.stderr.strip()}")
+    return {line.partition("=")[0]: line.partition("=")[2] for line in done.stdout.splitlines()}
 
 
 def file_status(path: str) -> dict[str, object]:
