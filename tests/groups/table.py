@@ -258,7 +258,7 @@ POOL = {
     "release": _soak("release"),
 }
 
-TOO_SLOW = ("libvirt",)
+TOO_SLOW = ("libvirt", "virtual-machine")
 """Groups that exceed a group's time on two cores. They run only by name, and the README's limits name them."""
 
 SETS = {

@@ -1,7 +1,7 @@
 """
 A fresh Debian virtual machine joins a cluster and runs Pods. The tests share the cluster and run in file order.
 
-The master is a local test host. The virtual machine is emulated, so this takes about ten minutes of one core.
+The master is a local test host. The virtual machine is emulated, so this takes ten to thirty minutes of one core.
 """
 
 import asyncio
