@@ -10,7 +10,7 @@ import pytest
 
 from cluster.api.storage.expected_volumes import Expect, ExpectedVolume
 from cluster.api.storage.volume_problems import Reason
-from cluster.kubelet.volumes import differences, local_directories, survey
+from cluster.kubelet.volumes import differences, local_directories, local_usage, survey
 from cluster.kubelet.volumes.btrfs.pool import Pool
 from cluster.kubelet.volumes.local_copies import RESERVATIONS
 from cluster.kubelet.volumes.local_directories import LocalDirectories, NoSpace
@@ -28,6 +28,7 @@ class Host:
 
     def restart(self) -> None:
         self.volumes = LocalDirectories(self.root, inventory_file=self.top / "expected.json")
+        self.volumes.usage.threshold = lambda _: 0
 
     def mount(self, disk: str, *options: str) -> None:
         (self.top / disk).mkdir(exist_ok=True)
@@ -67,9 +68,11 @@ class Host:
 
 @pytest.fixture
 def host(tmp_path, monkeypatch):
+    """The node keeps no share of the disk free, so the tests do not depend on how full this machine's disk is."""
     monkeypatch.setattr(survey, "HOST_CONFIGURATION", tmp_path)
     monkeypatch.setattr(differences, "SETTLE_SECONDS", 0)
     monkeypatch.setattr(local_directories, "RESERVED_SHARE", 0)
+    monkeypatch.setattr(local_usage, "_MAX_MARGIN", 0)
     yield Host(tmp_path)
     for point in mounts_below(tmp_path):
         unmount(Path(point))
