@@ -153,6 +153,22 @@ def test_a_group_has_not_changed_if_only_other_folders_have(monkeypatch):
     assert has_changed(Record(1, passed_commit="abc", covers="cluster/"))
 
 
+@pytest.mark.parametrize(
+    ("table", "is_change"),
+    [("tool.vulture", False), ("tool.ruff.lint", False), ("project", True), ("tool.pytest.ini_options", True)],
+)
+def test_the_settings_of_the_project_are_a_change_unless_they_are_a_linters(tmp_path, monkeypatch, table, is_change):
+    monkeypatch.setattr("tests.groups.changes.ROOT", tmp_path)
+    (tmp_path / "pyproject.toml").write_text(f"[{table}]\nsetting = 1\n")
+    git = ["git", "-c", "user.name=test", "-c", "user.email=test@localhost", "-c", "commit.gpgSign=false"]
+    for arguments in (["init", "--quiet"], ["add", "."], ["commit", "--quiet", "--message=first"]):
+        subprocess.run([*git, *arguments], cwd=tmp_path, check=True)
+
+    (tmp_path / "pyproject.toml").write_text(f"[{table}]\nsetting = 2\n")
+
+    assert has_changed(Record(1, passed_commit=current_commit(), covers="docs/")) == is_change
+
+
 def test_a_release_needs_a_pass_of_every_group_and_a_current_one_of_the_required_groups():
     passed = Record(60, passed_commit="abc")
     records = {"new": Record(60), "failed": passed.after_failure(1), "required": passed, "old": passed, "same": passed}
