@@ -41,7 +41,7 @@ async def plan(state: MoveState) -> Outcome:
             require_undoable(stage, request.target)
             stage = _UNDONE_BY.get(stage, Stage.UNDOING)
         if not earlier.has_ended:
-            await _wait_for_hand_over(state, earlier.templates.schedules)
+            await _end_hand_over(state, earlier.templates.schedules)
             await context.hold(earlier.templates.schedules, checks_origins=False)
         record = replace(earlier, request=request)
         await context.save(move=record.encode(), stage=stage, source=request.source, target=request.target)
@@ -60,12 +60,16 @@ async def plan(state: MoveState) -> Outcome:
     return DONE
 
 
-async def _wait_for_hand_over(state: MoveState, schedules: Collection[str]) -> None:
-    """The earlier release's switch became a Declare, which ends soon after the application is ready."""
+async def _end_hand_over(state: MoveState, schedules: Collection[str]) -> None:
+    """The earlier release's switch became a Declare. Once it has switched, it waits for Pods that may never start."""
 
     async def is_handing_over() -> bool:
-        states = filter(None, map(state.context.data, schedules))
-        return any(data.operation is not None and data.operation.type == Type.DECLARE for data in states)
+        for data in filter(None, map(state.context.data, schedules)):
+            if data.operation is not None and data.operation.type == Type.DECLARE:
+                if not data.is_busy:
+                    await state.context.cancel(data.operation)
+                return True
+        return False
 
     await Wait(_HAND_OVER_SECONDS).last_obstacle(is_handing_over)
 

@@ -1,8 +1,8 @@
 """What the steps of one DataOperation work with."""
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -16,14 +16,14 @@ from federation.api.resources import DATA_OPERATIONS
 from federation.failover.operations.table import Outcome
 from federation.failover.records.operation import Operation, Stage, Status, operation_of
 from federation.failover.records.orders import Switch
-from federation.failover.records.state import DataState
+from federation.failover.records.state import DataState, Holder
 
 POLL_SECONDS = 0.25
 """Seconds between reads of the caches while a step waits."""
 
 Step = Callable[[], Awaitable[Outcome]]
 """If it raises an exception other than Refusal, the error is shown in the status and the step is repeated."""
-OpenSteps = Callable[["Context"], AbstractAsyncContextManager[Mapping[Stage, Step]]]
+OpenSteps = Callable[["Context"], contextlib.AbstractAsyncContextManager[Mapping[Stage, Step]]]
 """Provides the steps of one operation. They last until it ends or the controller manager stops."""
 
 
@@ -105,6 +105,12 @@ class Context:
 
     def data(self, schedule: str) -> DataState | None:
         return self.environment.data(Key(self.operation.namespace, schedule))
+
+    async def cancel(self, holder: Holder) -> None:
+        """Ask another operation in the same namespace to end."""
+        patch = {"metadata": {"uid": holder.uid}, "spec": {"cancel": "Rollback"}}
+        with contextlib.suppress(NotFound):
+            await self.federation.patch(DATA_OPERATIONS, holder.name, patch, namespace=self.operation.namespace)
 
     async def hold(self, schedules: Collection[str], *, checks_origins: bool = True) -> None:
         """

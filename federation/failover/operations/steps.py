@@ -7,10 +7,9 @@ import logging
 from collections.abc import AsyncIterator, Mapping
 
 from cluster.clock import monotonic, utc_now
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.shares.turns import Slots
-from federation.api.resources import DATA_OPERATIONS
 from federation.controllers.placement.application_data import ApplicationData
 from federation.failover.choice.availability import describe_node, why_not_started
 from federation.failover.choice.points import describe_point, image_warnings
@@ -102,9 +101,7 @@ class _Steps:
         while (holder := (state := self._decisions.now().state).operation) is not None and holder.uid != own.uid:
             if holder.type == Type.MOVE or (own.spec.type == Type.FAILOVER and state.is_busy):
                 return
-            patch = {"metadata": {"uid": holder.uid}, "spec": {"cancel": "Rollback"}}
-            with contextlib.suppress(NotFound):
-                await self._context.federation.patch(DATA_OPERATIONS, holder.name, patch, namespace=own.key.namespace)
+            await self._context.cancel(holder)
             await asyncio.sleep(POLL_SECONDS)
 
     async def wait(self) -> Outcome:

@@ -12,9 +12,10 @@ from unittest import mock
 import pytest
 import pytest_asyncio
 
-from cluster.api.resources import CONFIG_MAPS
+from cluster.api.resources import CONFIG_MAPS, NODES
 from cluster.backups import restic
 from cluster.backups.kinds import SCHEDULES
+from cluster.backups.selection import list_all
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.errors import FederateError
 from federation.failover.records.requests import MOVING, STOPPED_IN
@@ -150,3 +151,32 @@ async def test_an_unfinished_move_is_finished_or_rolled_back(released, sites, ho
         await sites.check_runs_in(route[point not in undone])
         await check_nothing_is_left(sites)
     assert [record.message for record in caplog.records if record.exc_info and "operations" in record.name] == []
+
+
+@contextlib.asynccontextmanager
+async def cordoned(member):
+    async def cordon(value):
+        for node in await list_all(member, NODES):
+            await member.patch(NODES, node["metadata"]["name"], {"spec": {"unschedulable": value}})
+
+    await cordon(True)
+    try:
+        yield
+    finally:
+        await cordon(False)
+
+
+@long_run
+async def test_a_move_whose_application_never_starts_in_the_target_is_rolled_back(released, sites):
+    what, route = await install(sites, "with standby"), ("east", "west")
+    await leave_unfinished(released, sites, what, route, "Starting")
+    async with cordoned(sites.members["west"]):
+        async with released_command(released, sites, what, route, "Returning") as command:
+            with pytest.raises(released.operation.FederateError, match="has not finished"):
+                await command.move()
+            await command.roll_back()
+
+        await sites.command(*route, leave_data=True, **what).roll_back()
+
+    await sites.check_runs_in("east")
+    await check_nothing_is_left(sites)
