@@ -3,7 +3,8 @@
 import re
 from urllib.parse import SplitResult, urlsplit
 
-_CREDENTIALS = re.compile(r"(?<=://)[^/]*@")
+_CREDENTIALS = re.compile(r"(?<=://)(?:[^/]*|[^/:\[\s]+:(?!\d*[/,\s])\S*)@")
+"""The second form has a password with an unescaped slash. It differs from a path in that no port follows the colon."""
 
 
 def parsed_url(text: str) -> SplitResult | None:

@@ -3,6 +3,7 @@
 import pytest
 
 from cluster.net.proxy_environment import proxy_for
+from cluster.net.urls import without_credentials
 
 PROXY = {"HTTPS_PROXY": "http://proxy:3128"}
 
@@ -51,3 +52,14 @@ def test_proxy_is_per_scheme_and_defaults_to_http() -> None:
     assert proxy_for("http://example.com", both) == "https://plain:2"
     assert proxy_for("https://example.com", {"ALL_PROXY": "http://all:3", "HTTPS_PROXY": ""}) == ""
     assert proxy_for("https://example.com", {"HTTPS_PROXY": "socks5://s:1080"}) == "socks5://s:1080"
+
+
+@pytest.mark.parametrize("login", ["", "me@", "me:secret@", "me:se@cret@", "me:se/cret@", "me:1a/b/c@"])
+@pytest.mark.parametrize("address", ["proxy", "proxy:3128", "[fd00::1]:3128", "proxy:port"])
+def test_a_message_has_the_proxy_without_its_login(login: str, address: str) -> None:
+    assert without_credentials(f"via http://{login}{address}: refused") == f"via http://{address}: refused"
+
+
+@pytest.mark.parametrize("address", ["mirror", "mirror:", "mirror:80", "[fd00::1]", "[fd00::1]:80"])
+def test_an_at_sign_in_a_path_is_not_a_login(address: str) -> None:
+    assert without_credentials(f"http://{address}/a:b@c") == f"http://{address}/a:b@c"
