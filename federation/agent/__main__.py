@@ -63,6 +63,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     start_logging(options.v)
     versions.serve(versions.NEWEST)  # it must know every field that the federation may send
     try:
+        ClientConfig(servers=(options.federation_server,)).behind_proxy(os.environ)  # rejects an invalid proxy
         member = _member_config(options.kubeconfig)
     except KubeconfigError as error:
         log.error("%s", error)

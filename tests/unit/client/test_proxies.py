@@ -2,6 +2,8 @@
 
 import datetime as dt
 import ssl
+import subprocess
+import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -97,6 +99,16 @@ def test_invalid_proxy_of_the_environment_is_rejected_without_its_password(addre
         ClientConfig(servers=(f"https://{SERVER}",)).behind_proxy({"HTTPS_PROXY": f"http://user:se@cret@{address}"})
 
     assert f"proxy http://{address} has an invalid host or port" in str(raised.value)
+
+
+def test_the_agent_names_an_invalid_proxy_and_exits():
+    command = [sys.executable, "-m", "federation.agent", "--cluster=east", f"--federation-server=https://{SERVER}"]
+
+    done = subprocess.run(command, env={"HTTPS_PROXY": "proxy:port"}, capture_output=True, text=True, check=False)
+
+    assert done.returncode == 1
+    assert "proxy http://proxy:port has an invalid host or port" in done.stderr
+    assert "Traceback" not in done.stderr
 
 
 @pytest.mark.parametrize("url", ["proxy:3128", "ftp://proxy", "http://"])
