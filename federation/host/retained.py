@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cluster.api import resources
@@ -10,15 +10,18 @@ from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
-from federation.api.resources import PLACEMENTS
+from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.failover.inventory.patterns import matches
+from federation.failover.moves.record import MoveRecord, record_of
+from federation.failover.records.operation import Type, operation_of
 from federation.host.fleet import Fleet
 from federation.host.kinds import find_kind, served
 from federation.membership.retention.kept_objects import KEPT_FOR
 from federation.membership.retention.kept_volumes import RECLAIM_POLICY, STAYS, release_patch
 from federation.membership.retention.marks import CLAIM, MANAGED, REASON, RETAINABLE_KINDS, RETAINED, SINCE
 from federation.membership.retention.unmerged import UNMERGED
+from federation.migration.promote import Refused
 
 SECONDS = 20.0
 """Timeout for reading one member."""
@@ -30,7 +33,7 @@ class Retained:
     resource: Resource
     metadata: Object
     used_by: str = ""
-    """What deleting the object would break, such as a Pod that mounts the claim."""
+    """What deleting the object would break, such as a Pod that mounts the claim, or a move that copies it."""
     unmerged: str = ""
     """Why it may be, or contain, the only copy of writes. Such an object is deleted only by its name."""
 
@@ -73,9 +76,34 @@ async def list_retained(fleet: Fleet, namespace: str = "") -> tuple[list[Retaine
             errors[name] = str(error) or "the request timed out"
             return []
 
-    return [
-        retained for per_member in await asyncio.gather(*map(read, fleet.members)) for retained in per_member
-    ], errors
+    objects = [retained for per_member in await asyncio.gather(*map(read, fleet.members)) for retained in per_member]
+    moves = await _unfinished_moves(fleet.federation)  # read last, because a move is planned before it creates claims
+    return [_with_move(retained, moves) for retained in objects], errors
+
+
+async def _unfinished_moves(federation: ApiClient) -> dict[str, MoveRecord]:
+    """Return their records by the title of the operation."""
+    try:
+        operations = map(operation_of, (await federation.list(DATA_OPERATIONS)).get("items") or ())
+        moves = [move for move in operations if move.spec.type == Type.MOVE and move.status.result is None]
+        return {move.title: record for move in moves if (record := record_of(move))}
+    except NotFound:
+        return {}  # the federation is too old to have this kind
+    except (ApiError, Refused) as error:
+        raise UnreachableError(
+            "cannot read the DataOperations", why=str(error), next_step="Check `federate status`."
+        ) from error
+
+
+def _with_move(retained: Retained, moves: Mapping[str, MoveRecord]) -> Retained:
+    """The copy in the target is marked as retained until the move ends, and a rollback needs the original."""
+    if (retained.resource.group, retained.resource.kind) == CLAIM and not retained.used_by:
+        for title, record in moves.items():
+            request = record.request
+            is_moved = retained.namespace == request.namespace and retained.metadata["name"] in record.claims.moved
+            if is_moved and retained.cluster in (request.source, request.target):
+                return replace(retained, used_by=title)
+    return retained
 
 
 async def _read(cluster: str, member: ApiClient, namespace: str) -> list[Retained]:
@@ -184,10 +212,11 @@ def choose(
 async def delete_retained(member: ApiClient, chosen: Sequence[Retained], *, dry_run: bool = False) -> None:
     """Delete the objects unless one is in use. One that changed since it was listed stays. Raises FederateError."""
     if used := next((candidate for candidate in chosen if candidate.used_by), None):
+        is_pod = used.used_by.startswith("Pod ")
         raise WrongInputError(
             "nothing was deleted",
             why=f"{used.used_by} uses {used.title}",
-            next_step="Delete that Pod's workload first.",
+            next_step="Delete that Pod's workload first." if is_pod else "Finish the move first, or roll it back.",
         )
     for retained in sorted(() if dry_run else chosen, key=lambda candidate: not candidate.resource.namespaced):
         options = {"preconditions": {name: retained.metadata[name] for name in ("uid", "resourceVersion")}}

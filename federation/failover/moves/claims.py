@@ -62,6 +62,14 @@ async def record_copies(source: Site, target: Site, record: MoveRecord) -> None:
         await record_copy(target.client, copies[name], originals[name])
 
 
+async def require_copies(target: Site, record: MoveRecord) -> None:
+    """Without its claim, a StatefulSet would start with an empty one."""
+    copies = await target.claims()
+    for name in record.claims.copied:
+        if name not in copies or copies[name]["metadata"].get("deletionTimestamp"):
+            raise Refused(f"claim {name} in {target.name} was deleted during the move")
+
+
 async def require_incomplete(target: Site, record: MoveRecord) -> None:
     """Protect the target's data from an outdated record, such as one from a backup of the federation."""
     claims = await target.claims()

@@ -361,6 +361,7 @@ class _Move:
             self._is_target_unused = True
         elif await self._state.is_reachable(source):
             await self._lock(source)
+        await claims.require_copies(target, self._record)
         await self._state.report(f"Starting the application in {target.name}.")
         await claims.mark(target, self._record, claims.INCOMPLETE, present=False)
         federated, awaited = self._federated, self._record.awaited

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import itertools
+from types import SimpleNamespace
 
 import pytest
 import pytest_asyncio
@@ -22,6 +23,8 @@ from federation.errors import FederateError
 from federation.failover.moves.member_objects import is_left_behind
 from federation.failover.moves.site import Site
 from federation.failover.records.operation import Stage
+from federation.host.fleet import Fleet
+from federation.host.retained import choose_all, delete_retained, list_retained
 from federation.membership.retention.marks import RETAINED, is_retained
 from federation.migration.promote import Refused
 from federation.placement.tenancy.allowed_clusters import NAMES
@@ -190,6 +193,27 @@ async def test_a_database_moves_there_and_back_and_each_old_copy_is_retained(sit
     await sites.check_runs_in("east")
     [renamed] = [name for name, claim in sites.claims("east").items() if is_retained(claim)]
     assert sites.disk("east", renamed) == first != []
+
+
+@pytest.mark.parametrize("how", ["federated", *long_runs("namespace", "with standby")])
+async def test_the_copy_of_an_unfinished_move_is_in_use_and_the_target_does_not_start_without_it(sites, how):
+    what, west = await install(sites, how), sites.members["west"]
+    await kill(sites.command("east", "west", last_line="Starting", **what).move())
+    await until(lambda: not sites.writer, "the database has stopped")
+
+    fleet = Fleet(sites.federation, {}, {"west": SimpleNamespace(client=west)})
+    retained, _ = await list_retained(fleet, sites.namespace)
+    assert choose_all(retained) == []
+    with pytest.raises(FederateError, match=f"DataOperation move-.* uses persistentvolumeclaim/{CLAIM}"):
+        await delete_retained(west, retained)
+
+    await west.delete(CLAIMS, CLAIM, namespace=sites.namespace)
+    with pytest.raises(FederateError, match=f"claim {CLAIM} in west was deleted during the move"):
+        await sites.command("east", "west", **what).move()
+    assert not sites.writer
+
+    await sites.command("east", "west", leave_data=True, **what).roll_back()
+    await sites.check_runs_in("east")
 
 
 @pytest.mark.parametrize("how", ["federated", *long_runs("namespace", "with standby")])
