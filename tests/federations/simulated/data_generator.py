@@ -234,18 +234,19 @@ class Generator(Faults):
         patch = {"metadata": {"annotations": {RESTORE_IN: value}}}
         self._run(f"kubectl annotate {value}", self._stack.tenant.patch(SCHEDULES, NAME, patch, namespace=NAMESPACE))
 
-    async def move(self, name: str = "", writes: str = "") -> None:
-        """In half of the moves, the command and the controller are killed after some writes."""
+    async def move(self, name: str = "", writes: str = "") -> tuple[str, str]:
+        """Return the route. In half of the moves, the command and the controller are killed after some writes."""
         source = self._properties.owner
         target = name or self._chance.choice([other for other in NAMES if other != source])
         limit = int(writes) if writes else self._chance.choice((10**6, self._chance.randint(1, 40)))
         command = self._history.commands.command(source, target, objects=MOVED, writes=limit, seconds=40)
         self._run(f"federate migrate move --from {source} --to {target}", command.move())
+        return source, target
 
     async def roll_back(self) -> None:
-        await self.move()
+        source, target = await self.move()
         await asyncio.sleep(self._chance.uniform(1, 20))
-        command = self._history.commands.command("", "", objects=MOVED, seconds=40)
+        command = self._history.commands.command(source, target, objects=MOVED, seconds=40)
         self._run("federate migrate move --rollback", command.roll_back())
 
     async def manual_backup(self) -> None:
