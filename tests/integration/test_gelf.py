@@ -69,8 +69,10 @@ def read(file: Path, *flags: str) -> str:
     return done.stdout
 
 
-def messages(file: Path, *flags: str) -> tuple[set[str], list[str]]:
-    """Return the numbers of the decoded messages, and any decoding errors."""
+def messages(file: Path, transport: str, port: int, protocol: str) -> tuple[set[str], list[str]]:
+    """Return the numbers of the messages that were sent to a port, and any decoding errors."""
+    # The filter hides the UDP probes of a TCP capture. Wireshark decodes them as the protocol of their source port.
+    flags = ("-Y", transport, "-d", f"{transport}.port=={port},{protocol}")
     shown = [flag for field in FIELDS for flag in ("-e", field)]
     texts, complaints = set(), []
     for line in read(file, *flags, "-T", "fields", "-E", "separator=|", "-E", "occurrence=a", *shown).splitlines():
@@ -93,7 +95,7 @@ def test_udp_in_chunks(tmp_path: Path) -> None:
         port = listening.getsockname()[1]
         with captured(tmp_path / "udp.pcap", port):
             send(GelfOutput(read_receiver(f"gelf+udp://127.0.0.1:{port}")))
-    texts, complaints = messages(tmp_path / "udp.pcap", "-d", f"udp.port=={port},gelf")
+    texts, complaints = messages(tmp_path / "udp.pcap", "udp", port, "gelf")
     assert complaints == []
     assert len(texts) == MESSAGES
 
@@ -117,7 +119,7 @@ def test_http(tmp_path: Path) -> None:
         with captured(tmp_path / "http.pcap", server.server_port):
             send(HttpOutput(read_receiver(f"gelf+http://127.0.0.1:{server.server_port}/gelf")))
         server.shutdown()
-    texts, complaints = messages(tmp_path / "http.pcap", "-d", f"tcp.port=={server.server_port},http")
+    texts, complaints = messages(tmp_path / "http.pcap", "tcp", server.server_port, "http")
     assert complaints == []
     assert len(texts) == MESSAGES
 
