@@ -63,11 +63,16 @@ async def record_copies(source: Site, target: Site, record: MoveRecord) -> None:
 
 
 async def require_copies(target: Site, record: MoveRecord) -> None:
-    """Without its claim, a StatefulSet would start with an empty one."""
+    """A StatefulSet creates a deleted claim again, empty. Neither the application nor a rollback may use that one."""
     copies = await target.claims()
     for name in record.claims.copied:
-        if name not in copies or copies[name]["metadata"].get("deletionTimestamp"):
-            raise Refused(f"claim {name} in {target.name} was deleted during the move")
+        is_present = name in copies and not copies[name]["metadata"].get("deletionTimestamp")
+        # A move that an earlier release began may have marked nothing.
+        if not is_present or not (record.journal_stage or annotations_of(copies[name]).get(UNFINISHED) == record.id):
+            raise Refused(
+                f"claim {name} in {target.name} was deleted during the move. "
+                f"Roll back with --leave-data to continue with the files in {record.request.source}"
+            )
 
 
 async def require_incomplete(target: Site, record: MoveRecord) -> None:

@@ -443,6 +443,8 @@ class _Move:
         if not self._record.returned and (is_unused or self._leaves_data or not self._record.claims.groups):
             return
         source, target = self._source, self._target
+        if not is_abandoned:
+            await claims.require_copies(target, self._record)
         await self._state.report(f"Copying the data from {target.name} back to {source.name}.")
         await self._lock(source)
         await wait_until_unused(source.client, source.namespace, self._record.claims.copied, 0)

@@ -216,6 +216,27 @@ async def test_the_copy_of_an_unfinished_move_is_in_use_and_the_target_does_not_
     await sites.check_runs_in("east")
 
 
+@pytest.mark.parametrize("how", ["promoted", *long_runs("namespace", "with standby")])
+async def test_a_claim_that_was_created_again_neither_starts_the_target_nor_overwrites_the_source(sites, how):
+    what, west = await install(sites, how), sites.members["west"]
+    await kill(sites.command("east", "west", last_line="Starting", **what).move())
+    await until(lambda: not sites.writer, "the database has stopped")
+    files, copy = sites.disk("east"), sites.claims("west")[CLAIM]
+    await west.delete(CLAIMS, CLAIM, namespace=sites.namespace)
+    await until(lambda: CLAIM not in sites.claims("west"), "the copy is gone")
+    spec = {field: value for field, value in copy["spec"].items() if field != "volumeName"}
+    await west.create(CLAIMS, {**copy, "metadata": {"name": CLAIM, "namespace": sites.namespace}, "spec": spec})
+
+    for command in ("move", "roll_back"):
+        with pytest.raises(FederateError, match=f"claim {CLAIM} in west was deleted during the move"):
+            await getattr(sites.command("east", "west", **what), command)()
+    assert not sites.writer
+    assert sites.disk("east") == files != []
+
+    await sites.command("east", "west", leave_data=True, **what).roll_back()
+    await sites.check_runs_in("east")
+
+
 @pytest.mark.parametrize("how", ["federated", *long_runs("namespace", "with standby")])
 async def test_a_killed_move_is_rolled_back_with_the_targets_commits_or_resumed(sites, how):
     what = await install(sites, how)
