@@ -2,19 +2,21 @@
 
 import asyncio
 import contextlib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from cluster.api import resources
 from cluster.api.resources import Resource
+from cluster.backups.restore import was_set_aside_by
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.failover.inventory.patterns import matches
-from federation.failover.moves.record import MoveRecord, record_of
-from federation.failover.records.operation import Type, operation_of
+from federation.failover.members.restores import unmerged_restores
+from federation.failover.moves.record import record_of
+from federation.failover.records.operation import Operation, Type, operation_of
 from federation.host.fleet import Fleet
 from federation.host.kinds import find_kind, served
 from federation.membership.retention.kept_objects import KEPT_FOR
@@ -71,38 +73,47 @@ async def list_retained(fleet: Fleet, namespace: str = "") -> tuple[list[Retaine
     async def read(name: str) -> list[Retained]:
         try:
             async with asyncio.timeout(SECONDS):
-                return _with_unmerged(await _read(name, fleet.members[name].client, namespace), placements)
+                return await _read(name, fleet.members[name].client, namespace)
         except (ApiError, TimeoutError) as error:
             errors[name] = str(error) or "the request timed out"
             return []
 
-    objects = [retained for per_member in await asyncio.gather(*map(read, fleet.members)) for retained in per_member]
-    moves = await _unfinished_moves(fleet.federation)  # read last, because a move is planned before it creates claims
-    return [_with_move(retained, moves) for retained in objects], errors
-
-
-async def _unfinished_moves(federation: ApiClient) -> dict[str, MoveRecord]:
-    """Return their records by the title of the operation."""
+    per_member = await asyncio.gather(*map(read, fleet.members))
     try:
-        operations = map(operation_of, (await federation.list(DATA_OPERATIONS)).get("items") or ())
-        moves = [move for move in operations if move.spec.type == Type.MOVE and move.status.result is None]
-        return {move.title: record for move in moves if (record := record_of(move))}
-    except NotFound:
-        return {}  # the federation is too old to have this kind
+        operations = await _unfinished(fleet.federation)  # read last, because an operation precedes its claims
+        per_member = [[_with_operations(retained, operations) for retained in objects] for objects in per_member]
     except (ApiError, Refused) as error:
         raise UnreachableError(
             "cannot read the DataOperations", why=str(error), next_step="Check `federate status`."
         ) from error
+    return [retained for objects in per_member for retained in _with_unmerged(objects, placements)], errors
 
 
-def _with_move(retained: Retained, moves: Mapping[str, MoveRecord]) -> Retained:
-    """The copy in the target is marked as retained until the move ends, and a rollback needs the original."""
-    if (retained.resource.group, retained.resource.kind) == CLAIM and not retained.used_by:
-        for title, record in moves.items():
-            request = record.request
-            is_moved = retained.namespace == request.namespace and retained.metadata["name"] in record.claims.moved
-            if is_moved and retained.cluster in (request.source, request.target):
-                return replace(retained, used_by=title)
+async def _unfinished(federation: ApiClient) -> list[Operation]:
+    """Return the operations that may still change an application's claims."""
+    try:
+        operations = map(operation_of, (await federation.list(DATA_OPERATIONS)).get("items") or ())
+    except NotFound:
+        return []  # the federation is too old to have this kind
+    unfinished = (operation for operation in operations if operation.status.result is None)
+    return [operation for operation in unfinished if operation.spec.type != Type.PREVIEW]
+
+
+def _with_operations(retained: Retained, operations: Iterable[Operation]) -> Retained:
+    """
+    An operation retains claims that it still needs or has yet to mark, such as a standby's copy that it renames.
+
+    Those of a move are in use: the target's copy is retained until the end, and a rollback needs the original.
+    """
+    if (retained.resource.group, retained.resource.kind) != CLAIM:
+        return retained
+    for operation in (operation for operation in operations if operation.namespace == retained.namespace):
+        if operation.spec.type == Type.MOVE and (record := record_of(operation)):
+            is_moved = retained.metadata["name"] in record.claims.moved
+            if is_moved and retained.cluster in (record.request.source, record.request.target):
+                retained = replace(retained, used_by=retained.used_by or operation.title)
+        else:
+            retained = replace(retained, unmerged=retained.unmerged or f"{operation.title} has not finished")
     return retained
 
 
@@ -120,7 +131,14 @@ async def _read(cluster: str, member: ApiClient, namespace: str) -> list[Retaine
             used_by = users[metadata["namespace"]].get(metadata["name"], "") if kind == CLAIM else ""
             if not metadata.get("deletionTimestamp"):
                 objects.append(Retained(cluster, resource, metadata, used_by))
-    return objects
+    # A restore is deleted only after the claims that it has set aside are marked, so it is read after them.
+    restores = await unmerged_restores(member, namespace) if users else []
+    return [
+        replace(obj, unmerged="it may have writes that the restored application lacks")
+        if any(was_set_aside_by({"metadata": obj.metadata}, uid) for uid in restores)
+        else obj
+        for obj in objects
+    ]
 
 
 def _with_unmerged(objects: Sequence[Retained], placements: Iterable[Object]) -> list[Retained]:
@@ -145,11 +163,8 @@ def _with_unmerged(objects: Sequence[Retained], placements: Iterable[Object]) ->
         if RECLAIM_POLICY in (obj.metadata.get("annotations") or {}):
             return replace(obj, unmerged="it may be the only copy of its last writes")
         is_claim = (obj.resource.group, obj.resource.kind) == CLAIM
-        return (
-            replace(obj, unmerged=(obj.metadata.get("annotations") or {}).get(UNMERGED) or why(obj))
-            if is_claim
-            else obj
-        )
+        mark = (obj.metadata.get("annotations") or {}).get(UNMERGED)
+        return replace(obj, unmerged=mark or why(obj) or obj.unmerged) if is_claim else obj
 
     objects = list(map(marked, objects))
     holding = {f"namespace/{obj.namespace}": f"it contains {obj.title}" for obj in objects if obj.unmerged}

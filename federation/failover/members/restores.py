@@ -69,11 +69,8 @@ class MemberRestores:
             await self._delete(ref, restore)
 
     async def _list(self, ref: Ref) -> list[Object]:
-        try:
-            listed = await self._member.list(RESTORES, namespace=ref.namespace, label_selector=FAILOVER)
-        except NotFound:
-            return []  # the member does not serve the kind
-        return [restore for restore in listed.get("items") or () if restore["spec"].get("schedule") == ref.name]
+        restores = await _list_restores(self._member, ref.namespace)
+        return [restore for restore in restores if restore["spec"].get("schedule") == ref.name]
 
     async def _mark_set_aside(self, ref: Ref, restore: Object) -> None:
         if UNMERGED in annotations_of(restore):
@@ -85,6 +82,19 @@ class MemberRestores:
         await self._mark_set_aside(ref, restore)
         with contextlib.suppress(NotFound):
             await self._member.delete(RESTORES, name_of(restore), namespace=ref.namespace)
+
+
+async def unmerged_restores(member: ApiClient, namespace: str) -> list[str]:
+    """Return the UIDs of the restores that set aside claims with unmerged writes, which may not be marked yet."""
+    restores = await _list_restores(member, namespace)
+    return [restore["metadata"]["uid"] for restore in restores if UNMERGED in annotations_of(restore)]
+
+
+async def _list_restores(member: ApiClient, namespace: str) -> list[Object]:
+    try:
+        return list((await member.list(RESTORES, namespace=namespace, label_selector=FAILOVER)).get("items") or ())
+    except NotFound:
+        return []  # the member does not serve the kind
 
 
 def _volume_restore(schedule: Object, restore: Restore, *, any_origin: bool) -> Object:

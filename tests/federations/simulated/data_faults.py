@@ -104,7 +104,7 @@ class Faults:
         await apply()
 
     async def wait(self, seconds: str) -> None:
-        await asyncio.sleep(int(seconds))
+        await asyncio.sleep(float(seconds))
 
     async def partition(self, name: str = "", seconds: str = "", bucket: str = "") -> None:
         with_bucket = (bucket or self._chance.choice(("bucket", "no"))) == "bucket"

@@ -12,6 +12,12 @@ def test_a_history_holds_all_properties(seed):
     run_data_history(seed)
 
 
+def test_retained_delete_keeps_the_writes_that_a_restore_has_just_set_aside():
+    script = ["lose_volume", "wait 5", *["delete_retained", "wait 0.5"] * 16]
+    story = run_data_history(0, script, warm=False, pulls=False)
+    assert any("restored backup" in line for line in story)
+
+
 @pytest.mark.parametrize("seed", [4, 5])
 def test_a_generated_application_survives_as_its_status_has_promised(seed):
     run_disaster(seed)

@@ -1,11 +1,19 @@
 """The member sync deletes data only for a user's deletion, retains it otherwise, and reuses it on return."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from cluster.api import resources
+from cluster.backups.kinds import RESTORES, SET_ASIDE_BY, definitions
 from cluster.client.rest import ApiClient
-from federation.membership.retention.marks import REASON, is_managed, is_retained
+from federation.api.resources import DATA_OPERATIONS
+from federation.failover.members.restores import FAILOVER
+from federation.host.fleet import Fleet
+from federation.host.retained import choose_all, delete_retained, list_retained
+from federation.membership.retention.marks import REASON, RETAINED, is_managed, is_retained
 from federation.membership.retention.protect import remove_copy
+from federation.membership.retention.unmerged import UNMERGED
 from tests.fakes.fake_member import FakeMember
 from tests.federations.simulated.member_syncs import fresh_name, linked
 from tests.federations.templates import STORAGE, WIDGET, namespace, stateful_set, widget_definition
@@ -35,6 +43,43 @@ async def placed(links, member, template, **share):
 async def removed(links, member, template, why):
     await links.add_tombstones(template, member.name, why=why)
     await links.reported(template, member.name, "Gone")
+
+
+async def retained_in(stack, member):
+    retained, errors = await list_retained(Fleet(stack.api, {}, {"east": SimpleNamespace(client=member)}))
+    assert errors == {}
+    return retained
+
+
+async def test_delete_all_skips_the_claims_of_a_namespace_until_its_data_operation_has_finished(stack, east):
+    east.put(resources.NAMESPACES, namespace("other"))
+    for space in ("default", "other"):
+        east.put(CLAIMS, claim("data", space, labels={RETAINED: "true"}))
+    operation = {"apiVersion": DATA_OPERATIONS.api_version, "kind": DATA_OPERATIONS.kind, "metadata": {"name": "db"}}
+    await stack.api.create(
+        DATA_OPERATIONS, {**operation, "spec": {"type": "Restore", "schedule": "db"}}, namespace="default"
+    )
+    async with linked(stack, east), ApiClient(east.config) as member:
+        assert [obj.namespace for obj in choose_all(await retained_in(stack, member))] == ["other"]
+        status = {"status": {"result": "Succeeded"}}
+        await stack.api.patch(DATA_OPERATIONS, "db", status, namespace="default", subresource="status")
+        assert len(choose_all(await retained_in(stack, member))) == 2
+
+
+@pytest.mark.parametrize("has_writes", [True, False])
+async def test_only_its_name_deletes_the_writes_that_a_forgotten_restore_has_set_aside(stack, east, has_writes):
+    for definition in definitions():
+        east.put(DEFINITIONS, definition)
+    metadata = {"name": "failover", "namespace": "default", "labels": {FAILOVER: "true"}}
+    metadata["annotations"] = {UNMERGED: "true"} if has_writes else {}
+    east.put(RESTORES, {"apiVersion": RESTORES.api_version, "kind": RESTORES.kind, "metadata": metadata, "spec": {}})
+    uid = east.get(RESTORES, "failover", "default")["metadata"]["uid"]
+    east.put(CLAIMS, claim("data-before-1", labels={RETAINED: "true"}, annotations={SET_ASIDE_BY: uid}))
+    async with linked(stack, east), ApiClient(east.config) as member:
+        retained = await retained_in(stack, member)
+        assert choose_all(retained) == ([] if has_writes else retained)
+        await delete_retained(member, retained)
+    assert east.objects(CLAIMS) == []
 
 
 async def test_claims_and_volumes_survive_everything_but_a_deletion(stack, east):
