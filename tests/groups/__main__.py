@@ -1,16 +1,21 @@
 """Run groups of tests: `python -m tests.groups [NAME...]`. A failed group does not stop the others."""
 
 import argparse
+import contextlib
 import datetime as dt
 import os
 import secrets
 import sys
+import tempfile
 import time
+from collections.abc import Iterator
+from typing import IO
 
 from tests.groups.budget import STATIC, TEST_SECONDS, by_urgency, fitting, release_problems
 from tests.groups.changes import has_changed
+from tests.groups.jobs import run_jobs
 from tests.groups.records import Record, read_records, write_record
-from tests.groups.running import measure, run_group
+from tests.groups.running import job_environment, measure, run_group
 from tests.groups.table import FIXED, POOL, QUICK, SETS, SHORT_FORMS, TOO_SLOW
 
 STATIC_CHECKS = ("make", "--no-print-directory", "static")
@@ -25,13 +30,18 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--minutes", type=float, help="run the most urgent groups that fit into this time")
     parser.add_argument("--seed", type=int, help="the seed of the random tests; the default is a new one")
     parser.add_argument("--rounds", type=int, default=1, help="how often to run the machine tests")
+    parser.add_argument(
+        "--jobs", type=int, default=os.environ.get("JOBS") or "1", help="how many groups of the pool run at a time"
+    )
     arguments = parser.parse_args()
     known = [STATIC, *FIXED] if arguments.fixed else [*POOL, *SETS]
     if unknown := [name for name in arguments.names if name not in known]:
         parser.error(f"unknown group {', '.join(unknown)}; expected one of {', '.join(known)}")
-    for option in ("rounds", "minutes", "seed"):
+    for option in ("rounds", "minutes", "seed", "jobs"):
         if (value := getattr(arguments, option)) is not None and value <= 0:
             parser.error(f"--{option} must be positive")
+    if arguments.jobs > 1 and arguments.rounds > 1:
+        parser.error("--rounds needs --jobs=1, because a record has the cost of one round")
     return arguments
 
 
@@ -58,19 +68,42 @@ def _run_fixed(names: list[str]) -> int:
     return int(None in results.values())
 
 
-def _run_pool_group(name: str, before: Record, arguments: argparse.Namespace) -> tuple[str, bool]:
-    """Return a line for the summary, and whether the group passed. A group that failed gets the same seed again."""
-    group = POOL[name]
-    seed = 1 if name in QUICK else arguments.seed or before.failed_seed or 1 + secrets.randbelow(10**6)
+@contextlib.contextmanager
+def _collected_output(name: str) -> Iterator[IO[str]]:
+    """Print a group's output when it ends, so that it does not mix with that of another group."""
+    with tempfile.NamedTemporaryFile("a+", prefix=f"hanse-{name}-", suffix=".log", errors="replace") as output:
+        print(f"Until {name} ends, its output is in {output.name}", flush=True)
+        try:
+            yield output
+        finally:
+            output.seek(0)
+            print(f"Output of {name}:\n{output.read()}", flush=True)
+
+
+def _seed(name: str, before: Record, arguments: argparse.Namespace) -> int:
+    """A group that failed gets the same seed again."""
+    return 1 if name in QUICK else arguments.seed or before.failed_seed or 1 + secrets.randbelow(10**6)
+
+
+def _run_pool_group(name: str, job: int, seed: int, before: Record, arguments: argparse.Namespace) -> Record | None:
+    group, environment = POOL[name], {"HANSE_SEED": str(seed), **job_environment(job)}
     print(f"Running {name} with seed {seed}, for about {before.seconds / 60:.0f} min", flush=True)
-    for _ in range(arguments.rounds if group.on_hosts else 1):
-        if (record := run_group(group, {"HANSE_SEED": str(seed)})) is None:
-            write_record(name, before.after_failure(seed))
-            return f"{_summary(name, None)}; repeat it with `make soak PART={name} SEED={seed}`", False
+    with _collected_output(name) if arguments.jobs > 1 else contextlib.nullcontext() as output:
+        for _ in range(arguments.rounds if group.on_hosts else 1):
+            if (record := run_group(group, environment, output=output)) is None:
+                break
+    return record
+
+
+def _save_result(name: str, record: Record | None, seed: int) -> str:
+    """Return a line for the summary."""
+    if record is None:
+        write_record(name, read_records()[name].after_failure(seed))
+        return f"{_summary(name, None)}; repeat it with `make soak PART={name} SEED={seed}`"
     write_record(name, record)
     if short_form := SHORT_FORMS.get(name):
         write_record(short_form, read_records()[short_form].after_pass_of(record))
-    return _summary(name, record), True
+    return _summary(name, record)
 
 
 def _run_pool(names: list[str], arguments: argparse.Namespace) -> int:
@@ -78,14 +111,19 @@ def _run_pool(names: list[str], arguments: argparse.Namespace) -> int:
     if arguments.minutes or not arguments.names:
         changed = {name for name in names if has_changed(records[name])}
         names = by_urgency(names, records, changed, seconds, dt.datetime.now(dt.UTC).toordinal())
-        chosen = fitting(names, records, seconds)
+        chosen = fitting(names, records, seconds * arguments.jobs)
     if arguments.list:
         print(*chosen, sep="\n")
         return 0
-    deadline, results = time.monotonic() + seconds, {}
-    for name in chosen:
-        if time.monotonic() + records[name].seconds <= deadline:  # earlier groups may have taken longer
-            results[name] = _run_pool_group(name, records[name], arguments)
+    deadline, seeds = time.monotonic() + seconds, {name: _seed(name, records[name], arguments) for name in chosen}
+    ended = run_jobs(
+        chosen,
+        lambda name, job: _run_pool_group(name, job, seeds[name], records[name], arguments),
+        jobs=arguments.jobs,
+        alone={name for name in chosen if POOL[name].has_workers},
+        may_start=lambda name: time.monotonic() + records[name].seconds <= deadline,  # others may have taken longer
+    )
+    results = {name: (_save_result(name, record, seeds[name]), record is not None) for name, record in ended}
     print(*(line for line, _ in results.values()), sep="\n")
     if left_out := [name for name in names if name not in results]:
         minutes = sum(records[name].seconds for name in left_out) / 60

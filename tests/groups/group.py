@@ -18,6 +18,11 @@ class Group:
     on_hosts: bool = False
     """Whether it runs on local machines. It then gets a temporary disk, and its commands are recorded."""
 
+    @property
+    def has_workers(self) -> bool:
+        """Whether it runs its own tests in parallel, and so leaves no core to another group."""
+        return any(option.startswith("-n") for option in self.options)
+
     def files(self) -> list[str]:
         return sorted(_test_files(self.patterns) - _test_files(self.excluded))
 

@@ -12,7 +12,7 @@ FILE = Path(__file__).with_name("records.json")
 class Record:
     seconds: int
     cpu_seconds: int = 0
-    """The CPU time of the whole machine during the run, or 0 if the cost is an estimate."""
+    """The CPU time of the whole machine during the run, or this group's share of it. It is 0 for an estimate."""
     files: int = 0
     """The number of test files in that run."""
     passed_commit: str = ""
@@ -23,6 +23,13 @@ class Record:
     """The commands of `provision` and `federate` that it ran on real hosts."""
     covers: str = ""
     """The folders whose files it opened, separated by spaces. See coverage.py."""
+    share_seconds: int = 0
+    """If other groups ran beside it, its share of the elapsed `seconds`. A run's shares add up to its duration."""
+
+    @property
+    def cost(self) -> int:
+        """The seconds that the group has added to its run."""
+        return self.share_seconds or self.seconds
 
     def after_failure(self, seed: int) -> "Record":
         """A failed run keeps the cost and the commands, because it may have ended early."""
@@ -30,7 +37,13 @@ class Record:
 
     def after_pass_of(self, longer: "Record") -> "Record":
         """A group whose tests have passed as part of a longer one keeps its cost and its commands."""
-        return replace(longer, seconds=self.seconds, cpu_seconds=self.cpu_seconds, commands=self.commands)
+        return replace(
+            longer,
+            seconds=self.seconds,
+            share_seconds=self.share_seconds,
+            cpu_seconds=self.cpu_seconds,
+            commands=self.commands,
+        )
 
 
 def read_records(path: Path = FILE) -> dict[str, Record]:

@@ -4,6 +4,8 @@ import json
 import re
 import subprocess
 import sys
+import threading
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,8 +13,9 @@ from tests.groups import budget
 from tests.groups.changes import current_commit, has_changed
 from tests.groups.coverage import is_covered, shortened
 from tests.groups.group import ROOT
+from tests.groups.jobs import run_jobs
 from tests.groups.records import Record, read_records, write_record
-from tests.groups.running import measure
+from tests.groups.running import job_environment, measure
 from tests.groups.table import FIXED, ONLY_LONG, POOL, QUICK, SETS, SHORT_FORMS, TOO_SLOW
 from tests.machines.commands import unused_commands
 
@@ -78,7 +81,7 @@ def test_names_are_unique_and_sets_consist_of_groups():
 
 def test_every_group_has_a_cost_within_its_limit():
     assert RECORDS.keys() == {budget.STATIC, *GROUPS}
-    assert [name for name in POOL if not 0 < RECORDS[name].seconds <= budget.GROUP_SECONDS] == [], "divide the group"
+    assert [name for name in POOL if not 0 < RECORDS[name].cost <= budget.GROUP_SECONDS] == [], "divide the group"
 
 
 def test_the_recorded_costs_of_make_test_fit_its_budget():
@@ -88,7 +91,7 @@ def test_the_recorded_costs_of_make_test_fit_its_budget():
 
 
 def test_the_groups_for_a_release_take_at_most_three_hours():
-    assert sum(RECORDS[name].seconds for name in SETS["before-release"]) <= budget.RELEASE_SECONDS
+    assert sum(RECORDS[name].cost for name in SETS["before-release"]) <= budget.RELEASE_SECONDS
 
 
 def test_every_command_runs_on_real_hosts_in_some_group():
@@ -190,6 +193,36 @@ def test_a_passed_run_replaces_the_record_of_a_failed_one(tmp_path):
 
     assert read_records(path) == {"other": Record(5), "group": passed}
     assert (passed.failed_seed, passed.files, passed.passed_commit) == (None, 3, current_commit())
+
+
+def test_concurrent_groups_get_different_jobs_and_share_the_time_but_one_with_workers_runs_alone(monkeypatch):
+    monkeypatch.setattr("tests.groups.jobs.time", SimpleNamespace(monotonic=iter(range(0, 9999, 100)).__next__))
+    names = ["long", "workers", "short", "late", "failing"]
+    may_end, numbers = {name: threading.Event() for name in names}, {}
+
+    def run(name, number):
+        numbers[name] = number
+        assert may_end[name].wait(30)
+        return None if name == "failing" else Record(77)
+
+    ended = run_jobs(names, run, jobs=2, alone={"workers"}, may_start=lambda name: name != "late")
+    costs = []
+    for name in ("short", "failing", "long", "workers"):
+        assert "workers" not in numbers
+        may_end[name].set()
+        ended_name, record = next(ended)
+        costs.append((ended_name, record and record.cost))
+
+    assert costs == [("short", 50), ("failing", None), ("long", 50 + 50 + 100), ("workers", 77)]
+    assert (list(ended), numbers) == ([], {"long": 0, "short": 1, "failing": 1, "workers": 0})
+
+
+def test_a_second_job_has_its_own_home_and_the_same_cache(tmp_path, monkeypatch):
+    monkeypatch.setenv("HANSE_TEST_HOME", str(tmp_path / "home"))
+
+    assert job_environment(0) == {}
+    assert job_environment(1) == job_environment(1) == {"HANSE_TEST_HOME": str(tmp_path / "home-2")}
+    assert (tmp_path / "home-2/cache").samefile(tmp_path / "home/cache")
 
 
 def test_a_time_limit_selects_groups_that_fit_and_names_the_others():
