@@ -120,7 +120,7 @@ def _run_pool(names: list[str], arguments: argparse.Namespace) -> int:
         chosen,
         lambda name, job: _run_pool_group(name, job, seeds[name], records[name], arguments),
         jobs=arguments.jobs,
-        alone={name for name in chosen if POOL[name].has_workers},
+        alone={name for name in chosen if POOL[name].runs_alone},
         may_start=lambda name: time.monotonic() + records[name].seconds <= deadline,  # others may have taken longer
     )
     results = {name: (_save_result(name, record, seeds[name]), record is not None) for name, record in ended}

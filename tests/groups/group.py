@@ -17,11 +17,13 @@ class Group:
     """Patterns of files that belong to another group."""
     on_hosts: bool = False
     """Whether it runs on local machines. It then gets a temporary disk, and its commands are recorded."""
+    has_own_root: bool = False
+    """Whether it creates machines from another root file system, which lacks the subnet reservations in /run."""
 
     @property
-    def has_workers(self) -> bool:
-        """Whether it runs its own tests in parallel, and so leaves no core to another group."""
-        return any(option.startswith("-n") for option in self.options)
+    def runs_alone(self) -> bool:
+        """It could take the subnet of another group, or its own workers leave no core to one."""
+        return self.has_own_root or any(option.startswith("-n") for option in self.options)
 
     def files(self) -> list[str]:
         return sorted(_test_files(self.patterns) - _test_files(self.excluded))

@@ -254,7 +254,7 @@ POOL = {
     "unusual-hosts": _soak("host_policies", "slow_hosts"),
     "other-tools": _soak("project_quotas", "red_hat_tools"),
     "virtual-machine": _soak("virtual_machine"),
-    "installation": _soak("fresh_debian"),
+    "installation": replace(_soak("fresh_debian"), has_own_root=True),
     "release": _soak("release"),
 }
 
