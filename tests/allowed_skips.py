@@ -1,10 +1,11 @@
 """
 The skips that CI accepts. Any other skip fails the run (tests/gate.py).
 
-A missing program, privilege or download does not belong here: it means that CI did not run the test.
+A missing program or download does not belong here: it means that CI did not run the test.
 """
 
 LONG_RUN = "long run: `make soak` runs it"
+NEEDS_ROOT = "needs root: `make test` runs it"
 NEEDS_SHARED_STORE = "only etcd can be shared by two apiservers; the etcd variant of this test runs"
 NO_HISTORY = "this checkout does not have the commit of the release"
 PYTHON_CLOSES_TLS = "this version of Python does not leak TLS connections, so the workaround is unused"
@@ -16,3 +17,11 @@ ALLOWED_SKIPS = {
     PYTHON_CLOSES_TLS: "tests/unit/net/",
 }
 """Maps the exact reason of a skip to the path under which it is allowed."""
+
+ALLOWED_WITHOUT_ROOT = {NEEDS_ROOT: "tests/unit/"}
+"""The further skips that a run without root may have, so that anyone can run `make unit`."""
+
+
+def is_allowed(reason: str, test: str, *, is_root: bool) -> bool:
+    allowed = ALLOWED_SKIPS if is_root else ALLOWED_SKIPS | ALLOWED_WITHOUT_ROOT
+    return reason in allowed and test.startswith(allowed[reason])

@@ -16,6 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
+from tests.allowed_skips import NEEDS_ROOT
 from tests.event_loop import LeakCheckingLoop
 from tests.long_runs import differs_in_long_run
 
@@ -46,6 +47,8 @@ def _new_aws_session() -> None:
 def pytest_itemcollected(item: pytest.Item) -> None:
     if differs_in_long_run(item):
         item.add_marker(pytest.mark.long)
+    if item.get_closest_marker("needs_root") and os.geteuid() != 0:
+        item.add_marker(pytest.mark.skip(reason=NEEDS_ROOT))
 
 
 def pytest_collection_finish() -> None:

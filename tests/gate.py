@@ -9,7 +9,7 @@ import os
 
 import pytest
 
-from tests.allowed_skips import ALLOWED_SKIPS
+from tests.allowed_skips import is_allowed
 
 Report = pytest.TestReport | pytest.CollectReport
 
@@ -42,7 +42,7 @@ class Gate:
     def _record(self, report: Report) -> None:
         if report.skipped and self._strict:
             reason = skip_reason(report)
-            if reason not in ALLOWED_SKIPS or not report.nodeid.startswith(ALLOWED_SKIPS[reason]):
+            if not is_allowed(reason, report.nodeid, is_root=os.geteuid() == 0):
                 self._forbidden_skips.setdefault(reason, set()).add(report.nodeid)
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:

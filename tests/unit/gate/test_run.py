@@ -10,7 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.allowed_skips import LONG_RUN, PYTHON_CLOSES_TLS
+from tests.allowed_skips import LONG_RUN, NEEDS_ROOT, PYTHON_CLOSES_TLS, is_allowed
 from tests.waiting import TIMEOUT, eventually
 
 ROOT = Path(__file__).parents[3]
@@ -108,6 +108,12 @@ def test_an_allowed_skip_passes_in_ci(project: Path) -> None:
 
     assert code == 0, output
     assert "1 passed, 1 skipped" in output
+
+
+def test_only_a_unit_test_may_skip_for_lack_of_root_and_only_without_root() -> None:
+    assert is_allowed(NEEDS_ROOT, "tests/unit/test_a.py::test_it", is_root=False)
+    assert not is_allowed(NEEDS_ROOT, "tests/unit/test_a.py::test_it", is_root=True)
+    assert not is_allowed(NEEDS_ROOT, "tests/integration/test_a.py::test_it", is_root=False)
 
 
 def test_any_skip_passes_outside_ci(project: Path) -> None:

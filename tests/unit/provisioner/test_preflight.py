@@ -3,7 +3,6 @@
 import copy
 import dataclasses
 import json
-import os
 import socket
 import subprocess
 import sys
@@ -275,7 +274,7 @@ def test_examining_this_machine_returns_all_data_that_the_checks_need(spec: Clus
     assert all(result.why for result in findings)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="ping needs root for its raw socket")
+@pytest.mark.needs_root  # for the raw socket of ping
 def test_probes_tell_open_ports_from_closed_ones() -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
@@ -386,7 +385,7 @@ def test_bound_udp_ports_are_read_from_proc() -> None:
         assert "127.0.0.7" in examine_host.udp_ports()[str(bound.getsockname()[1])].split(",")
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
+@pytest.mark.needs_root  # for the network namespace
 def test_the_network_is_read_without_the_ip_program() -> None:
     setup = (
         "ip link add one mtu 1400 type veth peer name two; ip link set one up; ip link set two up;"

@@ -1,6 +1,5 @@
 """fsGroup: which files of a volume change ownership and which do not."""
 
-import os
 import stat
 from pathlib import Path
 
@@ -8,7 +7,7 @@ import pytest
 
 from cluster.kubelet.volumes.ownership import ON_ROOT_MISMATCH, apply_fs_group, has_fs_group
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change files to any group")
+pytestmark = pytest.mark.needs_root  # only root can change files to any group
 
 GROUP = 12345
 
