@@ -19,6 +19,7 @@ from hypothesis.internal.conjecture import providers
 from tests.allowed_skips import NEEDS_ROOT
 from tests.event_loop import LeakCheckingLoop
 from tests.long_runs import differs_in_long_run
+from tests.slow_files import SLOW_FILES
 
 # Failed assertions in shared helpers show their values too.
 pytest.register_assert_rewrite("tests.federations", "tests.integration", "tests.machines", "tests.unit")
@@ -49,6 +50,13 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker(pytest.mark.long)
     if item.get_closest_marker("needs_root") and os.geteuid() != 0:
         item.add_marker(pytest.mark.skip(reason=NEEDS_ROOT))
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Start the slow files first. Without workers the order stays, because the machine tests depend on it."""
+    if hasattr(config, "workerinput"):
+        items.sort(key=lambda item: not item.nodeid.startswith(SLOW_FILES))
 
 
 def pytest_collection_finish() -> None:
