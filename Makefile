@@ -23,6 +23,7 @@ RUN_TESTS := $(BIN)/python -m tests.run
 BY_FILE := --dist=loadfile --no-loadscope-reorder
 # Runs the groups of tests/groups/table.py.
 RUN_GROUPS = $(WITH_ETCD) $(BIN)/python -m tests.groups
+SOAK_ARGUMENTS = --rounds=$(ROUNDS) $(if $(MINUTES),--minutes=$(MINUTES)) $(if $(SEED),--seed=$(SEED)) $(PART)
 # Bundles and machines of the tests. Not under /tmp, which may be a tmpfs or overlay that cannot hold overlay mounts.
 export HANSE_TEST_HOME ?= /var/tmp/hanse-test-home
 ON_SCRATCH_DISK := $(BIN)/python -m tests.machines.scratch_disk
@@ -38,6 +39,10 @@ NAME ?= dev
 ROUNDS ?= 1
 NODES ?= 5
 UPGRADE ?= --upgrade
+
+ifeq ($(MAKELEVEL)$(if $(RECORD_DURATIONS),set),0set)
+$(warning RECORD_DURATIONS has no effect. Each run prints its durations, and tests/groups/table.py has rough ones.)
+endif
 
 # Always cache bytecode: every process that a test starts imports hundreds of modules.
 unexport PYTHONDONTWRITEBYTECODE
@@ -167,10 +172,10 @@ compare: programs apt-tests  ## Compare the node services and controllers with u
 
 soak: programs apt-tests  ## Run groups of the pool (MINUTES=60 takes the most urgent, PART=... names some, SEED=N repeats a run)
 	@$(call install,$(SOAK_PACKAGES))
-	$(RUN_GROUPS) --rounds=$(ROUNDS) $(if $(MINUTES),--minutes=$(MINUTES)) $(if $(SEED),--seed=$(SEED)) $(PART)
+	$(RUN_GROUPS) $(SOAK_ARGUMENTS)
 
-soak-parts:  ## List the groups that `make soak` would run, the most urgent first
-	@$(PYTHON) -m tests.groups --list $(if $(MINUTES),--minutes=$(MINUTES)) $(PART)
+soak-parts:  ## List the groups that `make soak` would run, in their order
+	@$(PYTHON) -m tests.groups --list $(SOAK_ARGUMENTS)
 
 lock:  ## Update the lock files for hosts and development (UPGRADE= keeps the versions that still fit)
 	$(if $(UPGRADE),$(BIN)/python -m provisioner.bundle --lock)

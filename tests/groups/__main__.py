@@ -3,22 +3,25 @@
 import argparse
 import contextlib
 import datetime as dt
+import math
 import os
 import secrets
+import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Iterator
-from typing import IO
+from collections.abc import Mapping
+from dataclasses import replace
 
-from tests.groups.budget import STATIC, TEST_SECONDS, by_urgency, fitting, release_problems
-from tests.groups.changes import has_changed
+from tests.groups.group import ROOT, Group
 from tests.groups.jobs import run_jobs
-from tests.groups.records import Record, read_records, write_record
-from tests.groups.running import job_environment, measure, run_group
+from tests.groups.planning import TimeLimit, by_urgency, release_problems, unfinished
+from tests.groups.results import Result, append_result, read_results
+from tests.groups.running import collected_output, job_environment, run_group
+from tests.groups.source import source_digest
 from tests.groups.table import FIXED, POOL, QUICK, SETS, SHORT_FORMS, TOO_SLOW
 
-STATIC_CHECKS = ("make", "--no-print-directory", "static")
+STATIC = "static"
+"""The target of the Makefile for the linters, the type check and building the release."""
 
 
 def _arguments() -> argparse.Namespace:
@@ -40,104 +43,106 @@ def _arguments() -> argparse.Namespace:
     for option in ("rounds", "minutes", "seed", "jobs"):
         if (value := getattr(arguments, option)) is not None and value <= 0:
             parser.error(f"--{option} must be positive")
-    if arguments.jobs > 1 and arguments.rounds > 1:
-        parser.error("--rounds needs --jobs=1, because a record has the cost of one round")
     return arguments
 
 
-def _summary(name: str, record: Record | None) -> str:
-    if record is None:
-        return f"{name}: FAILED"
-    return f"{name}: passed in {record.seconds / 60:.1f} min, with {record.cpu_seconds / 60:.1f} min of CPU time"
+def _summary(name: str, passed: bool, began: float) -> str:
+    return f"{name}: {'passed' if passed else 'FAILED'} after {(time.monotonic() - began) / 60:.1f} min"
 
 
 def _run_fixed(names: list[str]) -> int:
-    results = {}
+    summaries, all_passed = [], True
     for name in names:
         print(f"Running {name}", flush=True)
-        results[name] = record = (
-            measure(STATIC_CHECKS, {}) if name == STATIC else run_group(FIXED[name], {}, is_recorded=False)
-        )
-        if record is not None and os.environ.get("RECORD_DURATIONS"):
-            write_record(name, record)
-        if record is None and name == STATIC:
+        began = time.monotonic()
+        if name == STATIC:
+            passed = subprocess.call(["make", "--no-print-directory", STATIC], cwd=ROOT) == 0
+        else:
+            passed = run_group(FIXED[name], {})
+        summaries.append(_summary(name, passed, began))
+        all_passed &= passed
+        if name == STATIC and not passed:
             break  # the tests need the release
-    print(*(_summary(name, record) for name, record in results.items()), sep="\n")
-    seconds = sum(record.seconds for record in results.values() if record)
-    print(f"The passed groups took {seconds / 60:.1f} min. The budget of `make test` is {TEST_SECONDS // 60} min.")
-    return int(None in results.values())
+    print(*summaries, sep="\n")
+    return int(not all_passed)
 
 
-@contextlib.contextmanager
-def _collected_output(name: str) -> Iterator[IO[str]]:
-    """Print a group's output when it ends, so that it does not mix with that of another group."""
-    with tempfile.NamedTemporaryFile("a+", prefix=f"hanse-{name}-", suffix=".log", errors="replace") as output:
-        print(f"Until {name} ends, its output is in {output.name}", flush=True)
-        try:
-            yield output
-        finally:
-            output.seek(0)
-            print(f"Output of {name}:\n{output.read()}", flush=True)
+def _rounds(group: Group, arguments: argparse.Namespace) -> int:
+    return arguments.rounds if group.on_hosts else 1
 
 
-def _seed(name: str, before: Record, arguments: argparse.Namespace) -> int:
-    """A group that failed gets the same seed again."""
-    return 1 if name in QUICK else arguments.seed or before.failed_seed or 1 + secrets.randbelow(10**6)
+def _seed(name: str, last: Result | None, given: int | None) -> int:
+    """Return the seed for a group's next run. A group that failed gets the same one again."""
+    if name in QUICK:
+        return 1
+    return given or (last.seed if last and not last.passed else 1 + secrets.randbelow(10**6))
 
 
-def _run_pool_group(name: str, job: int, seed: int, before: Record, arguments: argparse.Namespace) -> Record | None:
-    group, environment = POOL[name], {"HANSE_SEED": str(seed), **job_environment(job)}
-    print(f"Running {name} with seed {seed}, for about {before.seconds / 60:.0f} min", flush=True)
-    with _collected_output(name) if arguments.jobs > 1 else contextlib.nullcontext() as output:
-        for _ in range(arguments.rounds if group.on_hosts else 1):
-            if (record := run_group(group, environment, output=output)) is None:
-                break
-    return record
+def _run_pool_group(name: str, group: Group, job: int, seed: int, arguments: argparse.Namespace) -> tuple[Result, str]:
+    """Return the result, and a line for the summary."""
+    print(f"Running {name} with seed {seed}, for about {group.minutes} min", flush=True)
+    environment, source, began = {"HANSE_SEED": str(seed), **job_environment(job)}, source_digest(), time.monotonic()
+    with collected_output(name) if arguments.jobs > 1 else contextlib.nullcontext() as output:
+        passed = all(run_group(group, environment, output) for _ in range(_rounds(group, arguments)))
+    summary = _summary(name, passed, began)
+    if not passed:
+        summary += f"; repeat it with `make soak PART={name} SEED={seed}`"
+    elif source_digest() != source:
+        source, summary = "", f"{summary}; files changed meanwhile, so this does not count for a release"
+    return Result(name, passed, seed, source), summary
 
 
-def _save_result(name: str, record: Record | None, seed: int) -> str:
-    """Return a line for the summary."""
-    if record is None:
-        write_record(name, read_records()[name].after_failure(seed))
-        return f"{_summary(name, None)}; repeat it with `make soak PART={name} SEED={seed}`"
-    write_record(name, record)
-    if short_form := SHORT_FORMS.get(name):
-        write_record(short_form, read_records()[short_form].after_pass_of(record))
-    return _summary(name, record)
+def _plan(groups: Mapping[str, Group], results: Mapping[str, Result], arguments: argparse.Namespace) -> list[str]:
+    """Return the groups to run, in their order."""
+    names, source = list(groups), source_digest()
+    if arguments.minutes:
+        limit, day = TimeLimit(groups, arguments.minutes, arguments.jobs), dt.datetime.now(dt.UTC).toordinal()
+        return limit.fitting([name for kind in by_urgency(names, results, source) for name in limit.in_turn(kind, day)])
+    repeated = names if arguments.seed or arguments.rounds > 1 else arguments.names
+    names = unfinished(names, repeated, results, source)
+    if not arguments.names:
+        names = [name for kind in by_urgency(names, results, source) for name in kind]
+    # Between other groups, one that runs alone would leave a job idle.
+    return sorted(names, key=lambda name: arguments.jobs > 1 and not groups[name].runs_alone)
 
 
 def _run_pool(names: list[str], arguments: argparse.Namespace) -> int:
-    records, chosen, seconds = read_records(), names, 60 * (arguments.minutes or float("inf"))
-    if arguments.minutes or not arguments.names:
-        changed = {name for name in names if has_changed(records[name])}
-        names = by_urgency(names, records, changed, seconds, dt.datetime.now(dt.UTC).toordinal())
-        chosen = fitting(names, records, seconds * arguments.jobs)
+    groups = {name: replace(POOL[name], minutes=POOL[name].minutes * _rounds(POOL[name], arguments)) for name in names}
+    results = read_results()
+    chosen = _plan(groups, results, arguments)
     if arguments.list:
         print(*chosen, sep="\n")
         return 0
-    deadline, seeds = time.monotonic() + seconds, {name: _seed(name, records[name], arguments) for name in chosen}
-    ended = run_jobs(
+    if not arguments.minutes and (finished := [name for name in names if name not in chosen]):
+        print(f"Already passed with the current files: {', '.join(finished)}", flush=True)
+    seeds = {name: _seed(name, results.get(name), arguments.seed) for name in chosen}
+    deadline, ended = time.monotonic() + 60 * (arguments.minutes or math.inf), {}
+    for result, summary in run_jobs(
         chosen,
-        lambda name, job: _run_pool_group(name, job, seeds[name], records[name], arguments),
+        lambda name, job: _run_pool_group(name, groups[name], job, seeds[name], arguments),
         jobs=arguments.jobs,
-        alone={name for name in chosen if POOL[name].runs_alone},
-        may_start=lambda name: time.monotonic() + records[name].seconds <= deadline,  # others may have taken longer
-    )
-    results = {name: (_save_result(name, record, seeds[name]), record is not None) for name, record in ended}
-    print(*(line for line, _ in results.values()), sep="\n")
-    if left_out := [name for name in names if name not in results]:
-        minutes = sum(records[name].seconds for name in left_out) / 60
-        print(f"Left out, {minutes:.0f} min in all: {', '.join(left_out)}")
-    return int(not all(passed for _, passed in results.values()))
+        alone={name for name in chosen if groups[name].runs_alone},
+        # Earlier groups may have taken longer than the table says. The first one always starts.
+        may_start=lambda name: name == chosen[0] or time.monotonic() + 60 * groups[name].minutes <= deadline,
+    ):
+        append_result(result)
+        if result.passed and result.group in SHORT_FORMS:
+            append_result(replace(result, group=SHORT_FORMS[result.group]))
+        ended[result.group] = result.passed, summary
+    for _, summary in ended.values():
+        print(summary)
+    if arguments.minutes and (left_out := [name for name in names if name not in ended]):
+        print(f"Left out, {sum(groups[name].minutes for name in left_out)} min in all: {', '.join(left_out)}")
+    return int(not all(passed for passed, _ in ended.values()))
 
 
 def _check_release() -> int:
-    records = read_records()
-    changed = {name for name in POOL if has_changed(records[name])}
     names = [name for name in POOL if name not in TOO_SLOW]
-    problems = list(release_problems(names, SETS["before-release"], records, changed))
+    problems = list(release_problems(names, SETS["before-release"], read_results(), source_digest()))
     for problem in problems:
-        print(f"Cannot release: the group {problem}. Run it with `make soak`, and commit its record.", file=sys.stderr)
+        print(f"Cannot release: the group {problem}.", file=sys.stderr)
+    if problems:
+        print("Run `make soak PART=before-release`, and `make soak PART=NAME` for other groups.", file=sys.stderr)
     return int(bool(problems))
 
 

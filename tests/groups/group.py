@@ -9,6 +9,8 @@ ROOT = Path(__file__).parents[2]
 
 @dataclass(frozen=True)
 class Group:
+    minutes: int
+    """Roughly how long it takes on two cores."""
     patterns: tuple[str, ...]
     """Test files and folders, as glob patterns relative to tests/. They run in the order of their names."""
     options: tuple[str, ...] = ()
@@ -16,13 +18,13 @@ class Group:
     excluded: tuple[str, ...] = ()
     """Patterns of files that belong to another group."""
     on_hosts: bool = False
-    """Whether it runs on local machines. It then gets a temporary disk, and its commands are recorded."""
+    """Whether it runs on local machines. It then gets a temporary disk."""
     has_own_root: bool = False
     """Whether it creates machines from another root file system, which lacks the subnet reservations in /run."""
 
     @property
     def runs_alone(self) -> bool:
-        """It could take the subnet of another group, or its own workers leave no core to one."""
+        """Return whether it could take the subnet of another group, or its own workers leave no core to one."""
         return self.has_own_root or any(option.startswith("-n") for option in self.options)
 
     def files(self) -> list[str]:

@@ -1,22 +1,15 @@
-"""Runs one group and measures it."""
+"""Runs one group."""
 
-import datetime as dt
-import json
+import contextlib
 import os
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import IO
 
-from tests.bench.figures import machine_cpu_seconds
-from tests.groups.changes import current_commit, tracked_files
-from tests.groups.coverage import folder_of, shortened
 from tests.groups.group import ROOT, Group
-from tests.groups.records import Record
 
 
 def job_environment(number: int) -> dict[str, str]:
@@ -32,41 +25,22 @@ def job_environment(number: int) -> dict[str, str]:
     return {"HANSE_TEST_HOME": str(home)}
 
 
-def measure(
-    command: Sequence[str], environment: Mapping[str, str], files: int = 0, output: IO[str] | None = None
-) -> Record | None:
-    """Return None if the command fails."""
-    commit, began, cpu_before = current_commit(), time.monotonic(), machine_cpu_seconds()
-    environment = {**os.environ, **environment}
-    if subprocess.run(command, cwd=ROOT, env=environment, stdout=output, stderr=output, check=False).returncode:
-        return None
-    return Record(
-        seconds=max(1, round(time.monotonic() - began)),
-        cpu_seconds=max(1, round(machine_cpu_seconds() - cpu_before)),
-        files=files,
-        passed_commit=commit,
-        passed_time=f"{dt.datetime.now(dt.UTC):%Y-%m-%dT%H:%MZ}",
-    )
+@contextlib.contextmanager
+def collected_output(name: str) -> Iterator[IO[str]]:
+    """Print a group's output when it ends, so that it does not mix with that of another group."""
+    with tempfile.NamedTemporaryFile("a+", prefix=f"hanse-{name}-", suffix=".log", errors="replace") as output:
+        print(f"Until {name} ends, its output is in {output.name}", flush=True)
+        try:
+            yield output
+        finally:
+            output.seek(0)
+            print(f"Output of {name}:\n{output.read()}", flush=True)
 
 
-def run_group(
-    group: Group, environment: Mapping[str, str], *, is_recorded: bool = True, output: IO[str] | None = None
-) -> Record | None:
-    """With `is_recorded`, the record also says what the group has used."""
-    files, environment = group.files(), {**group.environment, **environment}
-    command = [sys.executable, "-m", "tests.run", *files, "-q", "--durations=10", *group.options]
+def run_group(group: Group, environment: Mapping[str, str], output: IO[str] | None = None) -> bool:
+    """Run the group's tests, and return whether they passed."""
+    command = [sys.executable, "-m", "tests.run", *group.files(), "-q", "--durations=10", *group.options]
     if group.on_hosts:
         command = [sys.executable, "-m", "tests.machines.scratch_disk", *command]
-    elif not is_recorded:
-        return measure(command, environment, len(files), output)
-    with tempfile.NamedTemporaryFile("r", prefix="hanse-run-") as log:
-        environment |= {"HANSE_RUN_LOG": log.name, "PYTHONPATH": str(ROOT / "tests/groups/recording")}
-        record, entries = measure(command, environment, len(files), output), list(map(json.loads, log))
-    if record is None:
-        return None
-    used = {*(entry for entry in entries if isinstance(entry, str)), *map(folder_of, files)}
-    if group.on_hosts:
-        from tests.machines.commands import used_commands
-
-        record.commands.extend(used_commands(entry for entry in entries if isinstance(entry, list)))
-    return replace(record, covers=" ".join(shortened(used, tracked_files())))
+    environment = {**os.environ, **group.environment, **environment}
+    return subprocess.call(command, cwd=ROOT, env=environment, stdout=output, stderr=output) == 0

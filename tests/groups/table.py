@@ -1,6 +1,7 @@
 """
-The groups of `make test` and the pool of `make soak`. tests/unit/gate/test_groups.py checks their files and costs.
+The groups of `make test` and the pool of `make soak`. tests/unit/gate/test_table.py checks their files.
 
+The number in each group is its rough cost, in minutes on two cores. It only decides what fits into `MINUTES`.
 A group named `quick-NAME` leaves out the tests marked `long_run`, uses fixed seeds, and is part of CI's rotation.
 """
 
@@ -9,23 +10,23 @@ from dataclasses import replace
 from tests.groups.group import Group
 
 LONG = {"HANSE_LONG": "1"}
-QUICK_PREFIX = "quick-"
 ONLY_LONG = ("-m", "long")
 _BY_FILE = ("--dist=loadfile", "--no-loadscope-reorder")
 
 
-def _soak(*names: str, on_hosts: bool = False) -> Group:
-    return Group(tuple(f"soak/test_{name}.py" for name in names), on_hosts=on_hosts)
+def _soak(minutes: int, *names: str, on_hosts: bool = False) -> Group:
+    return Group(minutes, tuple(f"soak/test_{name}.py" for name in names), on_hosts=on_hosts)
 
 
-def _machines(*names: str) -> Group:
-    """A name is a folder if it ends with a slash."""
+def _machines(minutes: int, *names: str) -> Group:
+    """Return a group of tests/machines/. A name is a folder if it ends with a slash."""
     patterns = tuple(f"machines/{name}" if name.endswith("/") else f"machines/test_{name}.py" for name in names)
-    return Group(patterns, ("--timeout=1200",), LONG, on_hosts=True)
+    return Group(minutes, patterns, ("--timeout=1200",), LONG, on_hosts=True)
 
 
-def _integration(*patterns: str, workers: int = 4) -> Group:
-    return Group(tuple(f"integration/{name}" for name in patterns), ("--timeout=600", f"-n{workers}", *_BY_FILE), LONG)
+def _integration(minutes: int, *patterns: str, workers: int = 4) -> Group:
+    options = ("--timeout=600", f"-n{workers}", *_BY_FILE)
+    return Group(minutes, tuple(f"integration/{name}" for name in patterns), options, LONG)
 
 
 def _only_long(group: Group) -> Group:
@@ -33,10 +34,22 @@ def _only_long(group: Group) -> Group:
     return replace(group, options=(*group.options, *ONLY_LONG))
 
 
-def _divided(name: str, group: Group, *keywords: str) -> dict[str, Group]:
-    """Return a group for the tests that match each keyword, and one for the other tests."""
-    selections = {name: f"not ({' or '.join(keywords)})"} | {f"{name}-{keyword}": keyword for keyword in keywords}
-    return {name: replace(group, options=(*group.options, "-k", selection)) for name, selection in selections.items()}
+def _divided(name: str, group: Group, **minutes: int) -> dict[str, Group]:
+    """Return a group for the tests that match each keyword of `minutes`, and one for the other tests."""
+
+    def selected(expression: str, cost: int) -> Group:
+        return replace(group, minutes=cost, options=(*group.options, "-k", expression))
+
+    parts = {f"{name}-{keyword}": selected(keyword, cost) for keyword, cost in minutes.items()}
+    return {name: selected(f"not ({' or '.join(minutes)})", group.minutes), **parts}
+
+
+def _quick(group: Group, minutes: int) -> Group:
+    return replace(group, minutes=minutes, environment={})
+
+
+def _simulated(minutes: int, names: str, *options: str) -> Group:
+    return Group(minutes, _named("unit/federation/simulated/", names), ("--timeout=600", "-n2", *options), LONG)
 
 
 def _named(folder: str, names: str) -> tuple[str, ...]:
@@ -45,20 +58,24 @@ def _named(folder: str, names: str) -> tuple[str, ...]:
 
 _SLOW_INTEGRATION = {
     "federation": _integration(
+        5,
         *_named("federation/", "chaos charts dashboard federate_command members registration_guide runbooks tunnels"),
         *_named("federation/", "lost_together recovery route53 tunnel_servers zone_leaders"),
     ),
     "provisioner": _integration(
+        2,
         *_named("", "aws_commands clouds hetzner libvirt killed_commands packages shared_state"),
         "test_cloud_load_balancers.py",
     ),
     "node": _integration(
+        3,
         *_named("compare/", "containers dns node services storage"),
         *_named("kubelet/", "environment refusals termination web_page"),
         *_named("network/", "pods services virtual_address"),
         "conformance/test_projections.py",
     ),
     "apiserver": _integration(
+        2,
         *_named("apiserver/", "etcd_faults history upstream_answers workers"),
         *("badinput/test_bodies.py", "clients/test_kopf_operator.py", "etcd/test_client.py"),
         *_named("", "single_process page_tasks pods_with_claims web_page"),
@@ -68,37 +85,39 @@ _SLOW_INTEGRATION = {
 
 _ON_HOSTS = {
     # The first four each create the five-node cluster.
-    "applications": _machines("1_*", "2_*", "3_*", "9_destroy"),
+    "applications": _machines(20, "1_*", "2_*", "3_*", "9_destroy"),
     "maintenance": _machines(
-        *("6_certificates", "6_damaged_files", "6_diagnosis", "6_*snapshots", "6_nodes", "8_os_update"),
+        15, "6_certificates", "6_damaged_files", "6_diagnosis", "6_*snapshots", "6_nodes", "8_os_update"
     ),
-    "rolling-upgrade": _machines("8_upgrade"),
-    "runbooks": _machines("7_rotations", "7_runbooks"),
-    "existing-hosts": _machines("existing/", "8_host_keys"),
-    "configured-hosts": _machines("configured/"),
-    "released-upgrade": _machines("8_released_upgrade"),
-    "pools": _machines("8_verify_provider", "8_pools"),
-    "federated-features": _machines("6_federated_*"),
-    "federated-members": _machines("6_federation"),
-    "federation-hosts": _machines("8_federation_hosts"),
+    "rolling-upgrade": _machines(15, "8_upgrade"),
+    "runbooks": _machines(20, "7_rotations", "7_runbooks"),
+    "existing-hosts": _machines(15, "existing/", "8_host_keys"),
+    "configured-hosts": _machines(20, "configured/"),
+    "released-upgrade": _machines(25, "8_released_upgrade"),
+    "pools": _machines(15, "8_verify_provider", "8_pools"),
+    "federated-features": _machines(15, "6_federated_*"),
+    "federated-members": _machines(20, "6_federation"),
+    "federation-hosts": _machines(10, "8_federation_hosts"),
 }
 """The machine tests that have both a quick and a long form."""
-_CLOUDS = _machines("8_clouds")
+_CLOUDS = _machines(15, "8_clouds")
 _PROVIDER_TESTS = _named("", "aws_commands clouds hetzner libvirt")
 _SIMULATIONS = ("unit/federation/simulated",)
 _ONLY_IN_POOL = {
-    "simulated-volume-moves": _named("unit/federation/simulated/", "volume_moves moves_of_several_workloads"),
-    "simulated-points": _named("unit/federation/simulated/", "recovery_points undone_deletions"),
-    "simulated-protection": _named("unit/federation/simulated/", "protect real_applications standby_claims"),
-    "simulated-upgrades": _named("unit/federation/simulated/", "released_operations"),
+    "simulated-volume-moves": _simulated(5, "volume_moves moves_of_several_workloads"),
+    "simulated-points": _simulated(1, "recovery_points undone_deletions"),
+    "simulated-protection": _simulated(3, "protect real_applications standby_claims"),
+    "simulated-upgrades": _simulated(5, "released_operations"),
 }
-"""Simulations whose quick tests, if they have any, do not fit into the budget of `make test`."""
-_SLOW_SIMULATIONS = tuple(file for files in _ONLY_IN_POOL.values() for file in files)
+"""Simulations whose quick tests, if they have any, are too slow for `make test`."""
+_SLOW_SIMULATIONS = tuple(file for group in _ONLY_IN_POOL.values() for file in group.patterns)
 _SIMULATED_DATA = {
-    "simulated-moves": _named("unit/federation/simulated/", "moves_with_data migration"),
-    "simulated-data": (
-        *_named("unit/federation/simulated/", "released_moves fencing warm_standby"),
-        "unit/fencing/test_outages.py",
+    "simulated-moves": _simulated(8, "moves_with_data migration", *ONLY_LONG),
+    "simulated-data": Group(
+        3,
+        (*_named("unit/federation/simulated/", "released_moves fencing warm_standby"), "unit/fencing/test_outages.py"),
+        ("--timeout=600", "-n2", *ONLY_LONG),
+        LONG,
     ),
 }
 """Unit tests with many long variants."""
@@ -116,150 +135,169 @@ _SHARES, _STREAMS = _named("unit/federation/simulated/", "fair_shares streams")
 
 FIXED = {
     "unit": Group(
-        ("unit", "docs"), options=("--timeout=60", "-n2", *_BY_FILE), excluded=(*_SIMULATIONS, *_SLOW_UNIT, *_HISTORIES)
+        3,
+        ("unit", "docs"),
+        options=("--timeout=60", "-n2", *_BY_FILE),
+        excluded=(*_SIMULATIONS, *_SLOW_UNIT, *_HISTORIES),
     ),
     "simulations": Group(
-        _SIMULATIONS, options=("--timeout=60", "-n2", *_BY_FILE), excluded=(*_SLOW_SIMULATIONS, *_HISTORIES)
+        5, _SIMULATIONS, options=("--timeout=60", "-n2", *_BY_FILE), excluded=(*_SLOW_SIMULATIONS, *_HISTORIES)
     ),
     "integration": Group(
+        8,
         ("integration",),
         options=("--timeout=180", "-n4", *_BY_FILE),  # they mostly wait
         excluded=(*(name for group in _SLOW_INTEGRATION.values() for name in group.patterns), *_LONG_INTEGRATION),
     ),
-    "story": replace(_machines("0_story"), environment={}),
+    "story": replace(_machines(5, "0_story"), environment={}),
 }
 """What `make test` runs after the static checks."""
 
 QUICK = {
-    f"{QUICK_PREFIX}{name}": replace(group, environment={})
-    for name, group in (_SLOW_INTEGRATION | _ON_HOSTS | {"clouds": _CLOUDS}).items()
-} | {f"{QUICK_PREFIX}histories": Group(_HISTORIES, ("--timeout=60", "-n2", *_BY_FILE))}
+    **{f"quick-{name}": _quick(group, group.minutes) for name, group in _SLOW_INTEGRATION.items()},
+    "quick-applications": _quick(_ON_HOSTS["applications"], 15),
+    "quick-maintenance": _quick(_ON_HOSTS["maintenance"], 8),
+    "quick-rolling-upgrade": _quick(_ON_HOSTS["rolling-upgrade"], 8),
+    "quick-runbooks": _quick(_ON_HOSTS["runbooks"], 5),
+    "quick-existing-hosts": _quick(_ON_HOSTS["existing-hosts"], 10),
+    "quick-configured-hosts": _quick(_ON_HOSTS["configured-hosts"], 15),
+    "quick-released-upgrade": _quick(_ON_HOSTS["released-upgrade"], 2),
+    "quick-pools": _quick(_ON_HOSTS["pools"], 3),
+    "quick-federated-features": _quick(_ON_HOSTS["federated-features"], 5),
+    "quick-federated-members": _quick(_ON_HOSTS["federated-members"], 8),
+    "quick-federation-hosts": _quick(_ON_HOSTS["federation-hosts"], 2),
+    "quick-clouds": _quick(_CLOUDS, 5),
+    "quick-histories": Group(2, _HISTORIES, ("--timeout=60", "-n2", *_BY_FILE)),
+}
 
-SHORT_FORMS = {name: f"{QUICK_PREFIX}{name}" for name in (*_ON_HOSTS, "clouds")}
+SHORT_FORMS = {name: f"quick-{name}" for name in (*_ON_HOSTS, "clouds")}
 """The groups that also run all tests of a quick group, because the tests share a cluster and depend on each other."""
 
 POOL = {
     **QUICK,
     "properties": Group(
+        20,
         ("unit",),
         ("-n2", *_BY_FILE, *ONLY_LONG),
         {**LONG, "HANSE_HYPOTHESIS": "searching"},
-        excluded=(*_SIMULATIONS, *_SLOW_UNIT, *_SIMULATED_DATA["simulated-data"]),
+        excluded=(*_SIMULATIONS, *_SLOW_UNIT, *_SIMULATED_DATA["simulated-data"].patterns),
     ),
     "simulated-federations": Group(
+        8,
         _SIMULATIONS,
         ("--timeout=600", "-n2", *_BY_FILE, *ONLY_LONG),
         LONG,
         excluded=(
-            *(file for files in _SIMULATED_DATA.values() for file in files),
+            *(file for group in _SIMULATED_DATA.values() for file in group.patterns),
             *_SLOW_SIMULATIONS,
             _SHARES,
             _STREAMS,
         ),
     ),
-    **{name: Group(files, ("--timeout=600", "-n2", *ONLY_LONG), LONG) for name, files in _SIMULATED_DATA.items()},
-    **{name: Group(files, ("--timeout=600", "-n2"), LONG) for name, files in _ONLY_IN_POOL.items()},
-    "fair-shares": Group((_SHARES,), (), LONG),
+    **_SIMULATED_DATA,
+    **_ONLY_IN_POOL,
+    "fair-shares": Group(1, (_SHARES,), (), LONG),
     "streams": Group(
+        2,
         (_STREAMS, "soak/test_streams.py"),
         ("-n2", *_BY_FILE),
         LONG,
     ),
-    "fuzzing": _soak("fuzzing"),
-    "long-lists": _soak("long_lists"),
+    "fuzzing": _soak(5, "fuzzing"),
+    "long-lists": _soak(2, "long_lists"),
     "invalid-manifests": Group(
-        ("integration/badinput",), ("--timeout=1200", "-n2", *_BY_FILE), {**LONG, "HANSE_CORPUS_SIZE": "80"}
+        3, ("integration/badinput",), ("--timeout=1200", "-n2", *_BY_FILE), {**LONG, "HANSE_CORPUS_SIZE": "80"}
     ),
     # The long forms of the integration tests.
-    "apiserver": _only_long(_integration("apiserver", "clients", "etcd")),
-    "node-comparison": _only_long(_integration("compare", workers=2)),  # each suite keeps a core busy
-    "node-services": _only_long(_integration("conformance", "ingress", "kubelet", "network")),
-    "federation": replace(_only_long(_integration("acme", "federation")), excluded=_LONG_INTEGRATION),
+    "apiserver": _only_long(_integration(5, "apiserver", "clients", "etcd")),
+    "node-comparison": _only_long(_integration(15, "compare", workers=2)),  # each suite keeps a core busy
+    "node-services": _only_long(_integration(5, "conformance", "ingress", "kubelet", "network")),
+    "federation": replace(_only_long(_integration(5, "acme", "federation")), excluded=_LONG_INTEGRATION),
     "services": replace(
-        _only_long(_integration("test_*.py")),
+        _only_long(_integration(3, "test_*.py")),
         excluded=(*(f"integration/{name}" for name in _PROVIDER_TESTS), *_LONG_INTEGRATION),
     ),
-    "buckets": Group(_LONG_INTEGRATION, ("--timeout=600", "-n2", *_BY_FILE), LONG),
-    "building": _only_long(_integration("release")),
-    "providers": _only_long(_integration(*_PROVIDER_TESTS)),
+    "buckets": Group(3, _LONG_INTEGRATION, ("--timeout=600", "-n2", *_BY_FILE), LONG),
+    "building": _only_long(_integration(10, "release")),
+    "providers": _only_long(_integration(15, *_PROVIDER_TESTS)),
     # The machine tests, including those marked long_run.
     **_ON_HOSTS,
-    **_divided("clouds", _CLOUDS, "documented", "lifecycle", "outage"),
-    "host-faults": _machines("6_killed_storage", "6_*_faults", "6_out_of_service"),
-    "node-disks": _machines("8_node_disks"),
-    "offsite": _machines("8_offsite"),
-    "wireguard": _machines("8_wireguard"),
-    "single-master": _machines("7_single_master"),
-    "masters": _machines("6_masters", "6_zones"),
-    "etcd-versions": _machines("8_etcd_versions"),
-    "rollouts": _machines("8_rollout", "8_tokens", "8_other_cni"),
-    "guides": _machines("8_guides"),
-    "release-transfer": _machines("8_release_transfer"),
-    "cloud-pools": _machines("8_cloud_pools"),
-    "proxy": _machines("8_proxy"),
-    "upgrade-in-use": _machines("8_upgrade_in_use"),
-    "autoscaling": _machines("8_autoscaler"),
-    "rebuild-with-data": _machines("8_rebuild_with_data"),
-    "instant-backups": _machines("8_instant_copies"),
-    "federation-take-over": _machines("8_federation_take_over"),
-    "federation-rebuild": _machines("8_federation_rebuild"),
-    "federation-released": _machines("8_federation_released"),
-    "shop": _machines("8_shop"),
-    "operator-histories-on-hosts": _machines("8_operator_histories"),
+    **_divided("clouds", _CLOUDS, documented=8, lifecycle=15, outage=15),
+    "host-faults": _machines(15, "6_killed_storage", "6_*_faults", "6_out_of_service"),
+    "node-disks": _machines(3, "8_node_disks"),
+    "offsite": _machines(5, "8_offsite"),
+    "wireguard": _machines(5, "8_wireguard"),
+    "single-master": _machines(5, "7_single_master"),
+    "masters": _machines(20, "6_masters", "6_zones"),
+    "etcd-versions": _machines(15, "8_etcd_versions"),
+    "rollouts": _machines(10, "8_rollout", "8_tokens", "8_other_cni"),
+    "guides": _machines(15, "8_guides"),
+    "release-transfer": _machines(8, "8_release_transfer"),
+    "cloud-pools": _machines(5, "8_cloud_pools"),
+    "proxy": _machines(3, "8_proxy"),
+    "upgrade-in-use": _machines(15, "8_upgrade_in_use"),
+    "autoscaling": _machines(10, "8_autoscaler"),
+    "rebuild-with-data": _machines(5, "8_rebuild_with_data"),
+    "instant-backups": _machines(2, "8_instant_copies"),
+    "federation-take-over": _machines(8, "8_federation_take_over"),
+    "federation-rebuild": _machines(10, "8_federation_rebuild"),
+    "federation-released": _machines(10, "8_federation_released"),
+    "shop": _machines(3, "8_shop"),
+    "operator-histories-on-hosts": _machines(10, "8_operator_histories"),
     # Tests that exist only in the pool.
-    "certificates": _soak("unattended_renewal"),
-    "controller-interruptions": _soak("controller_interruptions"),
-    "api-histories": _soak("long_history"),
-    "placement-histories": _soak("placement", "placement_histories"),
-    "federation-histories": replace(_soak("platform_histories"), options=("-n2",)),
-    "data-histories": replace(_soak("data_histories"), options=("-n2",)),
-    "data-disasters": replace(_soak("data_disasters"), options=("-n2",)),
-    "protected-histories": replace(_soak("protected_histories"), options=("-n2",)),
-    "data-operations": _soak("data_operations", "replicas_and_objectives", "gitops_and_operators"),
-    "data-mishaps": _soak("data_mishaps", on_hosts=True),
-    "versioned-buckets": _soak("versioned_buckets"),
-    "emptied-bucket": _soak("emptied_bucket", on_hosts=True),
-    "fencing": _soak("fencing", on_hosts=True),
-    "short-timers": _soak("short_timers", on_hosts=True),
-    "deletions": _soak("deletions", on_hosts=True),
-    "several-workers": _soak("several_workers", on_hosts=True),
-    "operator-fencing": _soak("operator_fencing", on_hosts=True),
-    "upgrade-with-data": _soak("upgrade_with_data", on_hosts=True),
-    "moving-volumes": _soak("moving_volumes", on_hosts=True),
-    "volume-space": _soak("btrfs_space", "copy_streams"),
-    "going-back": _soak("going_back", on_hosts=True),
-    "full-claims": _soak("full_claims", on_hosts=True),
-    "drills-and-replicas": _soak("drills_and_replicas", on_hosts=True),
-    "sites-lose-link": _soak("sites_lose_link", on_hosts=True),
-    "sites-lose-power": _soak("sites_lose_power", on_hosts=True),
-    "tutorial-services": _soak("tutorial_services"),
-    "fleet-upgrade-histories": _soak("upgrade_histories"),
-    "site-loss": _soak("site_loss", on_hosts=True),
-    "stolen-member": _soak("stolen_member", on_hosts=True),
-    "site-loss-without-workers": _soak("site_loss_without_workers", on_hosts=True),
-    "federation-chaos": _soak("federation_chaos"),
-    "federation-dns": _soak("federation_dns", "federation_dns_attacks"),
-    "upstream-member": _soak("upstream_member"),
-    "upstream-data": _soak("upstream_data", on_hosts=True),
-    "load": _soak("ingress_under_load", "log_shipper"),
-    "scale": _soak("scale"),
-    "memory": _soak("memory_under_churn"),
-    "operator-histories": Group((*_SLOW_UNIT, "soak/test_operator_histories.py"), ("-n2",), LONG),
-    "kill-points": _soak("kill_points"),
-    "software": Group(("soak/software",)),
-    "instant-copies": _soak("instant_copies", "instant_databases"),
-    "postgresql": _soak("postgresql"),
-    "postgresql-move": _soak("postgresql_move", on_hosts=True),
-    "libvirt": _soak("libvirt_cluster"),
-    "unusual-hosts": _soak("host_policies", "slow_hosts"),
-    "other-tools": _soak("project_quotas", "red_hat_tools"),
-    "virtual-machine": _soak("virtual_machine"),
-    "installation": replace(_soak("fresh_debian"), has_own_root=True),
-    "release": _soak("release"),
+    "certificates": _soak(15, "unattended_renewal"),
+    "controller-interruptions": _soak(8, "controller_interruptions"),
+    "api-histories": _soak(5, "long_history"),
+    "placement-histories": _soak(2, "placement", "placement_histories"),
+    "federation-histories": replace(_soak(5, "platform_histories"), options=("-n2",)),
+    "data-histories": replace(_soak(5, "data_histories"), options=("-n2",)),
+    "data-disasters": replace(_soak(10, "data_disasters"), options=("-n2",)),
+    "protected-histories": replace(_soak(1, "protected_histories"), options=("-n2",)),
+    "data-operations": _soak(8, "data_operations", "replicas_and_objectives", "gitops_and_operators"),
+    "data-mishaps": _soak(10, "data_mishaps", on_hosts=True),
+    "versioned-buckets": _soak(2, "versioned_buckets"),
+    "emptied-bucket": _soak(3, "emptied_bucket", on_hosts=True),
+    "fencing": _soak(15, "fencing", on_hosts=True),
+    "short-timers": _soak(15, "short_timers", on_hosts=True),
+    "deletions": _soak(5, "deletions", on_hosts=True),
+    "several-workers": _soak(10, "several_workers", on_hosts=True),
+    "operator-fencing": _soak(5, "operator_fencing", on_hosts=True),
+    "upgrade-with-data": _soak(20, "upgrade_with_data", on_hosts=True),
+    "moving-volumes": _soak(5, "moving_volumes", on_hosts=True),
+    "volume-space": _soak(8, "btrfs_space", "copy_streams"),
+    "going-back": _soak(8, "going_back", on_hosts=True),
+    "full-claims": _soak(5, "full_claims", on_hosts=True),
+    "drills-and-replicas": _soak(10, "drills_and_replicas", on_hosts=True),
+    "sites-lose-link": _soak(8, "sites_lose_link", on_hosts=True),
+    "sites-lose-power": _soak(10, "sites_lose_power", on_hosts=True),
+    "tutorial-services": _soak(1, "tutorial_services"),
+    "fleet-upgrade-histories": _soak(2, "upgrade_histories"),
+    "site-loss": _soak(15, "site_loss", on_hosts=True),
+    "stolen-member": _soak(5, "stolen_member", on_hosts=True),
+    "site-loss-without-workers": _soak(8, "site_loss_without_workers", on_hosts=True),
+    "federation-chaos": _soak(2, "federation_chaos"),
+    "federation-dns": _soak(1, "federation_dns", "federation_dns_attacks"),
+    "upstream-member": _soak(3, "upstream_member"),
+    "upstream-data": _soak(10, "upstream_data", on_hosts=True),
+    "load": _soak(10, "ingress_under_load", "log_shipper"),
+    "scale": _soak(3, "scale"),
+    "memory": _soak(20, "memory_under_churn"),
+    "operator-histories": Group(1, (*_SLOW_UNIT, "soak/test_operator_histories.py"), ("-n2",), LONG),
+    "kill-points": _soak(20, "kill_points"),
+    "software": Group(20, ("soak/software",)),
+    "instant-copies": _soak(5, "instant_copies", "instant_databases"),
+    "postgresql": _soak(8, "postgresql"),
+    "postgresql-move": _soak(5, "postgresql_move", on_hosts=True),
+    "libvirt": _soak(30, "libvirt_cluster"),
+    "unusual-hosts": _soak(15, "host_policies", "slow_hosts"),
+    "other-tools": _soak(5, "project_quotas", "red_hat_tools"),
+    "virtual-machine": _soak(30, "virtual_machine"),
+    "installation": replace(_soak(10, "fresh_debian"), has_own_root=True),
+    "release": _soak(5, "release"),
 }
 
 TOO_SLOW = ("libvirt", "virtual-machine")
-"""Groups that exceed a group's time on two cores. They run only by name, and the README's limits name them."""
+"""Groups that emulate their machines. They run only by name, and a release does not depend on them."""
 
 SETS = {
     "quick": tuple(QUICK),

@@ -1,22 +1,30 @@
-"""The check that the machine tests use every command."""
+"""Finding the commands that a test runs in its source."""
 
 import pytest
 
-from tests.machines.commands import unused_commands
+from tests.machines.commands import command_lines, unused_commands
 
 
 @pytest.mark.parametrize(
-    ("argv", "used"),
+    ("source", "used"),
     [
-        ("/env/bin/python /env/bin/provision pools list prod", {"provision pools list"}),
-        ("python -X utf8 /env/bin/federate status status", {"federate status"}),
-        ("python -P -m federation dns plan", {"federate dns plan"}),
-        ("python -m provisioner federation stop prod", {"provision federation stop"}),
-        ("python -m provisioner certs status", {"provision certs status", "provision federation certs status"}),
-        ("python -m provisioner pools add prod web --dry-run", set()),
-        ("python -m provisioner pools", set()),
-        ("python -m pip install pools", set()),
+        ("cluster.provision('pools', 'list', NAME)", {"provision pools list"}),
+        ("federate(trial, 'status', 'status')", {"federate status"}),
+        ("def test():\n words = ('dns', 'plan')\n trial.try_federate(*words)", {"federate dns plan"}),
+        ("federation.must('stop', 'NAME')", {"provision federation stop"}),
+        ("site.must('certs', 'status')", {"provision certs status", "provision federation certs status"}),
+        ("pools(site, 'scale', 'web')", {"provision pools scale"}),
+        ("run([str(BIN / 'provision'), 'pools', 'list'])", {"provision pools list"}),
+        ("terminal.run(f'federate stop {NAME}; federate status')", {"federate stop", "federate status"}),
+        ("STOP = '(cd; federate stop {})'\ndef test(): terminal.run(STOP.format(NAME))", {"federate stop"}),
+        ("cluster.provision('pools', 'add', NAME, '--dry-run')", set()),
+        ("cluster.provision('pools', verb)", set()),
+        ("cluster.kubectl('pools', 'list')", set()),
+        ("terminal.run('echo federate stop')", set()),
+        ("assert 'federate stop prod' in output", set()),
+        ("assert advice == ['federate', 'stop']", set()),
+        ("# federate('stop')", set()),
     ],
 )
-def test_a_command_line_uses_its_command(argv, used):
-    assert set(unused_commands([])) - set(unused_commands([argv.split()])) == used
+def test_a_command_counts_only_where_a_test_runs_it(source, used):
+    assert set(unused_commands([])) - set(unused_commands(command_lines(source))) == used

@@ -1,0 +1,69 @@
+"""Every test file is in a group of the table, and every command runs in a group on real hosts."""
+
+import re
+import subprocess
+import sys
+
+from tests.groups.group import ROOT
+from tests.groups.table import FIXED, ONLY_LONG, POOL, SETS, SHORT_FORMS, TOO_SLOW
+from tests.machines.commands import EXEMPT, INDIRECT, command_lines, unused_commands
+from tests.slow_files import SLOW_FILES
+
+GROUPS = FIXED | POOL
+
+
+def files_of(groups):
+    return {file for group in groups for file in group.files()}
+
+
+def test_every_test_file_is_in_a_group_that_runs_its_short_tests():
+    files = {str(file.relative_to(ROOT)) for file in (ROOT / "tests").rglob("test_*.py")}
+
+    assert files - files_of(group for group in GROUPS.values() if group.options[-2:] != ONLY_LONG) == set()
+
+
+def test_a_long_group_selects_marked_tests_properties_and_modules_that_have_a_long_form(tmp_path):
+    (tmp_path / "test_sized.py").write_text("from tests.long_runs import LONG\ndef test_sized(): ...")
+    (tmp_path / "test_mixed.py").write_text(
+        "import pytest\nfrom hypothesis import given, strategies\nfrom tests.long_runs import long_run\n"
+        "@pytest.mark.parametrize('size', [1, pytest.param(2, marks=long_run)])\ndef test_variant(size): ...\n"
+        "@given(strategies.none())\ndef test_property(value): ..."
+    )
+    command = [sys.executable, "-m", "pytest", "-cpyproject.toml", "-ptests.conftest", "--collect-only", "-q", tmp_path]
+
+    output = subprocess.run([*command, *ONLY_LONG], cwd=ROOT, capture_output=True, text=True, check=True).stdout
+
+    assert set(re.findall("::(.+)", output)) == {"test_sized", "test_variant[2]", "test_property"}
+
+
+def test_the_whole_pool_leaves_out_only_included_quick_groups_and_those_that_the_readme_names():
+    assert POOL.keys() - set(SETS["all"]) == {*SHORT_FORMS.values(), *TOO_SLOW}
+    assert all(f"`{name}`" in (ROOT / "README.md").read_text().partition("## Limits")[2] for name in TOO_SLOW)
+    assert all(POOL[name].files() == POOL[short].files() for name, short in SHORT_FORMS.items())
+
+
+def test_every_file_with_long_tests_is_in_a_group_that_runs_them():
+    long = files_of(group for group in POOL.values() if "HANSE_LONG" in group.environment)
+    others = files_of(GROUPS.values()) - long - {"tests/unit/gate/test_table.py"}
+
+    assert [file for file in others if "long_run" in (ROOT / file).read_text()] == []
+
+
+def test_every_pattern_exists():
+    patterns = {f"tests/{pattern}" for group in GROUPS.values() for pattern in (*group.patterns, *group.excluded)}
+
+    assert [pattern for pattern in (*patterns, *SLOW_FILES) if not any(ROOT.glob(pattern))] == []
+
+
+def test_names_are_unique_and_sets_consist_of_groups():
+    assert len({*FIXED, *POOL, *SETS}) == len(FIXED) + len(POOL) + len(SETS)
+    assert {name for names in SETS.values() for name in names} <= POOL.keys()
+
+
+def test_every_command_runs_on_real_hosts_in_some_group():
+    files = files_of(group for name, group in GROUPS.items() if group.on_hosts and name not in TOO_SLOW)
+
+    unused = unused_commands(line for file in files for line in command_lines((ROOT / file).read_text()))
+
+    assert set(unused) == {*EXEMPT, *INDIRECT}, "run the command in a test on hosts; see tests/machines/commands.py"
+    assert set(INDIRECT.values()) <= files
