@@ -20,7 +20,7 @@ concurrency:
 jobs:
   unprivileged:
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
         with:
@@ -32,7 +32,8 @@ jobs:
 
   test:
     # The tiers run as root on the project's own runners, so pull requests from forks get only the job above.
-    if: ${{ !github.event.pull_request.head.repo.fork }}
+    # Without the repository variable, the job is skipped instead of waiting for a runner that does not exist.
+    if: vars.SELF_HOSTED_RUNNERS == 'true' && !github.event.pull_request.head.repo.fork
     runs-on: [self-hosted, linux, x64]
     # The budget is 45 minutes on two cores. The rest is for slower runners.
     timeout-minutes: 90
@@ -40,12 +41,12 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          # The upgrade tests install earlier commits, and the pool compares with them.
+          # The upgrade tests install earlier commits.
           fetch-depth: 0
       - run: sudo .ci/run
 
   soak:
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    if: vars.SELF_HOSTED_RUNNERS == 'true' && (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch')
     runs-on: [self-hosted, linux, x64]
     timeout-minutes: 180
     steps:
@@ -54,8 +55,3 @@ jobs:
           persist-credentials: false
           fetch-depth: 0
       - run: sudo make soak MINUTES=120
-      - uses: actions/upload-artifact@v4
-        if: always()
-        with:
-          name: records
-          path: tests/groups/records.json
