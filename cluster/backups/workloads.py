@@ -14,19 +14,37 @@ from cluster.backups.kinds import BEFORE_STOP, SESSION, STOPPED, kind_of, title_
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 
 _SCALED = ("Deployment.apps", "StatefulSet.apps", "ReplicaSet.apps", "ReplicationController")
-_SWITCHES: dict[str, tuple[tuple[str, ...], Any]] = {
-    **dict.fromkeys(_SCALED, (("spec", "replicas"), 0)),
-    **dict.fromkeys(("Job.batch", "CronJob.batch"), (("spec", "suspend"), True)),
-    "DaemonSet.apps": (("spec", "template", "spec", "nodeSelector", STOPPED), "true"),
-}
-"""For each kind, the field and the value that stop its Pods."""
+Switch = tuple[tuple[str, ...], Any]
+"""The path of a field, and the value with which a workload runs no Pods."""
 _WHEN_SCALED = ("spec", "persistentVolumeClaimRetentionPolicy", "whenScaled")
 _RETAIN = (_WHEN_SCALED, "Retain")
 _HELD = "held"
 
 
+def stop_switch(workload: Object, node_label: str = STOPPED) -> Switch:
+    """
+    Return the switch that stops a built-in workload. Its path is empty for any other kind.
+
+    A DaemonSet gets a selector for `node_label`, which no node has. Backups and federations each use their own label,
+    so that one does not start what the other has stopped.
+    """
+    if (kind := kind_of(workload)) in _SCALED:
+        return ("spec", "replicas"), 0
+    if kind in ("Job.batch", "CronJob.batch"):
+        return ("spec", "suspend"), True
+    return (
+        (("spec", "template", "spec", "nodeSelector", node_label), "true") if kind == "DaemonSet.apps" else ((), None)
+    )
+
+
+def is_switched(workload: Object, switch: Switch) -> bool:
+    """Return whether the workload's field has the switch's value. A switch without a path counts as set."""
+    path, value = switch
+    return not path or bool(_value_at(workload, path) == value)
+
+
 def can_stop(obj: Object) -> bool:
-    return kind_of(obj) in _SWITCHES
+    return bool(stop_switch(obj)[0])
 
 
 def pod_of(obj: Object) -> Object | None:
@@ -96,8 +114,7 @@ def deletes_claims_when_scaled(workload: Object) -> bool:
 
 def is_stopped(workload: Object) -> bool:
     """The annotation alone is not enough, because a rollback copies old annotations back from a ReplicaSet."""
-    path, value = _SWITCHES[kind_of(workload)]
-    return STOPPED in annotations_of(workload) and _value_at(workload, path) == value
+    return STOPPED in annotations_of(workload) and is_switched(workload, stop_switch(workload))
 
 
 def is_held(workload: Object) -> bool:
@@ -107,7 +124,7 @@ def is_held(workload: Object) -> bool:
 
 def stop_patch(workload: Object, *, hold: bool = False) -> Object:
     """Return the merge patch that stops a workload and records how to start it."""
-    changes = [_SWITCHES[kind_of(workload)], *([_RETAIN] if deletes_claims_when_scaled(workload) else [])]
+    changes = [stop_switch(workload), *([_RETAIN] if deletes_claims_when_scaled(workload) else [])]
     previous = {path[-1]: _value_at(workload, path) for path, _ in changes}
     if is_stopped(workload):
         previous |= _previous(workload)
@@ -117,7 +134,7 @@ def stop_patch(workload: Object, *, hold: bool = False) -> Object:
 def start_patch(workload: Object) -> Object:
     """Return the merge patch that undoes `stop_patch`. A value that was changed since then stays."""
     previous = _previous(workload)
-    paths = [path for path, value in (_SWITCHES[kind_of(workload)], _RETAIN) if _value_at(workload, path) == value]
+    paths = [switch[0] for switch in (stop_switch(workload), _RETAIN) if switch[0] and is_switched(workload, switch)]
     return _patch(None, [(path, previous[path[-1]]) for path in paths if path[-1] in previous])
 
 
@@ -128,7 +145,7 @@ def _previous(workload: Object) -> Object:
         raise BackupError(f"the annotation {STOPPED} of {title_of(workload)} is not a JSON object") from None
 
 
-def _patch(annotation: str | None, changes: list[tuple[tuple[str, ...], Any]]) -> Object:
+def _patch(annotation: str | None, changes: list[Switch]) -> Object:
     patch: Object = {"metadata": {"annotations": {STOPPED: annotation}}}
     for path, value in changes:
         parent = patch
@@ -140,5 +157,5 @@ def _patch(annotation: str | None, changes: list[tuple[tuple[str, ...], Any]]) -
 
 def _value_at(value: Any, path: tuple[str, ...]) -> Any:
     for key in path:
-        value = (value or {}).get(key)
+        value = value.get(key) if isinstance(value, dict) else None
     return value

@@ -9,8 +9,8 @@ from cluster.controller_manager.context import Context
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.notifications.notifier import Notifier
-from cluster.notifications.problems import Findings, Problem, Severity
 from cluster.notifications.receivers import NAME
+from cluster.problems import Findings, Problem, Severity
 
 NAMESPACE = "kube-system"
 UNAVAILABLE_SECONDS = 300.0
@@ -23,9 +23,9 @@ def problem_of(alert: Object) -> Problem:
     kind, severity = labels.pop("alertname"), labels.pop("severity", "")
     return Problem(
         kind,
-        ",".join(f"{name}={value}" for name, value in sorted(labels.items()) if name != "cluster"),
-        Severity(severity) if severity in list(Severity) else Severity.WARNING,
         (alert.get("annotations") or {}).get("summary") or kind,
+        subject=",".join(f"{name}={value}" for name, value in sorted(labels.items()) if name != "cluster"),
+        severity=Severity(severity) if severity in list(Severity) else Severity.WARNING,
     )
 
 
@@ -44,6 +44,6 @@ class AlertNotifier(Notifier):
             why = str(error) or "the request timed out"
             message = f"Cannot read the alerts, because monitoring is disabled or Prometheus is down: {why}"
             command = f"provision status {self._name}"
-            problem = Problem("AlertsUnavailable", "", Severity.WARNING, message, command, UNAVAILABLE_SECONDS)
+            problem = Problem("AlertsUnavailable", message, command, delay=UNAVAILABLE_SECONDS)
             return Findings([problem], is_complete=False)
         return Findings([problem_of(alert) for alert in alerts if alert["state"] == "firing"])

@@ -14,8 +14,8 @@ from cluster.net.proxy_connections import session_for
 from cluster.net.server_verification import verifying_context
 from cluster.notifications import messages
 from cluster.notifications.incidents import Incident
-from cluster.notifications.problems import Problem, Severity
 from cluster.notifications.receivers import Channel, Receiver
+from cluster.problems import Problem, Severity
 
 TIMEOUT = 10.0  # seconds
 _ALERTS_PATH = "/api/v2/alerts"
@@ -65,7 +65,7 @@ async def send_test(receiver: Receiver, source: str, now: float) -> None:
     if receiver.channel is Channel.HEARTBEAT:
         await ping(receiver)
     else:
-        await send(receiver, Incident(Problem("Test", "", Severity.INFO, "This is a test."), now), source)
+        await send(receiver, Incident(Problem("Test", "This is a test.", severity=Severity.INFO), now), source)
 
 
 async def _request(receiver: Receiver, method: str, content: object, path: str = "") -> None:

@@ -3,11 +3,12 @@
 import hashlib
 import re
 from collections.abc import Collection, Iterator, Sequence
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
 
-from cluster.notifications.problems import Findings, Problem, Severity, most_urgent_first
+from cluster.problems import Findings, Problem, Severity, most_urgent_first, reported_fields
 from cluster.shares.limits import INCIDENTS
 from cluster.shares.tables import Budgets
 
@@ -38,6 +39,25 @@ class Incident(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
     @property
     def id(self) -> str:
         return hashlib.sha256(repr((self.problem.key, self.since)).encode()).hexdigest()[:16]
+
+
+def encode_incidents(incidents: Sequence[Incident]) -> str:
+    """Return the incidents as their ConfigMap stores them, each with its problem in the form that webhooks get."""
+    records = [msgspec.to_builtins(incident) | {"problem": _stored_problem(incident.problem)} for incident in incidents]
+    return msgspec.json.encode(records).decode()
+
+
+def _stored_problem(problem: Problem) -> dict[str, object]:
+    return {**reported_fields(problem), "delay": problem.delay, "occurrence": problem.occurrence}
+
+
+def decode_incidents(text: str) -> list[Incident]:
+    """Read the result of `encode_incidents`. Raises msgspec.DecodeError."""
+    records = msgspec.json.decode(text, type=list[dict[str, Any]])
+    for record in records:
+        if isinstance(problem := record.get("problem"), dict):
+            problem["reason"] = problem.get("kind")
+    return msgspec.convert(records, list[Incident])
 
 
 def advance(
@@ -75,7 +95,7 @@ def _limited(
     problems: Sequence[Problem], known: Collection[tuple[str, str, str]]
 ) -> dict[tuple[str, str, str], Problem]:
     """Known problems keep their places, or their end would be announced. Critical ones have spare places."""
-    problems = [replace(each, kind=_cut(each.kind), subject=_cut(each.subject)) for each in problems]
+    problems = [replace(each, reason=_cut(each.reason), subject=_cut(each.subject)) for each in problems]
     present: dict[tuple[str, str, str], Problem] = {}
     room, left_out = MAX_INCIDENTS - len(known), 0
     budgets = {is_critical: Budgets() for is_critical in (False, True)}
@@ -95,7 +115,7 @@ def _limited(
             room -= 1
         present[problem.key] = replace(problem, message=_cut(problem.message), command=_cut(problem.command))
     if left_out:
-        overflow = Problem("TooManyProblems", "", Severity.WARNING, f"Problems that are not reported: {left_out}.")
+        overflow = Problem("TooManyProblems", f"Problems that are not reported: {left_out}.")
         present[overflow.key] = overflow
     return present
 

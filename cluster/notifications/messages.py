@@ -8,7 +8,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 from cluster.notifications.foreign_text import without_logs, without_markup
 from cluster.notifications.incidents import Incident
-from cluster.notifications.problems import Problem
+from cluster.problems import Problem, reported_fields
 from cluster.wording import printable
 
 ALERT_SECONDS = 3600.0
@@ -21,14 +21,14 @@ def _time(seconds: float) -> str:
 
 def _shown(incident: Incident) -> Problem:
     problem = incident.problem
-    texts = {field: printable(getattr(problem, field)) for field in ("kind", "subject", "command")}
+    texts = {field: printable(getattr(problem, field)) for field in ("reason", "subject", "command")}
     return replace(problem, message=without_logs(problem.message), **texts)
 
 
 def title(incident: Incident, source: str) -> str:
     problem = _shown(incident)
     state = "resolved" if incident.has_ended else problem.severity
-    return without_markup(f"[{state}] {source}: {problem.kind} {problem.subject}".rstrip())
+    return without_markup(f"[{state}] {source}: {problem.reason} {problem.subject}".rstrip())
 
 
 def body(incident: Incident) -> str:
@@ -45,11 +45,7 @@ def as_webhook(incident: Incident, source: str) -> Object:
         "id": incident.id,
         "status": "resolved" if incident.has_ended else "firing",
         "source": source,
-        "kind": problem.kind,
-        "subject": problem.subject,
-        "severity": problem.severity.value,
-        "message": problem.message,
-        "command": problem.command,
+        **reported_fields(problem),
         "startsAt": _time(incident.since),
         "endsAt": _time(incident.absent_since or 0) if incident.has_ended else None,
         "text": f"{title(incident, source)}\n{body(incident)}",
@@ -59,7 +55,12 @@ def as_webhook(incident: Incident, source: str) -> Object:
 def as_alert(incident: Incident, source: str, now: float) -> Object:
     """Return a postableAlert of Alertmanager's API v2. Its labels identify it, so they must not change."""
     problem = _shown(incident)
-    labels = {"alertname": problem.kind, "severity": problem.severity.value, "source": source, "incident": incident.id}
+    labels = {
+        "alertname": problem.reason,
+        "severity": problem.severity.value,
+        "source": source,
+        "incident": incident.id,
+    }
     return {
         "labels": labels | ({"subject": problem.subject} if problem.subject else {}),
         "annotations": {"summary": without_markup(problem.message)}

@@ -16,9 +16,9 @@ from cluster.clock import monotonic, unix_time
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.notifications import delivery
-from cluster.notifications.incidents import Incident, advance, mark_delivered, owed
-from cluster.notifications.problems import Findings, Severity
+from cluster.notifications.incidents import Incident, advance, decode_incidents, encode_incidents, mark_delivered, owed
 from cluster.notifications.receivers import NAME, Channel, Receiver, receivers_in
+from cluster.problems import Findings, Severity
 from cluster.process.supervision import restart_on_error
 
 log = logging.getLogger(__name__)
@@ -63,14 +63,14 @@ class _Record:
         self._writing = asyncio.Lock()
         self.data: dict[str, str] = dict(stored.get("data") or {})
         try:
-            self.incidents = msgspec.json.decode(self.data.get(_INCIDENTS, "[]"), type=list[Incident])
+            self.incidents = decode_incidents(self.data.get(_INCIDENTS, "[]"))
         except msgspec.DecodeError as error:
             log.warning("ConfigMap %s is invalid, so current incidents are sent again: %s", NAME, error)
             self.incidents = []
 
     async def save(self) -> None:
         async with self._writing:
-            data = {**self.data, _INCIDENTS: msgspec.json.encode(self.incidents).decode()}
+            data = {**self.data, _INCIDENTS: encode_incidents(self.incidents)}
             if data != self._stored.get("data"):
                 write = self._client.update if "uid" in self._stored["metadata"] else self._client.create
                 self._stored = await write(CONFIG_MAPS, {**self._stored, "data": data})

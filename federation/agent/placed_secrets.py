@@ -10,7 +10,7 @@ from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of
-from federation.controllers.assignments import cluster_assignment
+from federation.placement.assignments import cluster_assignment
 
 
 class PlacedSecrets(Informer):

@@ -15,11 +15,11 @@ from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import VERSION
 from federation.api.resources import CLUSTER_PLACEMENTS, CLUSTERS, PLACEMENTS
-from federation.controllers.assignments import APPLIED, GONE
 from federation.controllers.member_sync.deletion_brake import CONFIRM
 from federation.controllers.member_sync.reports import MemberStatus
 from federation.controllers.member_sync.sources import Sources
 from federation.controllers.priority_queue import PriorityQueue
+from federation.placement.assignments import APPLIED, GONE
 
 log = logging.getLogger(__name__)
 

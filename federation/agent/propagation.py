@@ -12,10 +12,10 @@ from cluster.machinery.status_errors import ApiError
 from federation.agent.placed_secrets import PlacedSecrets
 from federation.agent.placement_status import AgentReporter
 from federation.api.resources import CLUSTERS
+from federation.caches.templates import Templates
 from federation.controllers.member_sync.controller import RESTART
 from federation.controllers.member_sync.member_sync import MemberSync
 from federation.controllers.member_sync.sources import Sources, informers
-from federation.controllers.templates import Templates
 
 POLL_SECONDS = 2.0  # seconds between checks of the sync's conditions
 REVISION_SECONDS = 5.0  # seconds between checks of the store's revision

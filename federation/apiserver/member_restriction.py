@@ -11,9 +11,9 @@ from cluster.clock import utc_now
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.timestamps import format_time
-from federation.controllers.assignments import clusters_of
 from federation.controllers.member_sync.deletion_brake import CONFIRM
 from federation.membership import agents
+from federation.placement.assignments import clusters_of
 
 OWN_FIELDS = frozenset(
     {"kubernetesVersion", "region", "zones", "nodes", "resources", "apis", "shortages", "sightings", "agentConditions"}

@@ -14,18 +14,18 @@ from cluster.api import versions
 from cluster.api.printers.ages import human_duration
 from cluster.cli_support.options import ASK_BECOME_PASS, FEDERATION_CLOUD_OPTIONS, federation_init_options, pop_flags
 from cluster.clock import utc_now
-from cluster.notifications.problems import exit_code
+from cluster.problems import exit_code
 from cluster.shell_quoting import export_command
 from cluster.wording import pluralize
 from federation.cli.frame import JSON, age, print_json, progress_printer, report_errors
 from federation.dns.providers.choose import PROVIDERS
 from federation.errors import FederateError, UnreachableError, WrongInputError
-from federation.failover.status.lines import brief_lines, data_lines
+from federation.failover.status.text import brief_status, detailed_status
 from federation.host import control_plane, home as homes, hosts as hosts_of_its_own, members
 from federation.host.dashboard import login
 from federation.host.dns_provider import PROVIDER_DEFAULTS, ProviderFiles
 from federation.host.home import FederationConfig, Home
-from federation.host.host_problems import HostProblemKind
+from federation.host.host_problems import HostReason
 from federation.host.hosts import HostOptions
 from federation.host.lifecycle import boot
 from federation.host.lifecycle.choose import deployment_of
@@ -310,7 +310,7 @@ def status(name: str | None, check: bool, details: bool, as_json: bool) -> None:
                 click.echo(line)
         if check:
             raise click.exceptions.Exit(exit_code([problem["severity"] for problem in report["problems"]]))
-        if any(problem.kind is HostProblemKind.STORES_DIFFER for problem in state.problems):
+        if any(problem.reason == HostReason.STORES_DIFFER for problem in state.problems):
             raise click.exceptions.Exit(1)  # the report may come from either store
 
 
@@ -369,7 +369,7 @@ def format_status(report: dict[str, Any], now: dt.datetime, *, details: bool = F
         backup = "no backup" if seconds is None else f"the last backup is {human_duration(seconds)} old"
         facts = filter(None, (data["cluster"] and f"in {data['cluster']}", backup, data["state"]))
         yield f"Data of {data['namespace']}/{data['name']}: {'; '.join(facts)}"
-        yield from (f"  {line}" for line in (data_lines(data) if details else brief_lines(data, now)))
+        yield from (f"  {line}" for line in (detailed_status(data) if details else brief_status(data, now)))
     dns = report["dns"]
     yield (
         f"DNS: {pluralize(dns['records'], 'record')} of {pluralize(dns['recordSets'], 'Service')}; "

@@ -16,7 +16,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.owners import is_collected, owners_of
 from federation.api.refs import Ref, group_of
-from federation.controllers.templates import Change, Templates
+from federation.caches.templates import Change, Templates
 
 log = logging.getLogger(__name__)
 

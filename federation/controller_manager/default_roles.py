@@ -14,7 +14,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of
 from federation.api import resources as own
 from federation.api.kinds import GROUP
-from federation.controllers.templates import MAX_BACKOFF
+from federation.caches.templates import MAX_BACKOFF
 from federation.multicluster.kinds import EXPORTS
 
 CLUSTER_ROLES = resources.named("clusterroles.rbac.authorization.k8s.io")

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from federation.controllers.placement.application_data import ApplicationData
 from federation.controllers.watch_members import ClusterStatusController
+from federation.failover.applications.data import ApplicationData
 from federation.failover.deletions.controller import DeletionController
 from federation.failover.members.access import Members
 from federation.failover.moves import steps as moves

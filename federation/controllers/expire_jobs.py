@@ -14,7 +14,7 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import Conflict, NotFound
 from federation.api.refs import Ref, ref_of
-from federation.controllers.templates import Change, Templates
+from federation.caches.templates import Change, Templates
 from federation.placement.expiry import expiry_of
 from federation.placement.workloads import JOB
 

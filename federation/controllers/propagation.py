@@ -15,21 +15,21 @@ from federation.api.resources import (
     PROPAGATION_POLICIES,
     SCALING_SCHEDULES,
 )
+from federation.caches.kind_rule_index import KindRuleIndex
+from federation.caches.policy_index import PolicyInformers
+from federation.caches.templates import MAX_BACKOFF, Templates
 from federation.controllers.end_namespaces import NamespaceDeletionController
 from federation.controllers.expire_jobs import JobTtlController
-from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.member_sync.controller import MemberSyncController
 from federation.controllers.member_sync.sources import Sources, informers
 from federation.controllers.member_sync.status_reporter import StatusReporter
-from federation.controllers.placement.application_data import ApplicationData
 from federation.controllers.placement.controller import PlacementController, PlacerSources
-from federation.controllers.placement.policy_index import PolicyInformers
 from federation.controllers.scale_on_schedule import ScalingScheduleController
 from federation.controllers.status.controller import StatusController
 from federation.controllers.status.history import RevisionHistory
 from federation.controllers.status.kind_rules import KindRuleStatuses
-from federation.controllers.templates import MAX_BACKOFF, Templates
 from federation.controllers.watch_members import ClusterStatusController
+from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.gate import Replacement, replacement_of
 from federation.failover.fencing.caches import schedule_ref
 from federation.failover.fencing.safeguards import Safeguards

@@ -17,7 +17,7 @@ from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref, group_of
 from federation.api.resources import SCALING_SCHEDULES
-from federation.controllers.templates import Templates
+from federation.caches.templates import Templates
 from federation.placement.scaling_schedules import Due, change, due
 
 log = logging.getLogger(__name__)

@@ -17,8 +17,8 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
-from cluster.notifications.problems import Problem, Severity, most_urgent_first
 from cluster.pki.authority import PkiError
+from cluster.problems import Problem, most_urgent_first, reported_fields
 from cluster.waiting import Wait
 from federation.api.kinds import definitions
 from federation.dns.key_files import KeyFileError
@@ -30,7 +30,7 @@ from federation.host.admin_kubeconfig import renewed_kubeconfig
 from federation.host.deletions import read_deletions, summary_of
 from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider
 from federation.host.home import FederationConfig, Home
-from federation.host.host_problems import ControlPlaneState, HostProblem, HostProblemKind
+from federation.host.host_problems import ControlPlaneState
 from federation.host.processes import Processes, Service
 from federation.host.services import APISERVER, DNS_SERVICE, SERVICES, expected, prepare, processes, url
 from federation.host.supervisor import SUPERVISOR, supervisor_of
@@ -43,7 +43,6 @@ from federation.problems.find import CERTIFICATES, Observed, find_problems
 
 START_SECONDS = 45.0
 SETTLE_SECONDS = 1.5
-_PROBLEM_FIELDS = ("kind", "subject", "severity", "message", "command")
 
 
 async def init(
@@ -237,7 +236,10 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
     except (ApiError, TimeoutError) as error:
         raise unreachable_error(home, description, error, state.problems) from error
     report["clusters"] = [_cluster(cluster) for cluster in clusters]
-    report["holds"] = [hold._asdict() for hold in failover_holds(clusters)]
+    report["holds"] = [
+        {"cluster": hold.subject, "reason": hold.reason, "message": hold.message, "command": hold.command}
+        for hold in failover_holds(clusters)
+    ]
     states = (entry.get("state", "Pending") for placement in (*placements, *wide) for entry in _states(placement))
     counted = Counter(states)
     report["placements"] = {"total": len(placements) + len(wide)} | {
@@ -253,17 +255,11 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
     report["dns"] = _dns(records)
     report["dnsWarnings"] = warnings_in(records)
     observed = Observed(clusters, [*placements, *wide], records, certificates, deletions)
-    of_hosts = list(map(_as_problem, state.problems))
     report["problems"] = [
-        {field: getattr(problem, field) for field in _PROBLEM_FIELDS} | {"ofControlPlane": problem in of_hosts}
-        for problem in most_urgent_first([*of_hosts, *find_problems(observed, utc_now())])
+        reported_fields(problem) | {"ofControlPlane": problem in state.problems}
+        for problem in most_urgent_first([*state.problems, *find_problems(observed, utc_now())])
     ]
     return report
-
-
-def _as_problem(problem: HostProblem) -> Problem:
-    severity = Severity.WARNING if problem.kind is HostProblemKind.UPKEEP else Severity.CRITICAL
-    return Problem(problem.kind.value, problem.subject, severity, problem.message, problem.command)
 
 
 async def _certificates(api: ApiClient) -> list[Object]:
@@ -368,7 +364,7 @@ async def dns_records(home: Home) -> list[dict[str, Any]]:
 
 
 def unreachable_error(
-    home: Home, description: FederationConfig, error: Exception, problems: Sequence[HostProblem] = ()
+    home: Home, description: FederationConfig, error: Exception, problems: Sequence[Problem] = ()
 ) -> UnreachableError:
     next_step = f"Run `federate init {home.name}` to restart failed services."
     if cause := next((problem for problem in problems if problem.subject not in (*SERVICES, SUPERVISOR)), None):

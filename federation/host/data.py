@@ -16,7 +16,7 @@ from federation.failover.choice.points import all_points, point_at, why_no_point
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.operation import Result, Status, operation_of
 from federation.failover.records.state import DataState, Point
-from federation.failover.status.lines import hold_line
+from federation.failover.status.text import describe_hold
 
 POLL_SECONDS = 0.5
 
@@ -99,6 +99,6 @@ async def _create(federation: ApiClient, schedule: Key, spec: Object) -> Object:
 
 
 def _progress(status: Status) -> str:
-    holds = (hold_line(msgspec.structs.asdict(hold)) for hold in status.holds)
+    holds = (describe_hold(msgspec.structs.asdict(hold)) for hold in status.holds)
     details = "; ".join(filter(None, (status.message, *holds)))
     return f"{status.stage or 'Pending'}{': ' * bool(details)}{details}"

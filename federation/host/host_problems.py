@@ -5,8 +5,10 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
+from cluster.problems import Problem, Severity
 
-class HostProblemKind(StrEnum):
+
+class HostReason(StrEnum):
     QUORUM_LOST = "QuorumLost"
     STORES_DIFFER = "StoresDiffer"
     HOST_DOWN = "HostDown"
@@ -17,18 +19,8 @@ class HostProblemKind(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class HostProblem:
-    kind: HostProblemKind
-    subject: str
-    """The name of the host or of the local service; empty if it concerns all of them."""
-    message: str
-    """Sentences, which include what a person must do or know before the command."""
-    command: str
-
-
-@dataclass(frozen=True, slots=True)
 class ControlPlaneState:
-    problems: Sequence[HostProblem]
+    problems: Sequence[Problem]
     """The most urgent first."""
     services: Mapping[str, int | None] = field(default_factory=dict)
     """The process ID of each local service."""
@@ -36,9 +28,15 @@ class ControlPlaneState:
     """The name, the address and the faults of each dedicated host."""
 
 
+def _problem(reason: HostReason, subject: str, message: str, command: str) -> Problem:
+    """`subject` is a host or a local service, or empty for all. `message` includes what a person must do first."""
+    severity = Severity.WARNING if reason is HostReason.UPKEEP else Severity.CRITICAL
+    return Problem(reason.value, message, command, subject=subject, severity=severity)
+
+
 def state_of_services(federation: str, pids: Mapping[str, int | None]) -> ControlPlaneState:
     problems = [
-        HostProblem(HostProblemKind.SERVICE_STOPPED, name, f"{name} is not running.", f"federate init {federation}")
+        _problem(HostReason.SERVICE_STOPPED, name, f"{name} is not running.", f"federate init {federation}")
         for name, pid in pids.items()
         if not pid
     ]
@@ -48,30 +46,30 @@ def state_of_services(federation: str, pids: Mapping[str, int | None]) -> Contro
 def state_of_hosts(status: Mapping[str, Any]) -> ControlPlaneState:
     """`status` is the output of `provision federation status --json`."""
     hosts = [{"name": host["name"], "address": host["address"], "faults": _faults(host)} for host in status["hosts"]]
-    order = list(HostProblemKind)
-    return ControlPlaneState(sorted(_problems(status), key=lambda problem: order.index(problem.kind)), hosts=hosts)
+    order = [reason.value for reason in HostReason]
+    return ControlPlaneState(sorted(_problems(status), key=lambda problem: order.index(problem.reason)), hosts=hosts)
 
 
-def _problems(status: Mapping[str, Any]) -> Iterator[HostProblem]:
+def _problems(status: Mapping[str, Any]) -> Iterator[Problem]:
     advice, used = status["advice"], set()
     if take_over := status["take_over"]:
-        yield HostProblem(HostProblemKind.QUORUM_LOST, "", _sentences(take_over), take_over["command"])
+        yield _problem(HostReason.QUORUM_LOST, "", _sentences(take_over), take_over["command"])
     for host in status["hosts"]:
         if faults := _faults(host):
-            kind = HostProblemKind.HOST_DOWN if host["reachable"] else HostProblemKind.HOST_UNHEALTHY
+            reason = HostReason.HOST_DOWN if host["reachable"] else HostReason.HOST_UNHEALTHY
             own = (entry for entry in advice if host["name"] in entry["hosts"])
             general = (entry for entry in advice if not entry["hosts"])
             entry: Mapping[str, str] = next(iter([*own, *general]), {})
             command = entry.get("command") or f"provision status --federation {status['name']}"
             message = f"Host {host['name']}: {'; '.join(faults)}. {entry.get('manual_step', '')}".rstrip()
             used.add(command)
-            yield HostProblem(
-                HostProblemKind.STORES_DIFFER if host["has_outdated_store"] else kind, host["name"], message, command
+            yield _problem(
+                HostReason.STORES_DIFFER if host["has_outdated_store"] else reason, host["name"], message, command
             )
     for entry in advice:
         if entry["command"] not in used:
-            kind = HostProblemKind.UPKEEP if status["healthy"] or used else HostProblemKind.HOST_UNHEALTHY
-            yield HostProblem(kind, "", _sentences(entry), entry["command"])
+            reason = HostReason.UPKEEP if status["healthy"] or used else HostReason.HOST_UNHEALTHY
+            yield _problem(reason, "", _sentences(entry), entry["command"])
 
 
 def _sentences(advice: Mapping[str, str]) -> str:

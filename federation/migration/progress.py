@@ -7,9 +7,9 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from cluster.waiting import Wait
 from federation.api.refs import Ref, placement_key, placement_resource
-from federation.controllers.assignments import DELETING
-from federation.controllers.placement.reports import Report, is_ready, reports_of
+from federation.placement.assignments import DELETING
 from federation.placement.record import Record, record_of
+from federation.placement.reports import Report, is_ready, reports_of
 
 POLL_SECONDS = 0.2  # seconds
 STUCK = frozenset({"Conflict", "Failed"})

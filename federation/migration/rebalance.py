@@ -8,7 +8,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.wording import pluralize
 from federation.api.refs import Ref
-from federation.controllers.placement.effective_policy import REBALANCE
+from federation.caches.effective_policy import REBALANCE
 from federation.controllers.placement.paced_moves import planned_clusters
 from federation.migration.progress import Placed, read_placement, until
 from federation.placement.record import Record, where

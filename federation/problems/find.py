@@ -8,16 +8,16 @@ from cluster.acme.conditions import condition_in
 from cluster.api.acme.kinds import ISSUING, READY as CERTIFICATE_READY, UP_TO_DATE, certificates_in
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.timestamps import format_time, parse_time
-from cluster.notifications.problems import Problem, Severity, most_urgent_first
+from cluster.problems import Problem, Severity, most_urgent_first
 from federation.api.kinds import GROUP
 from federation.dns.public_addresses import PUBLIC
 from federation.dns.routes import display_name
 from federation.failover.deletions.record import Deletion
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.reasons import Reason
-from federation.failover.status.lines import hold_line
 from federation.failover.status.preparedness import describe_drill, describe_objective
 from federation.failover.status.summary import AT_RISK, BLOCKED, RECOVERING, data_summary
+from federation.failover.status.text import describe_hold
 from federation.membership.health import LEAVING, PENDING, READY, UNREACHABLE
 from federation.membership.isolation.holds import failover_holds
 from federation.membership.ownership.mark import HOLD_CONDITION
@@ -63,7 +63,7 @@ def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
 
 def lost_host(name: str, federation: str) -> Problem:
     message = f"Host {name} of the federation does not respond."
-    return Problem("HostDown", name, CRITICAL, message, f"federate status {federation}", MINUTE)
+    return Problem("HostDown", message, f"federate status {federation}", subject=name, severity=CRITICAL, delay=MINUTE)
 
 
 def _phase(cluster: Object) -> str:
@@ -79,15 +79,31 @@ def _of_clusters(clusters: Sequence[Object]) -> Iterator[Problem]:
         name, phase = name_of(cluster), _phase(cluster)
         if phase == UNREACHABLE:
             why = condition_in(cluster, "Ready").get("message") or "it does not respond"
-            yield Problem("MemberLost", name, CRITICAL, f"Member cluster {name} is Unreachable: {why}.")
+            yield Problem(
+                "MemberLost", f"Member cluster {name} is Unreachable: {why}.", subject=name, severity=CRITICAL
+            )
         elif phase != READY:
             delay = (30 if phase in (PENDING, LEAVING) else 5) * MINUTE
-            yield Problem("MemberNotReady", name, WARNING, f"Member cluster {name} is {phase}.", delay=delay)
+            yield Problem("MemberNotReady", f"Member cluster {name} is {phase}.", subject=name, delay=delay)
         if held := condition_in(cluster, HOLD_CONDITION):
-            yield Problem("WritesHeld", name, CRITICAL, f"{held.get('message') or 'Writes are held'}.", delay=MINUTE)
+            yield Problem(
+                "WritesHeld",
+                f"{held.get('message') or 'Writes are held'}.",
+                subject=name,
+                severity=CRITICAL,
+                delay=MINUTE,
+            )
     for hold in failover_holds(clusters):
-        message = f"The failover of member cluster {hold.cluster} is held: {hold.message}."
-        yield Problem("FailoverBlocked", hold.cluster, CRITICAL, message, hold.command, MINUTE, hold.reason)
+        message = f"The failover of member cluster {hold.subject} is held: {hold.message}."
+        yield Problem(
+            "FailoverBlocked",
+            message,
+            hold.command,
+            subject=hold.subject,
+            severity=CRITICAL,
+            delay=MINUTE,
+            occurrence=hold.reason,
+        )
 
 
 def _of_data(summary: Object, lost: Collection[str], now: dt.datetime) -> Iterator[Problem]:
@@ -96,7 +112,7 @@ def _of_data(summary: Object, lost: Collection[str], now: dt.datetime) -> Iterat
     def held(kind: str, severity: Severity, what: str, causes: Sequence[Object], minutes: int) -> Problem:
         message = f"{what}: {'; '.join(cause['message'] for cause in causes)}."
         command = next((cause["command"] for cause in causes if cause["command"]), "")
-        return Problem(kind, name, severity, message, command, minutes * MINUTE)
+        return Problem(kind, message, command, subject=name, severity=severity, delay=minutes * MINUTE)
 
     yield from _of_outage(summary)
     if failures := [hold for hold in (*holds, *summary["warnings"]) if hold["reason"] in _BACKUP_REASONS]:
@@ -108,19 +124,19 @@ def _of_data(summary: Object, lost: Collection[str], now: dt.datetime) -> Iterat
             yield held("FailoverWouldFail", WARNING, f"A failover of {name} would fail or lose data", others, 5)
     elif state == RECOVERING:
         message = f"The data of {name} is being restored or moved: {summary['message'] or 'no cluster has it yet'}."
-        yield Problem("DataRecovering", name, WARNING, message, delay=30 * MINUTE)
+        yield Problem("DataRecovering", message, subject=name, delay=30 * MINUTE)
     if (restore := summary["lastRestore"]) and _is_recent(restore, summary["backupTime"], now):
         is_running = not (summary["down"] or summary["operation"] or summary["cluster"] in lost)
         where = f"{name} runs in" if is_running else f"The data of {name} is in"
         message = f"{where} {summary['cluster'] or 'no cluster'}: {restore['message']}."
         severity = INFO if restore["lossless"] else WARNING
-        yield Problem("Failover", name, severity, message, occurrence=restore["switchTime"])
+        yield Problem("Failover", message, subject=name, severity=severity, occurrence=restore["switchTime"])
     for kept in summary["unmergedWrites"]:
         since = f" after {kept['since']}" if kept["since"] else ""
         message = f"Member cluster {kept['cluster']} may have writes{since} that {name} lacks."
         command = "federate retained list" if kept["until"] else ""
         # The delay lets the member return, so that the message can say where the writes are.
-        yield Problem("UnmergedWrites", name, WARNING, message, command, 5 * MINUTE, kept["cluster"])
+        yield Problem("UnmergedWrites", message, command, subject=name, delay=5 * MINUTE, occurrence=kept["cluster"])
 
 
 def _of_outage(summary: Object) -> Iterator[Problem]:
@@ -128,13 +144,21 @@ def _of_outage(summary: Object) -> Iterator[Problem]:
     name, holds = _key(summary), summary["holds"]
     waits = [hold for hold in holds if hold["reason"] in (Reason.NODE_LOST, Reason.LOSES_MORE)]
     for hold in waits:
-        message = f"For {name}, {hold_line({**hold, 'command': ''})}."
-        yield Problem("FailoverWaits", name, CRITICAL, message, hold["command"], MINUTE, hold["reason"])
+        message = f"For {name}, {describe_hold({**hold, 'command': ''})}."
+        yield Problem(
+            "FailoverWaits",
+            message,
+            hold["command"],
+            subject=name,
+            severity=CRITICAL,
+            delay=MINUTE,
+            occurrence=hold["reason"],
+        )
     if summary["down"]:
         message = f"{name} is down in {summary['cluster']}: {summary['down']}."
         command = next((hold["command"] for hold in waits if hold["command"]), "")
         delay = 10 * MINUTE if summary["isDownExpected"] else 0.0 if summary["deadNodes"] else MINUTE
-        yield Problem("ApplicationDown", name, CRITICAL, message, command, delay)
+        yield Problem("ApplicationDown", message, command, subject=name, severity=CRITICAL, delay=delay)
 
 
 def _of_preparedness(summary: Object) -> Iterator[Problem]:
@@ -142,19 +166,19 @@ def _of_preparedness(summary: Object) -> Iterator[Problem]:
     for drill in summary["drills"]:
         if drill["error"]:
             message = f"The drill of {name} in {drill['cluster']} has failed: {drill['error'].rstrip('.')}."
-            yield Problem(Reason.DRILL_FAILED.value, name, WARNING, message, occurrence=drill["cluster"])
+            yield Problem(Reason.DRILL_FAILED.value, message, subject=name, occurrence=drill["cluster"])
         if drill["overdue"]:
             yield Problem(
-                "DrillOverdue", name, WARNING, f"For {name}, {describe_drill(drill)}.", occurrence=drill["cluster"]
+                "DrillOverdue", f"For {name}, {describe_drill(drill)}.", subject=name, occurrence=drill["cluster"]
             )
     for replica in summary["replicas"]:
         if not replica["fresh"]:
             message = f"The replica of {name} in {replica['cluster']} is not fresh: {replica['message']}."
-            yield Problem("ReplicaNotFresh", name, WARNING, message, "", 5 * MINUTE, replica["cluster"])
+            yield Problem("ReplicaNotFresh", message, subject=name, delay=5 * MINUTE, occurrence=replica["cluster"])
     for key, objective in (summary["objectives"] or {}).items():
         if objective["met"] is False:
             message = f"For {name}, {describe_objective(key, objective)}."
-            yield Problem("ObjectiveMissed", name, WARNING, message, "", MINUTE, key)
+            yield Problem("ObjectiveMissed", message, subject=name, delay=MINUTE, occurrence=key)
 
 
 def _of_deletion(deletion: Deletion, now: dt.datetime) -> Iterator[Problem]:
@@ -164,10 +188,10 @@ def _of_deletion(deletion: Deletion, now: dt.datetime) -> Iterator[Problem]:
     main, subject = deletion.main, f"{deletion.namespace}/{deletion.name}"
     until, command = format_time(deletion.expires), f"federate retained restore deletion/{deletion.name}"
     message = f"User {main.user} has deleted {deletion.what}. That can be undone until {until}."
-    yield Problem("DeletionKept", subject, INFO, message, command, MINUTE / 2)
+    yield Problem("DeletionKept", message, command, subject=subject, severity=INFO, delay=MINUTE / 2)
     if deletion.expires - now < min(EXPIRY_NOTICE, (deletion.expires - parse_time(main.time)) / 2):
         message = f"The deletion of {deletion.what} becomes final at {until}."
-        yield Problem("DeletionExpires", subject, WARNING, message, command)
+        yield Problem("DeletionExpires", message, command, subject=subject)
 
 
 def _is_recent(restore: Object, backup_time: str | None, now: dt.datetime) -> bool:
@@ -187,11 +211,11 @@ def _of_placements(placements: Sequence[Object], lost: Collection[str]) -> Itera
         for hold in holds_of(placement):
             subject = f"{hold['kind']} {_key(hold)}"
             message = f"{subject}: {hold['phase']}: {hold['message']}"
-            yield Problem("RolloutHeld", subject, WARNING, message, delay=15 * MINUTE)
+            yield Problem("RolloutHeld", message, subject=subject, delay=15 * MINUTE)
     for cluster, objects in failures.items():
         more = f" (and {len(objects) - 1} more)" if objects[1:] else ""
         message = f"The federation cannot apply objects in {cluster}: {min(objects)}{more}."
-        yield Problem("PlacementFailed", cluster, WARNING, message, delay=5 * MINUTE)
+        yield Problem("PlacementFailed", message, subject=cluster, delay=5 * MINUTE)
 
 
 def _of_record_set(record_set: Object) -> Iterator[Problem]:
@@ -199,9 +223,9 @@ def _of_record_set(record_set: Object) -> Iterator[Problem]:
     conditions = (record_set.get("status") or {}).get("conditions") or ()
     if errors := [entry.get("message") or entry["type"] for entry in conditions if entry.get("status") == "False"]:
         message = f"The DNS records of {name} cannot be published: {'; '.join(errors)}."
-        yield Problem("DNSNotPublished", name, WARNING, message, delay=2 * MINUTE)
+        yield Problem("DNSNotPublished", message, subject=name, delay=2 * MINUTE)
     if private := condition_in(record_set, PUBLIC):
-        yield Problem("PrivateAddress", name, WARNING, f"{name}: {private['message']}.", delay=5 * MINUTE)
+        yield Problem("PrivateAddress", f"{name}: {private['message']}.", subject=name, delay=5 * MINUTE)
 
 
 def _of_certificate(certificate: Object) -> Iterator[Problem]:
@@ -212,4 +236,6 @@ def _of_certificate(certificate: Object) -> Iterator[Problem]:
         severity = INFO if condition.get("reason") == ISSUING else WARNING
         message = f"Certificate {name} is not {'renewed' if is_valid else 'issued'}: {condition.get('message')}."
         command = f"kubectl -n {certificate['metadata']['namespace']} describe {CERTIFICATES.qualified} "
-        yield Problem("RenewalFailed", name, severity, message, command + name_of(certificate), 15 * MINUTE)
+        yield Problem(
+            "RenewalFailed", message, command + name_of(certificate), subject=name, severity=severity, delay=15 * MINUTE
+        )

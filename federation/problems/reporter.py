@@ -13,7 +13,7 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 from cluster.notifications.notifier import Notifier
-from cluster.notifications.problems import Findings
+from cluster.problems import Findings
 from cluster.process.supervision import restart_on_error
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import DNS_RECORD_SETS
@@ -120,7 +120,7 @@ class ProblemReporter:
 
     def _metric_values(self) -> dict[tuple[Gauge, tuple[str, ...]], float]:
         observed, now = self._observed(), utc_now()
-        counts = Counter((problem.kind, problem.severity.value) for problem in find_problems(observed, now))
+        counts = Counter((problem.reason, problem.severity.value) for problem in find_problems(observed, now))
         values: dict[tuple[Gauge, tuple[str, ...]], float] = {(PROBLEMS, labels): n for labels, n in counts.items()}
         for summary in (
             data_summary(with_current_copy(placement, observed.clusters), now)

@@ -12,14 +12,16 @@ from msgspec.structs import replace
 
 from cluster.notifications.delivery import DeliveryError, ping, send, send_alerts
 from cluster.notifications.incidents import Incident
-from cluster.notifications.problems import Problem, Severity
 from cluster.notifications.receivers import Channel, Receiver
+from cluster.problems import Problem, Severity
 from provisioner.bundle.debian.fetch import unpack_packages
 from tests.fakes.notification_receiver import serving
 from tests.ports import free_port
 from tests.waiting import until
 
-LOST = Problem("MemberLost", "east", Severity.CRITICAL, "Member cluster east is <Unreachable>.", "federate status")
+LOST = Problem(
+    "MemberLost", "Member cluster east is <Unreachable>.", "federate status", subject="east", severity=Severity.CRITICAL
+)
 CONFIG = """
 route: {receiver: hook, group_wait: 0s, group_interval: 1s}
 receivers: [{name: hook, webhook_configs: [{url: "%s/hook"}]}]

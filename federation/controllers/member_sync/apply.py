@@ -9,7 +9,6 @@ from cluster.client.metrics import Counter
 from cluster.clock import monotonic
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, group_of
-from federation.controllers.assignments import CONFLICT, FAILED, PENDING, ClusterAssignment, cluster_assignment
 from federation.controllers.member_sync import drift_backoff
 from federation.controllers.member_sync.context import LastSync, SyncContext
 from federation.controllers.member_sync.copies import Copy, first_difference, owners_of
@@ -33,6 +32,7 @@ from federation.controllers.member_sync.rendering import render_for_member
 from federation.controllers.member_sync.waiting import ForDeletionsAllowed, ForKind, ForObject
 from federation.controllers.member_sync.writes import AdoptionConflict
 from federation.failover.members.restores import POLL_SECONDS
+from federation.placement.assignments import CONFLICT, FAILED, PENDING, ClusterAssignment, cluster_assignment
 from federation.placement.dependencies import dependencies_of
 from federation.placement.dropped_fields import allows_dropped_fields, describe_drop, dropped_fields
 from federation.placement.finished_jobs import shows_result
@@ -123,7 +123,7 @@ class Applier:
             context.waiting.add(ref, ForObject(needed))
             context.report(ref, part, PENDING, f"waiting for {needed}")
             return
-        if isinstance(action, Create) and (missing := await context.writer.restores.missing(ref, part.claims)):
+        if isinstance(action, Create) and (missing := await context.writer.restores.missing_claim(ref, part.claims)):
             context.report(ref, part, PENDING, f"waiting for a restore, because the cluster lacks claim {missing}")
             context.mark_attempted(ref)
             context.queue.add_after(ref, CLAIM_RECHECK_SECONDS)

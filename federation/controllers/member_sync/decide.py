@@ -10,8 +10,8 @@ from enum import Enum
 
 from cluster.backups.kinds import STOPPED
 from cluster.machinery.objects import Object
-from federation.controllers.assignments import ClusterAssignment, PendingDeletion
 from federation.controllers.member_sync.copies import Copy, first_difference
+from federation.placement.assignments import ClusterAssignment, PendingDeletion
 from federation.placement.kind_rules import Path
 
 NAMESPACE = ("", "Namespace")

@@ -15,7 +15,7 @@ from cluster.machinery.status_errors import (
     Unauthorized,
     UnsupportedMediaType,
 )
-from federation.controllers.assignments import FAILED, PENDING
+from federation.placement.assignments import FAILED, PENDING
 
 REJECTED_RETRY_SECONDS = 300.0  # seconds before an unchanged object that the member rejected is retried
 _UID_MISMATCH = "uid mismatch"

@@ -18,7 +18,6 @@ from cluster.client.workqueue import ShutDown
 from cluster.clock import monotonic
 from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref
-from federation.controllers.assignments import DELETING, FAILED, ClusterAssignment, cluster_assignment, tombstones_of
 from federation.controllers.member_sync.apply import Applier
 from federation.controllers.member_sync.backups import MemberBackups
 from federation.controllers.member_sync.context import SyncContext
@@ -43,6 +42,7 @@ from federation.controllers.member_sync.writes import Writer
 from federation.controllers.priority_queue import PriorityQueue
 from federation.failover.fencing.member_link import MemberLink
 from federation.membership.health import LEAVING, READY, SUSPECT, UNREACHABLE
+from federation.placement.assignments import DELETING, FAILED, ClusterAssignment, cluster_assignment, tombstones_of
 from federation.placement.record import EVICTED
 
 log = logging.getLogger(__name__)

@@ -5,7 +5,6 @@ from collections.abc import Callable, Collection
 from cluster.api.resources import Resource
 from cluster.machinery.memo import MIB, Memo
 from federation.api.refs import Ref
-from federation.controllers.assignments import DELETING, GONE, ClusterAssignment, PendingDeletion
 from federation.controllers.member_sync.context import SyncContext
 from federation.controllers.member_sync.decide import (
     Delete,
@@ -19,6 +18,7 @@ from federation.controllers.member_sync.deletion_brake import DeletionGuard
 from federation.controllers.member_sync.deletion_order import DeletionOrder
 from federation.controllers.member_sync.waiting import ForDeletions, ForDeletionsAllowed, ForKind
 from federation.membership.retention.protect import REQUESTED
+from federation.placement.assignments import DELETING, GONE, ClusterAssignment, PendingDeletion
 from federation.placement.record import DELETED, EVICTED, MISSING
 from federation.placement.workloads import BACKUP_SCHEDULE
 

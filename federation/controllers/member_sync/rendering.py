@@ -4,14 +4,15 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from cluster.backups.finished_jobs import without_pods
+from cluster.backups.kinds import BEFORE_STOP
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
-from federation.controllers.assignments import ClusterAssignment
 from federation.controllers.member_sync.copies import ADOPTED, FIELD_MANAGER, HANDED_OVER, TEMPLATE_GENERATION
 from federation.controllers.member_sync.decide import Rendered
-from federation.failover.choice.stopping import BEFORE_STOP, stopped_copy
+from federation.failover.choice.stopping import as_stopped
 from federation.membership.retention.stateful_sets import POLICY, POLICY_FIELD, users_policy, with_claims_retained
+from federation.placement.assignments import ClusterAssignment
 from federation.placement.finished_jobs import shows_result
 from federation.placement.kind_rules import value_at
 from federation.placement.members import Member
@@ -77,7 +78,7 @@ def render_for_member(
     if shows_result(template, part.assignment):
         result = replace(result, obj=without_pods(result.obj))
     elif part.stopped:
-        result = replace(result, obj=stopped_copy(result.obj, part.paths))
+        result = replace(result, obj=as_stopped(result.obj, part.paths))
     result = replace(result, obj=with_claims_retained(result.obj, template))
     path = replicas_path(template, part.paths)
     if part.assignment.replicas is not None or value_at(result.obj, path) is not None:

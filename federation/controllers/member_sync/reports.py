@@ -6,7 +6,7 @@ from typing import Protocol
 from cluster.client.rest import ApiClient
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Key, Object
-from federation.controllers.assignments import DELETING, GONE, PENDING
+from federation.placement.assignments import DELETING, GONE, PENDING
 
 MESSAGE_LIMIT = 4096
 _KEPT_FIELDS = {DELETING: "dropped", GONE: "dropped", PENDING: "hash"}

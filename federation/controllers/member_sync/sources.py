@@ -23,8 +23,8 @@ from federation.api.resources import (
     OVERRIDE_POLICIES,
     PLACEMENTS,
 )
-from federation.controllers.assignments import clusters_of, references_cluster
-from federation.controllers.templates import MAX_BACKOFF, Change, Templates
+from federation.caches.templates import MAX_BACKOFF, Change, Templates
+from federation.placement.assignments import clusters_of, references_cluster
 from federation.placement.policies import OverridePolicy, override_policy_of, overrides_for
 
 log = logging.getLogger(__name__)

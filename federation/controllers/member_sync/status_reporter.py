@@ -21,10 +21,10 @@ from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
 from cluster.wording import pluralize
 from federation.api.resources import CLUSTER_PLACEMENTS, CLUSTERS, PLACEMENTS
-from federation.controllers.assignments import APPLIED, GONE, clusters_of
 from federation.controllers.member_sync.deletion_brake import CONFIRM
 from federation.controllers.member_sync.reports import MemberStatus
 from federation.controllers.priority_queue import PriorityQueue
+from federation.placement.assignments import APPLIED, GONE, clusters_of
 from federation.placement.dropped_fields import is_drop_current
 from federation.placement.status.scheduled import SCHEDULED, is_scheduled, scheduled_condition
 

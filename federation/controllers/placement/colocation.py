@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, ref_of
-from federation.controllers.placement.store import PlacementStore
-from federation.controllers.templates import Templates
+from federation.caches.placement_store import PlacementStore
+from federation.caches.templates import Templates
 from federation.placement.policies import PropagationPolicy
 from federation.placement.workloads import pod_template
 

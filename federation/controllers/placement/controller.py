@@ -25,21 +25,21 @@ from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref, placement_key, ref_of, ref_of_template
-from federation.controllers.kind_rule_index import KindRuleIndex
+from federation.caches.effective_policy import EffectivePolicies
+from federation.caches.fleet import Fleet
+from federation.caches.kind_rule_index import KindRuleIndex
+from federation.caches.operation_index import OperationIndex
+from federation.caches.placement_store import STALE_REPORT_SECONDS, PlacementStore
+from federation.caches.policy_index import PolicyIndex, PolicyInformers
+from federation.caches.templates import Templates
 from federation.controllers.placement import metrics
-from federation.controllers.placement.application_data import ApplicationData
 from federation.controllers.placement.colocation import Colocation
 from federation.controllers.placement.decide import merge_tombstones
 from federation.controllers.placement.dependencies import Dependencies
-from federation.controllers.placement.effective_policy import EffectivePolicies
-from federation.controllers.placement.fleet import Fleet
-from federation.controllers.placement.operation_index import OperationIndex
 from federation.controllers.placement.planning import Planning
-from federation.controllers.placement.policy_index import PolicyIndex, PolicyInformers
 from federation.controllers.placement.recovery.requests import TEMPLATE_RETRY, RecoveryRequests
 from federation.controllers.placement.related_objects import RelatedObjects
 from federation.controllers.placement.replica_ownership import autoscaler_decisions, replicas_to_keep
-from federation.controllers.placement.reports import NO_REPORT, is_ready, reports_of
 from federation.controllers.placement.reservations import Reservations
 from federation.controllers.placement.roles.finder import RoleFinder
 from federation.controllers.placement.rollouts.configuration import Configuration
@@ -47,18 +47,18 @@ from federation.controllers.placement.rollouts.disruption_budgets import Disrupt
 from federation.controllers.placement.rollouts.held_dependencies import HeldDependencies
 from federation.controllers.placement.rollouts.rollouts import Rollouts, follows_reports, held_templates
 from federation.controllers.placement.rollouts.snapshots import Snapshots
-from federation.controllers.placement.store import STALE_REPORT_SECONDS, PlacementStore
-from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.placement.tombstones import Tombstones
 from federation.controllers.placement.triggers import Triggers
 from federation.controllers.placement.unready_pods import UnreadyPods
 from federation.controllers.priority_queue import PriorityQueue
-from federation.controllers.templates import Templates
+from federation.failover.applications.data import ApplicationData
 from federation.placement.kind_rules import read_as
 from federation.placement.members import UNREACHABLE
 from federation.placement.plan import uses_capacity
 from federation.placement.policies import PropagationPolicy
 from federation.placement.record import KeptReplicas, PlacedTemplate, Record, needs_write, record_of
+from federation.placement.reports import NO_REPORT, is_ready, reports_of
+from federation.placement.template_info import TemplateInfo
 from federation.placement.workloads import demand_of, replicas_of
 
 log = logging.getLogger(__name__)

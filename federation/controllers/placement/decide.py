@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.refs import Ref
-from federation.controllers.assignments import PENDING
 from federation.controllers.placement.ordinal_moves import (
     RECHECK_SECONDS,
     has_ordinal_ranges,
@@ -24,10 +23,9 @@ from federation.controllers.placement.ordinal_moves import (
 )
 from federation.controllers.placement.paced_moves import paced
 from federation.controllers.placement.replica_ownership import autoscaled_replicas
-from federation.controllers.placement.reports import GONE, Report, are_ready, is_complete
 from federation.controllers.placement.surge import with_replacement_replicas, with_surge
-from federation.failover.records.requests import stopped_clusters
 from federation.placement import select
+from federation.placement.assignments import PENDING
 from federation.placement.kind_rules import NO_RULE, KindRule
 from federation.placement.plans import Assignment, OldCopy, Plan
 from federation.placement.policies import DIRECTLY, DIVIDED, NEVER, PropagationPolicy
@@ -50,6 +48,7 @@ from federation.placement.record import (
     Tombstone,
     labels_hash,
 )
+from federation.placement.reports import GONE, Report, are_ready, is_complete
 from federation.placement.rollout.job_limits import with_parallelism
 from federation.placement.rollout.strategies import strategy_of
 from federation.placement.status.passed_over import summarized
@@ -151,7 +150,6 @@ def decide(
         labels_hash=labels_hash(template) if policy.key else "",
         suspended=policy.suspended,
         suspended_in=policy.suspended_in,
-        stopped_in=stopped_clusters(template, (assignment.cluster for assignment in assigned)),
         conflict_resolution=OVERWRITE if policy.overwrite else "",
         deletion_policy=DELETE if policy.delete_with_policy else "",
         overrides_hash=inputs.overrides_hash,

@@ -2,7 +2,6 @@
 
 from cluster.client.metrics import Counter, Gauge, Histogram
 
-WRITTEN = Counter("federation_placements_written_total", "Writes of Placements' specs.", ("verb",))
 PLANNING = Histogram(
     "federation_plan_duration_seconds",
     "Duration of planning one object in seconds.",

@@ -10,9 +10,9 @@ from collections.abc import Collection, Mapping
 from msgspec.structs import replace
 
 from cluster.machinery.objects import Object
-from federation.controllers.placement.reports import APPLIED, NO_REPORT, Report
 from federation.placement.plans import Assignment
 from federation.placement.record import LeftVolumes, Record
+from federation.placement.reports import APPLIED, NO_REPORT, Report
 from federation.placement.workloads import replicas_of
 
 RECHECK_SECONDS = 2.0

@@ -9,9 +9,9 @@ from collections.abc import Collection, Mapping
 from msgspec.structs import replace
 
 from federation.controllers.placement.ordinal_moves import common_ordinals, has_ordinal_ranges, ordinal_ranges
-from federation.controllers.placement.reports import APPLIED, NO_REPORT, Report
 from federation.placement.plans import Assignment
 from federation.placement.record import Move, PlannedRange, Record
+from federation.placement.reports import APPLIED, NO_REPORT, Report
 from federation.placement.rollout.copies import names_of
 from federation.placement.rollout.ordinal_steps import Ranges, givers, next_handover
 from federation.placement.status.conditions import number

@@ -14,27 +14,25 @@ from cluster.backups.finished_jobs import is_finished_job
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref
-from federation.controllers.placement.application_data import ApplicationData, is_data_schedule
+from federation.caches.effective_policy import EffectivePolicies, rebalance_request
+from federation.caches.fleet import LEAVING, Fleet, with_kind
+from federation.caches.placement_store import PlacementStore
+from federation.caches.policy_index import PolicyIndex
 from federation.controllers.placement.colocation import Colocation
 from federation.controllers.placement.decide import Decision, TransitionInput, decide, merge_tombstones, old_copies_of
 from federation.controllers.placement.dependencies import Dependencies
-from federation.controllers.placement.effective_policy import EffectivePolicies, rebalance_request
-from federation.controllers.placement.fleet import LEAVING, Fleet, with_kind
 from federation.controllers.placement.paced_moves import planned_clusters
-from federation.controllers.placement.policy_index import PolicyIndex
 from federation.controllers.placement.related_objects import DEFINITION, NAMESPACE, RelatedObjects
 from federation.controllers.placement.replica_ownership import (
     as_autoscaled,
     autoscaler_decisions,
     with_running_replicas,
 )
-from federation.controllers.placement.reports import APPLIED, is_complete, reports_of
 from federation.controllers.placement.reservations import Reservations
 from federation.controllers.placement.roles.finder import RoleFinder
 from federation.controllers.placement.rollouts.held_dependencies import clusters_that_need, recovered_template
-from federation.controllers.placement.store import PlacementStore
-from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.placement.unready_pods import UnreadyPods
+from federation.failover.applications.data import ApplicationData, is_data_schedule
 from federation.failover.choice.planning import follower_plan, follower_policy
 from federation.failover.records.state import Following
 from federation.placement import finished_jobs
@@ -44,7 +42,9 @@ from federation.placement.plan import plan, uses_capacity
 from federation.placement.plans import Plan, PlanInput
 from federation.placement.record import EVICTED, Record, Tombstone, record_of
 from federation.placement.rendering.overrides import change_nodes
+from federation.placement.reports import APPLIED, is_complete, reports_of
 from federation.placement.roles.role import DEFAULTS_VERSION, NO_ROLE
+from federation.placement.template_info import TemplateInfo
 from federation.placement.tenancy.allowed_clusters import disallowed, without_disallowed
 from federation.placement.v1_preferences import with_annotations
 from federation.placement.workloads import AUTOSCALER, JOB, group_kind, is_divided, pod_template
@@ -145,10 +145,7 @@ class Planning:
         moves = bool(decision.record.evicting) or any(assignment.surge for assignment in decision.record.clusters)
         unplaced_retry = UNPLACED_RETRY_SECONDS if result.unplaced else None
         assigned = [assignment.cluster for assignment in decision.record.clusters]
-        ordered = self.data.stopped_clusters(info, assigned) or self.data.operations.stopped_clusters(
-            info.ref, assigned
-        )
-        stopped = tuple(sorted({*ordered, *decision.record.stopped_in}))
+        stopped = self.data.stopped_clusters(info, assigned)
         record = structs.replace(decision.record, defaults_version=_defaults_version(info), stopped_in=stopped)
         again = _earliest(again, decision.again, until if moves else None, unplaced_retry)
         return replace(decision, record=record, again=again)

@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterator
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, group_of, ref_of
-from federation.controllers.kind_rule_index import KindRuleIndex
-from federation.controllers.templates import Change, Templates
+from federation.caches.kind_rule_index import KindRuleIndex
+from federation.caches.templates import Change, Templates
 from federation.placement.dependencies import Reference, dependencies_of
 from federation.placement.kind_rules import RuleError, evaluate_dependencies, read_as
 from federation.placement.policies import OverridePolicy, PropagationPolicy

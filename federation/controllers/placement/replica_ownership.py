@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from cluster.machinery.objects import Object
-from federation.controllers.placement.reports import APPLIED, NO_REPORT, Report
 from federation.placement.plans import Assignment
 from federation.placement.policies import DIVIDED, PropagationPolicy
 from federation.placement.record import Record
+from federation.placement.reports import APPLIED, NO_REPORT, Report
 from federation.placement.status.conditions import is_true
 from federation.placement.v1_preferences import with_annotations
 from federation.placement.workloads import is_divided, replicas_of

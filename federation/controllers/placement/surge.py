@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from federation.api.refs import Ref
 from federation.controllers.placement.replica_ownership import autoscaled_replicas
-from federation.controllers.placement.reports import NO_REPORT, Report, ready_replicas
 from federation.placement.kind_rules import NO_RULE, KindRule
 from federation.placement.plans import Assignment
+from federation.placement.reports import NO_REPORT, Report, ready_replicas
 from federation.placement.split_replicas import divide_proportionally
 from federation.placement.workloads import JOB, STATEFUL_SET
 

@@ -21,11 +21,11 @@ from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.owners import owners_of
 from federation.api.refs import Ref, outliving_key, placement_key, ref_of
+from federation.caches.fleet import Fleet
+from federation.caches.placement_store import PlacementStore
+from federation.caches.templates import Templates
 from federation.controllers.placement.decide import TransitionInput, merge_tombstones, pending_tombstones, tombstone_all
-from federation.controllers.placement.fleet import Fleet
 from federation.controllers.placement.rollouts.held_dependencies import HeldDependencies
-from federation.controllers.placement.store import PlacementStore
-from federation.controllers.templates import Templates
 from federation.membership.retention.kept_objects import KEEPS_VOLUMES, secret_name
 from federation.placement.not_propagated import is_propagated
 from federation.placement.record import (

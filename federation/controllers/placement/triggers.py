@@ -6,14 +6,14 @@ from dataclasses import replace
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, ref_of, ref_of_template
-from federation.controllers.assignments import clusters_of
-from federation.controllers.placement.confined_secrets import USER_KINDS, secrets_of
+from federation.caches.fleet import LEAVING, Fleet
+from federation.caches.placement_store import PlacementStore
+from federation.caches.policy_index import Policy, PolicyIndex
+from federation.caches.templates import Change, Templates
 from federation.controllers.placement.dependencies import Dependencies
-from federation.controllers.placement.fleet import LEAVING, Fleet
-from federation.controllers.placement.policy_index import Policy, PolicyIndex
 from federation.controllers.placement.related_objects import DEFINITION, NAMESPACE, RelatedObjects
-from federation.controllers.placement.store import PlacementStore
-from federation.controllers.templates import Change, Templates
+from federation.placement.assignments import clusters_of
+from federation.placement.confined_secrets import USER_KINDS, secrets_of
 from federation.placement.dropped_fields import has_dropped_fields
 from federation.placement.members import READY, UNREACHABLE, Capacity, Member
 from federation.placement.tenancy.allowed_clusters import UNRESTRICTED, restriction_of

@@ -9,11 +9,11 @@ from collections.abc import Callable
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, ref_of_template
-from federation.controllers.placement.fleet import Fleet
-from federation.controllers.placement.reports import APPLIED, NO_REPORT, Report, is_ready, pods_refused, reports_of
-from federation.controllers.placement.template_info import TemplateInfo
+from federation.caches.fleet import Fleet
 from federation.placement.kind_rules import KindRule
 from federation.placement.plans import Assignment
+from federation.placement.reports import APPLIED, NO_REPORT, Report, is_ready, pods_refused, reports_of
+from federation.placement.template_info import TemplateInfo
 from federation.placement.workloads import pod_template
 
 EXCLUSION_PERIOD = dt.timedelta(minutes=10)

@@ -16,11 +16,11 @@ from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import Ref, placement_key, ref_of, ref_of_template
-from federation.controllers.assignments import references_cluster
-from federation.controllers.kind_rule_index import KindRuleIndex
+from federation.caches.kind_rule_index import KindRuleIndex
+from federation.caches.templates import Change, Templates
 from federation.controllers.priority_queue import PriorityQueue
-from federation.controllers.templates import Change, Templates
 from federation.membership.health import UNREACHABLE
+from federation.placement.assignments import references_cluster
 from federation.placement.status.aggregate import SUMMED, Reported, aggregate
 from federation.placement.status.extra_replicas import without_extra_replicas
 from federation.placement.status.rollout_progress import outdated_clusters, with_progress, without_updated_pods

@@ -10,7 +10,7 @@ from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time
 from federation.api.resources import KIND_RULES
-from federation.controllers.kind_rule_index import KindRuleIndex
+from federation.caches.kind_rule_index import KindRuleIndex
 
 ACCEPTED = "Accepted"
 _MESSAGE = 32_768

@@ -6,11 +6,12 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time, parse_time
+from cluster.problems import Problem
 from federation.failover.choice.situation import Readiness, Situation
 from federation.failover.inventory.source import Pods
 from federation.failover.records.operation import Type
 from federation.failover.records.reasons import Reason
-from federation.failover.records.state import DataState, DeadNode, Hold, Kind, Outage, Place
+from federation.failover.records.state import DataState, DeadNode, Kind, Outage, Place
 
 NODE_WAIT = dt.timedelta(minutes=10)
 """How long a failover waits for a node, unless it would lose only the last moments. A reboot takes less."""
@@ -83,9 +84,9 @@ def _troubles(state: DataState, situation: Situation) -> Iterator[tuple[str, boo
             yield f"{workload.title} is not fully ready", False, workload.has_claims
 
 
-def readiness_warnings(state: DataState, situation: Situation) -> Iterator[Hold]:
+def readiness_warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
     if state.cluster in situation.reachable:
-        yield from (Hold(Reason.NOT_READY, why) for why, is_down, _ in _troubles(state, situation) if not is_down)
+        yield from (Problem(Reason.NOT_READY, why) for why, is_down, _ in _troubles(state, situation) if not is_down)
 
 
 def why_not_started(state: DataState, situation: Situation) -> str:
@@ -125,7 +126,7 @@ def describe_node(node: DeadNode, cluster: str) -> str:
     return f"node {node.name} in {cluster}, which has {what}, is not ready since {node.since}"
 
 
-def node_hold(state: DataState, situation: Situation, places: Sequence[Place]) -> Hold | None:
+def node_hold(state: DataState, situation: Situation, places: Sequence[Place]) -> Problem | None:
     """Return the wait for a dead node. It is long unless a copy or a replica has all but the node's last moments."""
     waits, usable = [], [place for place in places if place.obstacle is None]
     for node in state.dead_nodes:
@@ -139,7 +140,7 @@ def node_hold(state: DataState, situation: Situation, places: Sequence[Place]) -
     if not waits or min(waits)[0] <= situation.now:
         return None
     until, why = min(waits)
-    return Hold(Reason.NODE_LOST, why, situation.command("restore"), format_time(until))
+    return Problem(Reason.NODE_LOST, why, situation.command("restore"), format_time(until))
 
 
 def _is_fresh(place: Place, dead_since: dt.datetime, situation: Situation) -> bool:

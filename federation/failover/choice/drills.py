@@ -6,9 +6,10 @@ from msgspec.structs import replace
 
 from cluster.backups.drills.schedule import drill_for, overdue_time
 from cluster.machinery.timestamps import format_time
+from cluster.problems import Problem
 from federation.failover.choice.situation import Situation
 from federation.failover.records.reasons import Reason
-from federation.failover.records.state import DataState, DrillReport, Hold
+from federation.failover.records.state import DataState, DrillReport
 
 _MAX_MESSAGE = 2048
 
@@ -35,12 +36,12 @@ def current_drills(state: DataState) -> list[DrillReport]:
     return [report for report in state.drills if not report.is_ended]
 
 
-def failed_drills(state: DataState, *, in_all: bool) -> Iterator[Hold]:
+def failed_drills(state: DataState, *, in_all: bool) -> Iterator[Problem]:
     """Yield the failures if they concern all standbys, or else if they concern only some."""
     reports = current_drills(state)
     if all(report.error for report in reports) == in_all:
         for report in reports:
             if report.error:
-                yield Hold(
+                yield Problem(
                     Reason.DRILL_FAILED, f"the drill in {report.cluster} failed at {report.time}: {report.error}"
                 )

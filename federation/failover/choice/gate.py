@@ -30,14 +30,14 @@ def replacement_of(state: DataState, operations: Iterable[Operation], silence: S
     if state.operation is None:
         replacement = Replacement.CONSIDERED if state.dead_nodes else Replacement.NONE
     else:
-        holding = (operation for operation in operations if operation.uid == state.operation.uid)
-        replacement = replacement_by(next(holding, None), state.cluster)
+        owners = (operation for operation in operations if operation.uid == state.operation.uid)
+        replacement = replacement_by(next(owners, None), state.cluster)
     is_late = silence.is_late and silence.origin == state.origin
     return Replacement.SUSPECTED if is_late and not replacement.is_decided else replacement
 
 
 def replacement_by(operation: Operation | None, cluster: str) -> Replacement:
-    """Return what the operation that holds the data means for the cluster that has it."""
+    """Return what the operation that has locked the data means for the cluster that has it."""
     if operation is None or cluster == (operation.status.target or operation.spec.target):
         return Replacement.NONE
     is_decided = operation.status.is_decided or operation.status.stage == Stage.SWITCHING

@@ -12,12 +12,13 @@ from msgspec.structs import replace
 
 from cluster.backups.standby.record import StandbyCopy
 from cluster.machinery.timestamps import format_time, parse_time
+from cluster.problems import Problem
 from federation.failover.choice.availability import NOTICE
 from federation.failover.choice.replicas import RENEWAL
 from federation.failover.choice.situation import Situation
 from federation.failover.inventory.patterns import matches, missing_claims
 from federation.failover.records.reasons import Reason
-from federation.failover.records.state import DataState, Hold, Kind, Place, Replica, ReportedBackup, Standby
+from federation.failover.records.state import DataState, Kind, Place, Replica, ReportedBackup, Standby
 
 MAX_WAIT = dt.timedelta(minutes=10)
 _WAIT_FACTOR = 10
@@ -42,11 +43,11 @@ _UNPROVEN = (
 class Findings:
     """What an operation has learned beyond the Placement."""
 
-    standbys: dict[str, Hold | None] = field(default_factory=dict)
+    standbys: dict[str, Problem | None] = field(default_factory=dict)
     """What each cluster lacks now."""
     copies: dict[str, tuple[StandbyCopy, str] | None] = field(default_factory=dict)
     """The copy in each cluster that could be read, and why it is unusable."""
-    failures: dict[tuple[Kind, str], Hold] = field(default_factory=dict)
+    failures: dict[tuple[Kind, str], Problem] = field(default_factory=dict)
     """Why a place could not be used, the oldest failure first."""
     backup: ReportedBackup | None = None
     """The newest one in the repository."""
@@ -159,7 +160,7 @@ def _in_cluster(cluster: str, state: DataState, situation: Situation, findings: 
     restored = Place(Kind.BACKUP, cluster, time, name, earlier, _lacks(backup, situation, state.claims))
     yield from filter(None, (copy, restored) if is_copy_newer else (restored, copy))
     if findings is not None and state.backup is not None and state.backup.name in findings.skip:
-        damaged = Hold(Reason.BACKUP_DAMAGED, f"backup {state.backup.name} is damaged")
+        damaged = Problem(Reason.BACKUP_DAMAGED, f"backup {state.backup.name} is damaged")
         yield Place(Kind.BACKUP, cluster, state.backup_time, state.backup.name, obstacle=damaged)
 
 
@@ -188,23 +189,23 @@ def _copy_in(cluster: str, state: DataState, situation: Situation, findings: Fin
     else:
         return None
     if why:
-        return replace(place, obstacle=Hold(Reason.COPY_UNUSABLE, f"the copy in {cluster} is unusable: {why}"))
+        return replace(place, obstacle=Problem(Reason.COPY_UNUSABLE, f"the copy in {cluster} is unusable: {why}"))
     if claims and (missing := missing_claims(situation.required, claims)):
         why = f"the copy in {cluster} lacks these claims: {', '.join(missing)}"
-        return replace(place, obstacle=Hold(Reason.CLAIMS_NOT_BACKED_UP, why))
+        return replace(place, obstacle=Problem(Reason.CLAIMS_NOT_BACKED_UP, why))
     return place
 
 
-def _lacks(backup: ReportedBackup | None, situation: Situation, patterns: Collection[str]) -> Hold | None:
+def _lacks(backup: ReportedBackup | None, situation: Situation, patterns: Collection[str]) -> Problem | None:
     if backup is None:
-        return Hold(Reason.NO_BACKUP, "no backup of the current data is known")
+        return Problem(Reason.NO_BACKUP, "no backup of the current data is known")
     needed = [name for name in situation.required if not patterns or matches(name, patterns)]
     if missing := missing_claims(needed, backup.claims):
-        return Hold(Reason.CLAIMS_NOT_BACKED_UP, f"the last backup lacks these claims: {', '.join(missing)}")
+        return Problem(Reason.CLAIMS_NOT_BACKED_UP, f"the last backup lacks these claims: {', '.join(missing)}")
     return None
 
 
-def _why_not_promotable(replica: Replica, state: DataState, situation: Situation) -> Hold | None:
+def _why_not_promotable(replica: Replica, state: DataState, situation: Situation) -> Problem | None:
     """A replica that has lost its primary may report that it is not ready. One that was so before cannot serve."""
     contact = situation.contact(state) or format_time(situation.now)
     was_fresh = replica.is_fresh or dt.timedelta(seconds=age_at(contact, replica.fresh_time, state)) <= _PREFERENCE
@@ -212,27 +213,27 @@ def _why_not_promotable(replica: Replica, state: DataState, situation: Situation
     why = "" if replica.is_running else "it has not started"
     if reading is not None and reading.origin == state.origin and replica.is_running:
         why = reading.damage(replica, situation.declared) or reading.dead_node or ("" if was_fresh else reading.unready)
-    return Hold(Reason.REPLICA_NOT_READY, f"the replica in {replica.cluster} is unusable: {why}") if why else None
+    return Problem(Reason.REPLICA_NOT_READY, f"the replica in {replica.cluster} is unusable: {why}") if why else None
 
 
-def _obstacle(place: Place, state: DataState, situation: Situation, findings: Findings | None) -> Hold | None:
+def _obstacle(place: Place, state: DataState, situation: Situation, findings: Findings | None) -> Problem | None:
     cluster, is_forced = place.cluster, findings is not None and findings.is_forced
     own = place.obstacle
     if own is not None and own.reason in (Reason.BACKUP_DAMAGED, Reason.COPY_UNUSABLE, Reason.REPLICA_NOT_READY):
         return own
     if cluster not in situation.candidates and not (cluster == state.cluster and cluster in situation.healthy):
-        return Hold(Reason.NO_STANDBY, f"{cluster} cannot take the application now")
+        return Problem(Reason.NO_STANDBY, f"{cluster} cannot take the application now")
     failure = findings.failures.get((place.source, cluster)) if findings else None
     if is_forced:
         return failure
-    problems: Mapping[str, Hold | None] = findings.standbys if findings else situation.checks.standbys
-    unchecked = Hold(Reason.STANDBY_NOT_CHECKED, f"the federation has not yet checked standby {cluster}")
+    problems: Mapping[str, Problem | None] = findings.standbys if findings else situation.checks.standbys
+    unchecked = Problem(Reason.STANDBY_NOT_CHECKED, f"the federation has not yet checked standby {cluster}")
     repository = situation.checks.repositories.get(cluster) if place.source == Kind.BACKUP else None
     found = (problems.get(cluster, unchecked), failure, own, repository, _too_old(place, state, situation, findings))
     return next((hold for hold in found if hold is not None and hold.reason not in ADVISORY), None)
 
 
-def _too_old(place: Place, state: DataState, situation: Situation, findings: Findings | None) -> Hold | None:
+def _too_old(place: Place, state: DataState, situation: Situation, findings: Findings | None) -> Problem | None:
     """Without a loss there is no last contact. The status then compares the age with the time at which it is read."""
     limit = situation.max_age_seconds
     if findings is None or limit is None or not (findings.contact and place.since and state.cluster):
@@ -242,7 +243,7 @@ def _too_old(place: Place, state: DataState, situation: Situation, findings: Fin
     if (age := age_at(findings.contact, place.since, state)) <= limit:
         return None
     why = f"{describe_place(place)} was {age} seconds old at the last contact, which exceeds maxAgeSeconds"
-    return Hold(Reason.REPLICA_TOO_OLD if place.source == Kind.REPLICA else Reason.BACKUP_TOO_OLD, why)
+    return Problem(Reason.REPLICA_TOO_OLD if place.source == Kind.REPLICA else Reason.BACKUP_TOO_OLD, why)
 
 
 def _is_fresh(place: Place, state: DataState) -> bool:

@@ -41,16 +41,24 @@ def candidates_for(
     return sorted(eligible, key=lacks_room), {name: why for name, why in reasons.items() if name not in eligible}
 
 
-def schedule_plan(state: DataState, held: tuple[Assignment, ...], reasons: Mapping[str, str]) -> Plan:
-    """The schedule is in the cluster with the data. In a cluster that restores, a VolumeRestore takes its place."""
+def schedule_plan(state: DataState, assigned_before: tuple[Assignment, ...], reasons: Mapping[str, str]) -> Plan:
+    """Plan the schedule into the cluster with the data. In a cluster that restores, it becomes a VolumeRestore."""
     if not state.cluster and state.restore is None:
-        return Plan(() if state.is_new else held, passed_over=reasons, fault=state.message)
-    wanted = {state.cluster: "it has the current data"} if state.cluster else {copy.cluster: copy.why for copy in held}
+        return Plan(() if state.is_new else assigned_before, passed_over=reasons, fault=state.message)
+    wanted = (
+        {state.cluster: "it has the current data"}
+        if state.cluster
+        else {assignment.cluster: assignment.why for assignment in assigned_before}
+    )
     if state.restore is not None:
         wanted[state.restore.cluster] = "it restores the data"
     return Plan(
         tuple(Assignment(name, why=why) for name, why in sorted(wanted.items())),
-        tuple(Eviction(copy.cluster, None, LOST) for copy in held if copy.cluster not in wanted),
+        tuple(
+            Eviction(assignment.cluster, None, LOST)
+            for assignment in assigned_before
+            if assignment.cluster not in wanted
+        ),
         passed_over={name: why for name, why in reasons.items() if name not in wanted},
     )
 
@@ -59,8 +67,9 @@ def running_clusters(record: Record | None) -> set[str]:
     """Return the clusters with replicas, or all assigned ones if it is scaled to zero. Standbys do not count."""
     assigned = record.clusters if record is not None else ()
     replicas = (record.follows.replicas if record is not None and record.follows else None) or ()
-    assigned = tuple(copy for copy in assigned if copy.cluster not in replicas)
-    return {copy.cluster for copy in assigned if copy.running != 0} or {copy.cluster for copy in assigned}
+    assigned = tuple(assignment for assignment in assigned if assignment.cluster not in replicas)
+    running = [assignment for assignment in assigned if assignment.running != 0]
+    return {assignment.cluster for assignment in running or assigned}
 
 
 def next_following(
@@ -101,7 +110,7 @@ def local_secrets(templates: Iterable[Object], schedule: Object, federated: Coll
 
 
 def follower_policy(policy: PropagationPolicy) -> PropagationPolicy:
-    """Return the policy without the rules that would separate an object from its data, or keep a stale copy."""
+    """Return the policy without the rules that would separate an object from its data, or keep it beside stale data."""
     return replace(
         policy,
         affinities=(Affinity(allowed=policy.affinities[0].allowed),),
@@ -115,13 +124,13 @@ def follower_policy(policy: PropagationPolicy) -> PropagationPolicy:
 def follower_plan(
     template: Object, members: Iterable[Member], policy: PropagationPolicy, plan_input: PlanInput, follows: Following
 ) -> Plan:
-    """Plan the object into the cluster with its data. Copies with older data do not wait for their replacement."""
+    """Plan the object into the cluster with its data. It leaves a cluster with older data without waiting."""
     known = [replace(member, unschedulable=False) for member in members]
     others = frozenset(member.name for member in known) - {follows.cluster, *(follows.replicas or ())}
     if follows.replicas is not None:
         policy = replace(policy, division=Division(DUPLICATED), schedules_replicas=True, cron_jobs="InEachCluster")
     has_older_data = follows.has_moved or follows.replicas is not None
-    stale = others.intersection(copy.cluster for copy in plan_input.held if has_older_data)
+    stale = others.intersection(assignment.cluster for assignment in plan_input.held if has_older_data)
     why = f"the current data is in {follows.cluster}"
     if not policy.failover.backup_schedule:
         why += "; `federate rebalance` places it regardless"

@@ -10,9 +10,10 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time, parse_time
+from cluster.problems import Problem
 from federation.failover.choice.situation import ReplicaReading, Situation
 from federation.failover.records.reasons import Reason
-from federation.failover.records.state import DataState, Hold, Replica
+from federation.failover.records.state import DataState, Replica
 
 RENEWAL = dt.timedelta(seconds=30)
 """How often the time of a fresh replica is stored. A new leader knows nothing more recent."""
@@ -56,7 +57,7 @@ def _next(before: Replica | None, cluster: str, state: DataState, situation: Sit
 
 
 def _with_reading(replica: Replica, reading: ReplicaReading | None, state: DataState, situation: Situation) -> Replica:
-    """Freshness belongs to the contents of claims. New ones count only after they have followed a live primary."""
+    """Update a replica from its claims. One with a replaced claim is stale until it has followed a live primary."""
     lag, now = situation.lagging.get(replica.cluster, "it is starting"), situation.now
     if reading is not None and reading.contents is not None:
         if damage := reading.damage(replica, situation.declared):
@@ -85,10 +86,10 @@ def is_fully_replicated(state: DataState) -> bool:
     return any(replica.is_fresh for replica in state.replicas) and set(state.claims) <= set(state.replicated)
 
 
-def replica_warnings(state: DataState) -> Iterator[Hold]:
+def replica_warnings(state: DataState) -> Iterator[Problem]:
     for replica in state.replicas:
         if not replica.is_fresh:
             since = f" since {replica.fresh_time}" if replica.fresh_time else ""
-            yield Hold(
+            yield Problem(
                 Reason.REPLICA_NOT_FRESH, f"the replica in {replica.cluster} is not fresh{since}: {replica.message}"
             )

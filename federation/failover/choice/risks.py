@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from cluster.backups.schedules import RETENTION_COMPLETE, failure_of, why_destructible
 from cluster.machinery.timestamps import format_time, parse_time
+from cluster.problems import Problem
 from federation.failover.choice.availability import describe_node, node_hold, readiness_warnings
 from federation.failover.choice.drills import failed_drills
 from federation.failover.choice.places import first_usable, places
@@ -18,7 +19,7 @@ from federation.failover.choice.replicas import replica_warnings
 from federation.failover.choice.situation import Situation
 from federation.failover.inventory.patterns import missing_claims
 from federation.failover.records.reasons import Reason, importance
-from federation.failover.records.state import DataState, Hold, Place
+from federation.failover.records.state import DataState, Place
 
 _MAX_MESSAGE, _MAX_PLACES = 2048, 12
 
@@ -43,104 +44,106 @@ def with_risks(state: DataState, situation: Situation) -> DataState:
     return replace(state, message=message, holds=_ordered(holds), warnings=_ordered(warnings), places=shown)
 
 
-def _ordered(holds: Iterable[Hold]) -> tuple[Hold, ...]:
-    return tuple(map(_cut, sorted(dict.fromkeys(holds), key=lambda hold: importance(hold.reason))))
+def _ordered(problems: Iterable[Problem]) -> tuple[Problem, ...]:
+    return tuple(map(_cut, sorted(dict.fromkeys(problems), key=lambda problem: importance(problem.reason))))
 
 
-def _cut(hold: Hold) -> Hold:
-    return replace(hold, message=hold.message[:_MAX_MESSAGE])
+def _cut(problem: Problem) -> Problem:
+    return replace(problem, message=problem.message[:_MAX_MESSAGE])
 
 
-def _why_nowhere(state: DataState, situation: Situation) -> Hold:
+def _why_nowhere(state: DataState, situation: Situation) -> Problem:
     use, restore = situation.command("use", "--cluster CLUSTER"), situation.command("restore")
     if not state.is_new:
         why = f"the federation's restored store does not show where the data is; choose a cluster, or run `{restore}`"
-        return Hold(Reason.DATA_LOCATION_UNKNOWN, why, use)
+        return Problem(Reason.DATA_LOCATION_UNKNOWN, why, use)
     if len(situation.with_claims) > 1:
         names = ", ".join(sorted(situation.with_claims))
-        return Hold(
+        return Problem(
             Reason.SEVERAL_COPIES, f"its workloads have claims in {names}; move them into one cluster first", use
         )
     if not situation.candidates:
-        return Hold(Reason.NO_CLUSTER, "no cluster can take the application")
+        return Problem(Reason.NO_CLUSTER, "no cluster can take the application")
     cluster = situation.candidates[0]
     if backup := next((found.backup for found in situation.checks.first.values() if found.backup), None):
         why = f"the repository has backup {backup.name} from {backup.time}, and no cluster is known to have the data"
-        return Hold(
+        return Problem(
             Reason.BACKUPS_EXIST, f"{why}; restore it, or start on the claims of a cluster with `{use}`", restore
         )
     why = f"the application starts when {cluster} has found that the repository has no backup of it"
     if (found := situation.checks.first.get(cluster)) is not None:
         why += f": {found.error}; if you know that it has none, run `{situation.command('use', '--cluster', cluster)}`"
-    return Hold(Reason.REPOSITORY_NOT_READ, why)
+    return Problem(Reason.REPOSITORY_NOT_READ, why)
 
 
-def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place]) -> Iterator[Hold]:
+def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place]) -> Iterator[Problem]:
     cluster, restore = state.cluster, situation.command("restore")
     if state.moving:
-        yield Hold(Reason.MOVE_UNFINISHED, state.message)
+        yield Problem(Reason.MOVE_UNFINISHED, state.message)
     if cluster in situation.suspended:
-        yield Hold(
+        yield Problem(
             Reason.FAILOVER_SUSPENDED,
             f"a ClusterRemedy suspends the failover from {cluster}",
             restore * (cluster in situation.silent),
         )
     elif cluster in situation.silent and situation.is_isolated:
         why = f"{cluster} is unreachable, and the federation assumes that it is isolated itself"
-        yield Hold(Reason.FEDERATION_ISOLATED, why, f"federate confirm-lost {cluster}")
+        yield Problem(Reason.FEDERATION_ISOLATED, why, f"federate confirm-lost {cluster}")
     elif cluster in situation.silent:
         why = f"{cluster} is unreachable or has no nodes, and the policy still tolerates that"
         tolerated = dt.timedelta(seconds=situation.toleration_seconds)
         until = format_time(parse_time(situation.last_contact) + tolerated) if situation.last_contact else ""
-        yield Hold(Reason.SOURCE_SILENT, why, restore, until)
+        yield Problem(Reason.SOURCE_SILENT, why, restore, until)
     elif situation.evidence.maintenance:
-        yield Hold(Reason.MAINTENANCE, situation.evidence.maintenance)
+        yield Problem(Reason.MAINTENANCE, situation.evidence.maintenance)
     if state.dead_nodes:
-        overdue = Hold(Reason.NODE_LOST, describe_node(state.dead_nodes[0], cluster), restore)
+        overdue = Problem(Reason.NODE_LOST, describe_node(state.dead_nodes[0], cluster), restore)
         yield (cluster not in situation.suspended and node_hold(state, situation, listed)) or overdue
     if state.outage is not None:
-        yield Hold(Reason.APPLICATION_DOWN, f"the application is down in {cluster}: {state.outage.message}")
+        yield Problem(Reason.APPLICATION_DOWN, f"the application is down in {cluster}: {state.outage.message}")
     if others := sorted(set(situation.with_claims) - {cluster}):
         why = f"a workload with claims also runs in {', '.join(others)}; move it, or give up those claims"
-        yield Hold(Reason.RUNS_ELSEWHERE, why, situation.command("use", "--cluster", cluster))
+        yield Problem(Reason.RUNS_ELSEWHERE, why, situation.command("use", "--cluster", cluster))
     if situation.evidence.cannot_fence:
-        yield Hold(Reason.CANNOT_FENCE, situation.evidence.cannot_fence)
+        yield Problem(Reason.CANNOT_FENCE, situation.evidence.cannot_fence)
     source, continuous = situation.source(state), situation.condition("Continuous")
     if source is None and cluster not in situation.silent:
-        yield Hold(Reason.CLAIMS_NOT_READ, f"the federation has not yet read the claims in {cluster}")
+        yield Problem(Reason.CLAIMS_NOT_READ, f"the federation has not yet read the claims in {cluster}")
     if source is not None and source.restoring:
-        yield Hold(Reason.CLAIMS_RESTORING, f"in {cluster}, a restore of claim {source.restoring[0]} has not finished")
+        yield Problem(
+            Reason.CLAIMS_RESTORING, f"in {cluster}, a restore of claim {source.restoring[0]} has not finished"
+        )
     elif (source is not None and source.lost) or continuous.get("status") == "False":
         what = (
             continuous.get("message")
             or f"these claims have lost their data: {', '.join(source.lost if source else ())}"
         )
         use, problem = situation.command("use", "--cluster", cluster), what.partition(". ")[0].rstrip(".")
-        yield Hold(
+        yield Problem(
             Reason.CLAIMS_CHANGED,
             f"in {cluster}, {problem[:1].lower()}{problem[1:]}; restore their last files, or accept them with `{use}`",
             restore,
         )
 
 
-def _failing_backups(situation: Situation) -> Iterator[Hold]:
+def _failing_backups(situation: Situation) -> Iterator[Problem]:
     for kind, reason in (("Ready", Reason.BACKUP_FAILED), ("RepositoryIntact", Reason.REPOSITORY_DAMAGED)):
         if (condition := situation.condition(kind)).get("status") == "False":
-            yield Hold(reason, condition.get("message") or reason)
+            yield Problem(reason, condition.get("message") or reason)
 
 
-def _backup_risks(state: DataState, situation: Situation) -> Iterator[Hold]:
+def _backup_risks(state: DataState, situation: Situation) -> Iterator[Problem]:
     spec, key = situation.schedule["spec"], situation.key
     if spec["repository"]["url"].startswith("claim:"):
-        yield Hold(Reason.LOCAL_REPOSITORY, "no other cluster can read a repository in a claim; use S3")
+        yield Problem(Reason.LOCAL_REPOSITORY, "no other cluster can read a repository in a claim; use S3")
     if spec.get("suspend"):
         patch = '{"spec":{"suspend":false}}'
         resume = f"kubectl -n {key.namespace} patch backupschedule {key.name} --type merge -p '{patch}'"
-        yield Hold(Reason.SCHEDULE_SUSPENDED, "the BackupSchedule is suspended", resume)
+        yield Problem(Reason.SCHEDULE_SUSPENDED, "the BackupSchedule is suspended", resume)
     yield from _failing_backups(situation)
     if (condition := situation.condition("Current")).get("status") == "False":
         choice = "" if state.takes_over else situation.command("use", "--cluster CLUSTER")
-        yield Hold(
+        yield Problem(
             Reason.SUPERSEDED,
             f"{condition.get('message')} Choose the cluster that has the data."
             if choice
@@ -148,74 +151,78 @@ def _backup_risks(state: DataState, situation: Situation) -> Iterator[Hold]:
             choice,
         )
     if state.backup is None or state.backup.origin != state.origin:
-        yield Hold(Reason.NO_BACKUP, f"{state.cluster} has not reported a backup of the current data")
+        yield Problem(Reason.NO_BACKUP, f"{state.cluster} has not reported a backup of the current data")
         return
     source = situation.source(state)
     unsaved = [name for name in (source.unsaved(state.backup) if source else ()) if situation.declared.uses(name)]
     if missing := {*missing_claims(situation.required | situation.replicas, state.backup.claims), *unsaved}:
-        yield Hold(Reason.CLAIMS_NOT_BACKED_UP, f"the last backup lacks these claims: {', '.join(sorted(missing))}")
+        yield Problem(Reason.CLAIMS_NOT_BACKED_UP, f"the last backup lacks these claims: {', '.join(sorted(missing))}")
 
 
 def _place_risks(
-    state: DataState, situation: Situation, listed: Sequence[Place], known: Sequence[Hold]
-) -> Iterator[Hold]:
+    state: DataState, situation: Situation, listed: Sequence[Place], known: Sequence[Problem]
+) -> Iterator[Problem]:
     if not set(situation.candidates) - {state.cluster}:
-        yield Hold(Reason.NO_STANDBY, "no standby is available")
+        yield Problem(Reason.NO_STANDBY, "no standby is available")
     elif first_usable(listed) is None:
         told = {hold.reason for hold in known}
         yield from (place.obstacle for place in listed if place.obstacle and place.obstacle.reason not in told)
 
 
-def _warnings(state: DataState, situation: Situation) -> Iterator[Hold]:
+def _warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
     cluster, spec, source = state.cluster, situation.schedule["spec"], situation.source(state)
     for results in (situation.checks.standbys, situation.checks.repositories):
         yield from filter(None, (results.get(name) for name in situation.candidates if name != cluster))
     for workload, standbys in sorted(situation.strays.items()):
         why = f"{workload} uses the application, but also runs in {', '.join(standbys)}"
-        yield Hold(Reason.RUNS_IN_STANDBY, f"{why}; add it to the resourceSelectors of the application's policy")
+        yield Problem(Reason.RUNS_IN_STANDBY, f"{why}; add it to the resourceSelectors of the application's policy")
     if not state.is_busy:
         yield from readiness_warnings(state, situation)
     yield from (*failed_drills(state, in_all=False), *replica_warnings(state))
     yield from filter(None, [situation.checks.images])
     if situation.evidence.warning:
-        yield Hold(Reason.FENCING_AT_RISK, situation.evidence.warning)
+        yield Problem(Reason.FENCING_AT_RISK, situation.evidence.warning)
     if situation.warm_standby and (standby := state.standby) and (standby.message or standby.obstacle):
         if standby.time and not standby.obstacle:
-            yield Hold(
+            yield Problem(
                 Reason.STANDBY_BEHIND, f"the warm standby in {standby.cluster} is not updated: {standby.message}"
             )
         else:
             why = standby.obstacle or standby.message
-            yield Hold(Reason.STANDBY_COLD, f"no standby is warm, so a failover restores a backup: {why}")
+            yield Problem(Reason.STANDBY_COLD, f"no standby is warm, so a failover restores a backup: {why}")
     if (spec.get("consistency") or situation.status.get("consistency")) == "Live":
-        yield Hold(Reason.LIVE_BACKUPS, "a database may not start from a backup with the consistency Live")
+        yield Problem(Reason.LIVE_BACKUPS, "a database may not start from a backup with the consistency Live")
     if source is not None and source.error:
-        yield Hold(Reason.CLAIMS_NOT_CHECKED, f"cannot read the claims in {cluster}: {source.error}")
+        yield Problem(Reason.CLAIMS_NOT_CHECKED, f"cannot read the claims in {cluster}: {source.error}")
     if source is not None and source.is_outdated:
         lacks = "it takes no last backup before a restore, and backs up an empty claim like any other"
-        yield Hold(Reason.OUTDATED_MEMBER, f"{cluster} or its agent runs an earlier release: {lacks}")
+        yield Problem(Reason.OUTDATED_MEMBER, f"{cluster} or its agent runs an earlier release: {lacks}")
     if source is not None and source.others:
         why = f"no backup of the application has these claims in {cluster}: {', '.join(source.others)}"
-        yield Hold(Reason.OTHER_CLAIMS, f"{why}; add them to the schedule's spec.claims if they belong to it")
+        yield Problem(Reason.OTHER_CLAIMS, f"{why}; add them to the schedule's spec.claims if they belong to it")
     if situation.declared.operated and not (state.claims or state.found_claims):
         operated = min(situation.declared.operated)
         why = f"the claims of {operated} are not known, so all that the schedule selects are restored"
-        yield Hold(Reason.UNKNOWN_CLAIMS, f"{why}; name them in its spec.claims or spec.claimTemplates")
+        yield Problem(Reason.UNKNOWN_CLAIMS, f"{why}; name them in its spec.claims or spec.claimTemplates")
     if situation.local_secrets:
         why = f"a standby does not get these Secrets: {', '.join(situation.local_secrets)}"
-        yield Hold(Reason.LOCAL_SECRETS, f"{why}; add them to the schedule's spec.secrets if the data depends on them")
+        yield Problem(
+            Reason.LOCAL_SECRETS, f"{why}; add them to the schedule's spec.secrets if the data depends on them"
+        )
     if why := why_destructible({"spec": spec, "status": situation.status}):
-        yield Hold(Reason.BACKUPS_DESTRUCTIBLE, why)
+        yield Problem(Reason.BACKUPS_DESTRUCTIBLE, why)
     if why := failure_of({"spec": spec, "status": situation.status}, RETENTION_COMPLETE):
-        yield Hold(Reason.RETENTION_UNDECIDED, why)
+        yield Problem(Reason.RETENTION_UNDECIDED, why)
     if state.backup is not None and state.backup.origin == state.origin and state.backup.time != state.backup_time:
-        yield Hold(Reason.CLOCK_AHEAD, f"the clock of {cluster} is ahead: its last backup is dated {state.backup.time}")
+        yield Problem(
+            Reason.CLOCK_AHEAD, f"the clock of {cluster} is ahead: its last backup is dated {state.backup.time}"
+        )
     if cluster in situation.healthy and cluster not in situation.candidates:
-        yield Hold(
+        yield Problem(
             Reason.NOT_ELIGIBLE,
             f"the application stays in {cluster} until you move it with `federate migrate move --with-data`",
         )
     elif cluster not in situation.preferred and cluster in situation.healthy:
-        yield Hold(Reason.NOT_PREFERRED, f"the data is in {cluster}, which is not in the policy's first group")
+        yield Problem(Reason.NOT_PREFERRED, f"the data is in {cluster}, which is not in the policy's first group")
     if command := situation.keep_deleted_command:
-        yield Hold(Reason.DELETION_NOT_KEPT, f"a deletion cannot be undone; to keep one for 7 days, run `{command}`")
+        yield Problem(Reason.DELETION_NOT_KEPT, f"a deletion cannot be undone; to keep one for 7 days, run `{command}`")

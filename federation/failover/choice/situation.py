@@ -8,6 +8,7 @@ from typing import NamedTuple
 import msgspec
 
 from cluster.machinery.objects import Key, Object
+from cluster.problems import Problem
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.heartbeats import Silence
 from federation.failover.inventory.patterns import Declared
@@ -16,7 +17,6 @@ from federation.failover.records.operation import Operation
 from federation.failover.records.state import (
     DataState,
     DrillReport,
-    Hold,
     Line,
     Point,
     Replica,
@@ -99,15 +99,15 @@ class Checks:
     source: Source | None = None
     first: dict[str, Inspection] = field(default_factory=dict)
     """By cluster, while none has the data."""
-    standbys: dict[str, Hold | None] = field(default_factory=dict)
+    standbys: dict[str, Problem | None] = field(default_factory=dict)
     """What each standby lacks to start the application."""
-    repositories: dict[str, Hold | None] = field(default_factory=dict)
+    repositories: dict[str, Problem | None] = field(default_factory=dict)
     """Why each standby cannot restore the backups."""
     kept: dict[str, Kept] = field(default_factory=dict)
     replicas: dict[str, ReplicaReading] = field(default_factory=dict)
     drills: dict[str, DrillReport] = field(default_factory=dict)
     warm: Standby | None = None
-    images: Hold | None = None
+    images: Problem | None = None
     """Why the warm standby lacks an image."""
     silence: Silence = field(default_factory=Silence)
     points: tuple[Point, ...] | None = None
@@ -152,7 +152,7 @@ class Situation:
     """When the cluster with the data stopped responding."""
     with_claims: Collection[str] = ()
     """The clusters to which the application's workloads with claims are assigned."""
-    holders: Collection[str] = ()
+    with_workloads: Collection[str] = ()
     """The clusters that have, or may still have, one of the application's workloads."""
     claims: tuple[str, ...] = ()
     declared: Declared = field(default_factory=Declared)

@@ -1,35 +1,68 @@
-"""Renders a workload so that it runs no Pods, and reads back what it would run otherwise. Pure."""
+"""
+Decides where a federated workload is stopped, and renders it so that it runs no Pods there. Pure.
 
+Users, moves, failovers and restores all stop workloads this way, so that no member's sync starts them again.
+"""
+
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import msgspec
 
+from cluster.backups.kinds import BEFORE_STOP, FEDERATION
+from cluster.backups.workloads import Switch, is_switched, stop_switch
 from cluster.machinery.objects import Object, annotations_of
-from federation.placement.kind_rules import KindPaths, Path, value_at, with_value
-from federation.placement.rendering.render import replicas_path
-from federation.placement.workloads import CRON_JOB, JOB, group_kind
+from federation.api.refs import Ref
+from federation.failover.records.operation import Operation
+from federation.failover.records.orders import EVERYWHERE
+from federation.failover.records.requests import STOPPED_IN, annotation
+from federation.failover.records.state import DataState
+from federation.placement.kind_rules import NO_PATHS, KindPaths, Path, value_at, with_value
 
-BEFORE_STOP = "federation.hanse.io/before-stop"
-"""Annotation of a stopped copy: the path that was changed and its value, so that a recovery does not adopt the stop."""
 _MARK = ("metadata", "annotations", BEFORE_STOP)
-_NO_NODE_HAS = "federation.hanse.io/stopped"
+"""It has the path that was changed and its earlier value, so that a recovery does not adopt the stop."""
+_NO_NODE_HAS = f"{FEDERATION}stopped"
 
 
-def stopped_copy(rendered: Object, paths: KindPaths) -> Object:
-    path, value = _stop(rendered, paths)
+def stopped_clusters(
+    ref: Ref, template: Object, assigned: Sequence[str], operations: Iterable[Operation], data: DataState | None
+) -> tuple[str, ...]:
+    """
+    Return the assigned clusters in which the workload runs no Pods.
+
+    A user names clusters in an annotation, and a move in its order. `data` is the state of the data that the workload
+    follows, whose operation stops the whole application. Replicas keep running then, to receive the last writes.
+    """
+    names = {name.strip() for name in annotation(template, STOPPED_IN).split(",")}
+    stops = (stop for operation in operations for stop in operation.status.order.stopped)
+    names.update(
+        name
+        for stop in stops
+        if (stop.group, stop.kind, stop.name) == (ref.group, ref.kind, ref.name)
+        for name in stop.clusters
+    )
+    if data is not None and data.stopped:
+        replicas = {replica.cluster for replica in data.replicas if replica.is_running and data.cluster}
+        names.update(name for name in assigned if name not in replicas)
+    return tuple(sorted(name for name in assigned if name in names or EVERYWHERE in names))
+
+
+def as_stopped(rendered: Object, paths: KindPaths) -> Object:
+    """Return the workload with its switch set, or unchanged if its kind has none."""
+    path, value = _switch(rendered, paths)
     if not path:
         return rendered
     mark = msgspec.json.encode((path, value_at(rendered, path))).decode()
     return with_value(with_value(rendered, path, value), _MARK, mark)
 
 
-def is_stopped(live: Object, paths: KindPaths) -> bool:
-    """Return True also for a kind that cannot be stopped."""
-    path, value = _stop(live, paths)
-    return bool(value_at(live, path) == value)
+def is_stopped(live: Object, paths: KindPaths = NO_PATHS) -> bool:
+    """Return whether a member's workload has the federation's stop. That is true for a kind that cannot be stopped."""
+    return is_switched(live, _switch(live, paths))
 
 
 def without_stop(applied: Object) -> Object:
+    """Return the workload as it was before `as_stopped`."""
     try:
         path, before = msgspec.json.decode(annotations_of(applied).get(BEFORE_STOP, ""), type=tuple[Path, Any])
     except msgspec.DecodeError:
@@ -40,16 +73,9 @@ def without_stop(applied: Object) -> Object:
     return _without(applied, path) if before is None else with_value(applied, path, before)
 
 
-def _stop(workload: Object, paths: KindPaths) -> tuple[Path, object]:
-    if paths.stop:
-        return paths.stop
-    if path := replicas_path(workload, paths):
-        return path, 0
-    if group_kind(workload) in (JOB, CRON_JOB):
-        return ("spec", "suspend"), True
-    if group_kind(workload) == ("apps", "DaemonSet"):
-        return ("spec", "template", "spec", "nodeSelector", _NO_NODE_HAS), "true"
-    return (), None
+def _switch(workload: Object, paths: KindPaths) -> Switch:
+    """Return the switch that a KindRule names, or else the built-in one."""
+    return paths.stop or ((paths.replicas, 0) if paths.replicas else stop_switch(workload, _NO_NODE_HAS))
 
 
 def _without(obj: Object, path: Path) -> Object:

@@ -24,7 +24,7 @@ from federation.failover.inventory.patterns import matches
 from federation.failover.records.operation import Operation, Result, Type
 from federation.failover.records.orders import Order, Switch
 from federation.failover.records.requests import paused_message, requested, with_requests, without_requests
-from federation.failover.records.state import DataState, Holder, Line, ReportedBackup, Restored, Unmerged
+from federation.failover.records.state import DataState, Line, LockOwner, ReportedBackup, Restored, Unmerged
 
 _MAX_UNMERGED = 64
 _ORIGIN = re.compile(r"(?P<cluster>.{1,31})-[0-9]+-[0-9]{14}")
@@ -58,18 +58,18 @@ def needs_failover(state: DataState, situation: Situation) -> bool:
 
 
 def recovered(
-    state: DataState, running: Mapping[str, int | None], held: Collection[str], now: dt.datetime
+    state: DataState, running: Mapping[str, int | None], surveyed: Collection[str], now: dt.datetime
 ) -> DataState:
     """
     Correct the state of a restored store, or of one that meets a member of its predecessor.
 
-    `running` has the clusters with the schedule, and the generation of each copy that has one. `held` were surveyed.
+    `running` has the clusters with the schedule, and the generation of each that records one. `surveyed` were read.
     """
-    holder = state.operation
-    if holder is not None and holder.type != Type.MOVE:  # a move compares its record with the members
-        holder = replace(holder, is_void=True)
-    state = replace(state, operation=holder, request=None, restore=None, stopped=False, final_backup="")
-    is_trusted = bool(state.cluster) and state.cluster not in held
+    owner = state.operation
+    if owner is not None and owner.type != Type.MOVE:  # a move compares its record with the members
+        owner = replace(owner, is_void=True)
+    state = replace(state, operation=owner, request=None, restore=None, stopped=False, final_backup="")
+    is_trusted = bool(state.cluster) and state.cluster not in surveyed
     running = {**running, **({state.cluster: state.generation} if is_trusted else {})}
     highest = max((generation or 0 for generation in running.values()), default=0)
     latest = [name for name, generation in running.items() if generation in (None, highest)]
@@ -159,24 +159,24 @@ def _with_forgotten_restore(state: DataState, situation: Situation) -> DataState
 def _with_order(state: DataState, situation: Situation) -> DataState:
     """The first operation that asks for the data keeps it until it ends."""
     asking = [operation for operation in situation.operations if situation.key.name in operation.status.order.schedules]
-    holder, order = state.operation, Order()
-    operation = next((other for other in asking if holder and other.uid == holder.uid), next(iter(asking), None))
+    owner, order = state.operation, Order()
+    operation = next((other for other in asking if owner and other.uid == owner.uid), next(iter(asking), None))
     if operation is None:
-        holder = None
+        owner = None
     else:
-        if holder is None or holder.uid != operation.uid:
-            holder = Holder(operation.key.name, operation.uid, type=operation.spec.type.value)
-        holder = replace(holder, stage=str(operation.status.stage or ""), message=operation.status.message)
-        order = order if holder.is_void else operation.status.order
+        if owner is None or owner.uid != operation.uid:
+            owner = LockOwner(operation.key.name, operation.uid, type=operation.spec.type.value)
+        owner = replace(owner, stage=str(operation.status.stage or ""), message=operation.status.message)
+        order = order if owner.is_void else operation.status.order
         if order.switch is not None:
-            if order.switch.number > holder.switches:
+            if order.switch.number > owner.switches:
                 state = _switched(state, operation, order.switch, situation)
-            holder, order = replace(holder, switches=order.switch.number), Order()
+            owner, order = replace(owner, switches=order.switch.number), Order()
     is_restoring = order.replaces_claims or (order.restore is not None and order.restore.cluster == state.cluster)
     is_incomplete = state.is_incomplete or is_restoring
     return replace(
         state,
-        operation=holder,
+        operation=owner,
         stopped=order.stops_application or is_incomplete,
         final_backup=order.final_backup,
         restore=order.restore,
@@ -235,7 +235,7 @@ def _with_kept_claims(state: DataState, situation: Situation) -> DataState:
         is_idle = (
             kept.is_complete
             and kept.is_unused
-            and (entry.cluster == state.cluster or entry.cluster not in situation.holders)
+            and (entry.cluster == state.cluster or entry.cluster not in situation.with_workloads)
         )
         until = entry.until or (format_time(situation.now) if is_idle else "")
         if kept.claims or not until:

@@ -19,7 +19,7 @@ from cluster.machinery.objects import Key, Object, labels_of, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.controllers.placement.application_data import ApplicationData
+from federation.failover.applications.data import ApplicationData
 from federation.failover.deletions.record import (
     DELETED_FROM,
     TOGETHER,

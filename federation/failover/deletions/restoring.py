@@ -24,7 +24,7 @@ from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.owners import owners_of
 from federation.api.refs import group_of
 from federation.api.resources import DATA_OPERATIONS
-from federation.controllers.placement.application_data import ApplicationData
+from federation.failover.applications.data import ApplicationData
 from federation.failover.deletions.objects import in_restore_order, is_policy, later_metadata, to_create
 from federation.failover.deletions.record import Application, Deletion, Entry, Request, Stage
 from federation.failover.deletions.volumes import end_pods_of, rebind, restore_secrets

@@ -13,10 +13,10 @@ from cluster.fencing.fences import Fence, Witness
 from cluster.fencing.witness import signed
 from cluster.machinery.objects import Key, Object, is_ready
 from federation.api.refs import placement_key, ref_of_template
-from federation.controllers.assignments import cluster_assignment, tombstones_of
 from federation.failover.fencing.application import pod_selector
 from federation.failover.fencing.caches import Caches, schedule_ref
 from federation.failover.fencing.grants import MAX_MESSAGE, FenceReport, Grant, report_on, with_nodes
+from federation.placement.assignments import cluster_assignment, tombstones_of
 
 SURVEY_SECONDS = 15.0
 """Seconds between lists of the Nodes, and between reads of the keys."""

@@ -49,7 +49,7 @@ class MemberRestores:
             spec = {field: value for field, value in wanted["spec"].items() if field not in _NEW_FIELDS}
             return await self._member.create(RESTORES, {**wanted, "spec": {**spec, "existingData": "BackUp"}})
 
-    async def missing(self, ref: Ref, patterns: Collection[str]) -> str:
+    async def missing_claim(self, ref: Ref, patterns: Collection[str]) -> str:
         """Name a claim that the object needs, and that its creation would replace with an empty one."""
         if not patterns:
             return ""

@@ -4,8 +4,8 @@ from cluster.backups.claims import record_copy, set_aside
 from cluster.backups.creation import create_objects
 from cluster.backups.provided_volumes import require_new_volumes
 from cluster.machinery.objects import Object, annotations_of, name_of
+from federation.failover.members.site import Site
 from federation.failover.moves.record import MoveRecord
-from federation.failover.moves.site import Site
 from federation.membership.retention.marks import is_managed, is_retained, retain_patch, reuse_patch
 from federation.migration.promote import Refused
 

@@ -19,6 +19,7 @@ from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import DATA_OPERATIONS
 from federation.errors import FederateError, UnreachableError, WrongInputError
+from federation.failover.members.site import Site
 from federation.failover.moves import journal
 from federation.failover.moves.plan import plan_move
 from federation.failover.moves.planning import require_undoable
@@ -34,7 +35,6 @@ from federation.failover.moves.record import (
     settings_of,
     spec_of,
 )
-from federation.failover.moves.site import Site
 from federation.failover.moves.staging import STAGING
 from federation.failover.records.operation import Operation, Result, Stage, Type, operation_of
 from federation.migration.progress import POLL_SECONDS

@@ -10,9 +10,9 @@ from cluster.backups.workloads import is_using, pod_of
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.wording import pluralize
 from federation.api.refs import Ref, ref_of
+from federation.failover.members.workloads import Workloads
 from federation.failover.moves.member_objects import MOVED, MemberObjects, is_left_behind
 from federation.failover.moves.record import MoveRecord
-from federation.failover.moves.workloads import Workloads
 from federation.membership.retention.marks import is_managed
 
 CLASS_KINDS = ("StorageClass", "IngressClass", "GatewayClass", "PriorityClass", "RuntimeClass")

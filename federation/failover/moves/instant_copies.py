@@ -10,8 +10,8 @@ from cluster.backups.standby.seeds import Seed, find_seeds, select_node
 from cluster.backups.waiting import for_each
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
+from federation.failover.members.site import Site
 from federation.failover.moves.claims import has_volume
-from federation.failover.moves.site import Site
 from federation.failover.moves.state import MoveState
 from federation.membership.member_clients import MemberError
 

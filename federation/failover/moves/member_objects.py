@@ -16,8 +16,8 @@ from cluster.backups.privileges import namespace_administrator
 from cluster.backups.selection import list_all, read_application
 from cluster.machinery.objects import Object, labels_of, name_of
 from federation.api.refs import Ref, ref_of
+from federation.failover.members.site import Site
 from federation.failover.moves.record import MoveRecord, Request
-from federation.failover.moves.site import Site
 from federation.membership.retention.marks import is_managed, is_retained
 from federation.membership.retention.protect import protect_data
 from federation.migration.promote import Refused

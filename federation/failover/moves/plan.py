@@ -18,16 +18,16 @@ from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.refs import Ref, ref_of
 from federation.api.resources import CLUSTERS
+from federation.failover.members.site import Site
+from federation.failover.members.workloads import Workloads, is_ready
 from federation.failover.moves import privileges
 from federation.failover.moves.claims import has_volume
 from federation.failover.moves.findings import Findings, check_claims, check_identity, check_source
 from federation.failover.moves.member_objects import MemberObjects, is_default_account, read_moving
 from federation.failover.moves.policies import CHOOSE_DATA, Move, refs_of
 from federation.failover.moves.record import Claims, MoveRecord, Request
-from federation.failover.moves.site import Site
 from federation.failover.moves.target_checks import check_target
 from federation.failover.moves.template_plan import TemplatePlanner
-from federation.failover.moves.workloads import Workloads, is_ready
 from federation.membership.retention.marks import CLAIM, is_managed, is_retained
 from federation.migration.promote import Refused
 from federation.placement.members import Member, member_of

@@ -42,7 +42,7 @@ async def plan(state: MoveState) -> Outcome:
             stage = _UNDONE_BY.get(stage, Stage.UNDOING)
         if not earlier.has_ended:
             await _end_hand_over(state, earlier.templates.schedules)
-            await context.hold(earlier.templates.schedules, checks_origins=False)
+            await context.lock_data(earlier.templates.schedules, checks_origins=False)
         record = replace(earlier, request=request)
         await context.save(move=record.encode(), stage=stage, source=request.source, target=request.target)
         return Outcome(Event.RESUMED)
@@ -53,7 +53,7 @@ async def plan(state: MoveState) -> Outcome:
         raise Refused("; ".join(planned.findings.blockers))
     if state.is_tenant:
         await _require_own_policies(state, planned.record)
-    await context.hold(planned.record.templates.schedules)
+    await context.lock_data(planned.record.templates.schedules)
     await context.save(move=planned.record.encode(), source=request.source, target=request.target)
     if state.settings.repository:
         await Staging(state).repository()

@@ -17,10 +17,10 @@ from cluster.backups.workloads import pod_of
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, labels_of
 from federation.api.refs import ref_of
+from federation.failover.members.site import Site
 from federation.failover.moves.findings import Findings
 from federation.failover.moves.member_objects import MemberObjects, is_left_behind
 from federation.failover.moves.record import MoveRecord, Request
-from federation.failover.moves.site import Site
 from federation.migration.promote import Refused
 
 _GRANTS = ("rules", "aggregationRule", "roleRef", "subjects", "webhooks")

@@ -10,8 +10,8 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
+from federation.failover.members.site import Site
 from federation.failover.moves.record import MoveRecord, decode_record, request_of, settings_of
-from federation.failover.moves.site import Site
 from federation.failover.operations.context import Context
 from federation.placement.members import member_of
 

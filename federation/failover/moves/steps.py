@@ -24,6 +24,8 @@ from cluster.clock import monotonic
 from cluster.machinery.status_errors import ApiError
 from cluster.waiting import Wait
 from federation.api.refs import Ref, ref_of
+from federation.failover.members.site import Site
+from federation.failover.members.workloads import Workloads
 from federation.failover.moves import claims, instant_copies, journal, member_objects, planning, privileges
 from federation.failover.moves.federated_objects import FederatedObjects
 from federation.failover.moves.findings import Findings
@@ -31,11 +33,9 @@ from federation.failover.moves.member_objects import MemberObjects, read_moving
 from federation.failover.moves.plan import change_since_plan, require_allowed, why_still_used
 from federation.failover.moves.policies import subject_of
 from federation.failover.moves.record import ROLLBACK_LEAVING_DATA, MoveRecord
-from federation.failover.moves.site import Site
 from federation.failover.moves.staging import Staging
 from federation.failover.moves.state import MoveState
 from federation.failover.moves.target_checks import check_target
-from federation.failover.moves.workloads import Workloads
 from federation.failover.operations.context import Context, Refusal, Step
 from federation.failover.operations.table import DONE, Outcome
 from federation.failover.records.operation import Stage
@@ -335,8 +335,7 @@ class _Move:
 
         async def obstacle() -> str:
             running = await self._observe(site)
-            for pod in running.stuck(refs):
-                await site.delete(pod)
+            await site.delete_stuck_pods(running, refs)
             why = running.why_running(refs)
             return why and f"{why} in {site.name}"
 

@@ -12,6 +12,7 @@ from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import AlreadyExists, BadRequest, Forbidden, Invalid
 from federation.api.refs import ref_of
+from federation.failover.members.site import Site
 from federation.failover.moves.findings import (
     CLASS_KINDS,
     Findings,
@@ -22,7 +23,6 @@ from federation.failover.moves.findings import (
 )
 from federation.failover.moves.member_objects import MemberObjects, is_left_behind, read_existing
 from federation.failover.moves.record import Request
-from federation.failover.moves.site import Site
 from federation.placement.dropped_fields import ALLOW, allows_dropped_fields, dropped_fields
 
 _DRY_RUN = {"dryRun": "All"}

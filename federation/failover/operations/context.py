@@ -16,7 +16,7 @@ from federation.api.resources import DATA_OPERATIONS
 from federation.failover.operations.table import Outcome
 from federation.failover.records.operation import Operation, Stage, Status, operation_of
 from federation.failover.records.orders import Switch
-from federation.failover.records.state import DataState, Holder
+from federation.failover.records.state import DataState, LockOwner
 
 POLL_SECONDS = 0.25
 """Seconds between reads of the caches while a step waits."""
@@ -54,7 +54,7 @@ class Context:
         self._stored, self._writing = stored, asyncio.Lock()
         self._generation: int = stored["metadata"]["generation"]
 
-    def observe(self, stored: Object) -> None:
+    def take_newer_spec(self, stored: Object) -> None:
         """Take the spec of a newer version. The status of a cached version may be outdated."""
         seen = operation_of(stored)
         if stored["metadata"]["generation"] > self._generation or seen.is_deleted > self.operation.is_deleted:
@@ -100,19 +100,19 @@ class Context:
             raise Superseded
 
     def _adopt(self, stored: Object) -> None:
-        self.observe(stored)
+        self.take_newer_spec(stored)
         self._stored, self.operation = stored, replace(self.operation, status=operation_of(stored).status)
 
     def data(self, schedule: str) -> DataState | None:
         return self.environment.data(Key(self.operation.namespace, schedule))
 
-    async def cancel(self, holder: Holder) -> None:
+    async def cancel(self, owner: LockOwner) -> None:
         """Ask another operation in the same namespace to end."""
-        patch = {"metadata": {"uid": holder.uid}, "spec": {"cancel": "Rollback"}}
+        patch = {"metadata": {"uid": owner.uid}, "spec": {"cancel": "Rollback"}}
         with contextlib.suppress(NotFound):
-            await self.federation.patch(DATA_OPERATIONS, holder.name, patch, namespace=self.operation.namespace)
+            await self.federation.patch(DATA_OPERATIONS, owner.name, patch, namespace=self.operation.namespace)
 
-    async def hold(self, schedules: Collection[str], *, checks_origins: bool = True) -> None:
+    async def lock_data(self, schedules: Collection[str], *, checks_origins: bool = True) -> None:
         """
         Become the only operation on the data of these BackupSchedules, until it ends.
 
@@ -130,14 +130,14 @@ class Context:
                 raise Refusal(f"spec.replaces does not name the current data of {schedule}, which is {state.origin}")
 
     async def switch(self, cluster: str) -> None:
-        """Make the cluster's claims the current data of the held schedules, and wait for that. Can be repeated."""
+        """Make the cluster's claims the current data of the locked schedules, and wait for that. Can be repeated."""
         order = self.operation.status.order
         switch = order.switch
         if switch is None or switch.cluster != cluster:
             switch = Switch(switch.number + 1 if switch else 1, cluster)
             await self.order(switch=switch)
         for schedule in order.schedules:
-            while (state := self.data(schedule)) and (holder := state.operation) and holder.uid == self.operation.uid:
-                if holder.switches >= switch.number or holder.is_void:
+            while (state := self.data(schedule)) and (owner := state.operation) and owner.uid == self.operation.uid:
+                if owner.switches >= switch.number or owner.is_void:
                     break
                 await asyncio.sleep(POLL_SECONDS)

@@ -15,6 +15,7 @@ from cluster.backups.drills.preview import end_preview
 from cluster.backups.standby.record import StandbyCopy
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.timestamps import format_time
+from cluster.problems import Problem
 from cluster.shares.limits import PROMOTIONS
 from cluster.shares.turns import Slots
 from federation.failover.choice.places import describe_place
@@ -27,13 +28,13 @@ from federation.failover.operations.from_point import FromPoint, continued_by, r
 from federation.failover.operations.from_standby import FromStandby, continued_backup, restored_from
 from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.reasons import Reason
-from federation.failover.records.state import Hold, Kind, Place, Point, ReportedBackup, Restore, Restored, RestoreReport
+from federation.failover.records.state import Kind, Place, Point, ReportedBackup, Restore, Restored, RestoreReport
 
 log = logging.getLogger(__name__)
 
 ATTEMPT_TIMEOUT = 90.0
 """Seconds for which a cluster may fail to restore, or not begin, before another place is considered."""
-Verdict = Outcome | Hold | None
+Verdict = Outcome | Problem | None
 """None while the work continues."""
 
 
@@ -56,12 +57,12 @@ class Continuation:
         await self._decisions.surveyed(afresh=True)
         while True:
             decider = await self._decisions.surveyed()
-            self._watch_restore(decider)
+            self._note_stalled_restore(decider)
             choice = decider.interruption() or decider.why_back() or decider.choose()
             verdict = await self._continue_from(decider, choice) if isinstance(choice, Place) else choice
             if isinstance(verdict, Outcome):
                 return verdict
-            if isinstance(choice, Hold):
+            if isinstance(choice, Problem):
                 await context.save(choice=decider.expected())
             doing = (
                 isinstance(choice, Place) and not verdict and f"{choice.cluster} takes over {describe_place(choice)}"
@@ -69,10 +70,10 @@ class Continuation:
             if verdict is not None and verdict.reason == Reason.LOSES_MORE:
                 self._findings.waiting_since = self._findings.waiting_since or decider.situation.now
                 self._retry_copies()
-            await self._decisions.show(verdict, doing or "")
+            await self._decisions.show_and_pause(verdict, doing or "")
 
-    def _watch_restore(self, decider: Decider) -> None:
-        """A restore that makes no progress is a failure of its place, until it does again."""
+    def _note_stalled_restore(self, decider: Decider) -> None:
+        """Count a restore that makes no progress as a failure of its place, until it makes progress again."""
         if (restore := decider.operation.status.order.restore) is None or (restore.promotes and not restore.claims):
             return
         report, place = decider.report_on(restore), (Kind.REPLICA if restore.promotes else Kind.BACKUP, restore.cluster)
@@ -83,7 +84,7 @@ class Continuation:
             self._last_progress = monotonic()
             self._findings.failures.pop(place, None)
             why = decider.situation.messages.get(restore.cluster) or "the restore has not begun"
-            self._findings.failures[place] = Hold(Reason.RESTORE_FAILED, f"in {restore.cluster}, {why}")
+            self._findings.failures[place] = Problem(Reason.RESTORE_FAILED, f"in {restore.cluster}, {why}")
 
     def _retry_copies(self) -> None:
         for place, hold in list(self._findings.failures.items()):
@@ -98,21 +99,21 @@ class Continuation:
         if place.cluster != decider.state.cluster:
             await self._end_preview(place.cluster)
         if point := decider.operation.copy:
-            return await self._from_point(decider, point, place.cluster)
+            return await self._promote_point(decider, point, place.cluster)
         if place.source == Kind.COPY and (found := self._findings.copies.get(place.cluster)):
-            return await self._from_copy(decider, place, found[0])
+            return await self._promote_copy(decider, place, found[0])
         restore, promotes = status.order.restore, place.source == Kind.REPLICA
         if restore is None or (restore.cluster, restore.promotes) != (place.cluster, promotes):
-            await self._order(decider.attempt(place.cluster, decider.known_backup, promotes=promotes))
+            await self._order_restore(decider.attempt(place.cluster, decider.known_backup, promotes=promotes))
             return None
         if promotes and not restore.claims:
-            return await self._finish(decider, decider.promoted(place), None, 0)
+            return await self._save_result(decider, decider.promoted(place), None, 0)
         if (report := decider.report_on(restore)) is None:
             return None
-        return await self._after_report(decider, place, restore, report)
+        return await self._act_on_report(decider, place, restore, report)
 
     async def _end_preview(self, cluster: str) -> None:
-        """The application needs the capacity of its preview. It does not wait for that."""
+        """Begin to delete the application's preview in the cluster, because the application needs its capacity."""
         if cluster not in self._without_preview:
             self._without_preview.add(cluster)
             try:
@@ -121,19 +122,19 @@ class Continuation:
             except FAILURES as error:
                 log.warning("cannot end the preview in %s: %s", cluster, describe_failure(error))
 
-    async def _order(self, restore: Restore) -> None:
+    async def _order_restore(self, restore: Restore) -> None:
         self._last_progress, self._findings.skip = monotonic(), restore.skip
         await self._context.order(restore=restore)
 
-    async def _after_report(self, decider: Decider, place: Place, restore: Restore, report: RestoreReport) -> Verdict:
+    async def _act_on_report(self, decider: Decider, place: Place, restore: Restore, report: RestoreReport) -> Verdict:
         if report.phase == FAILED:
             if not isinstance(verdict := decider.after_failure(restore, report, decider.known_backup), Restore):
                 return verdict
-            await self._order(verdict)
+            await self._order_restore(verdict)
             return None
         if report.phase != COMPLETED or report.backup is None or restore.cluster not in decider.situation.healthy:
             return None
-        if isinstance(restored := decider.restored(report, report.backup), Hold):
+        if isinstance(restored := decider.restored(report, report.backup), Problem):
             return restored
         if restore.promotes:
             restored = decider.promoted(place, restored)
@@ -141,29 +142,29 @@ class Continuation:
             return hold
         generation = report.current_line.generation if report.current_line else 0
         whole = decider.operation.spec.claims and decider.operation.status.backup  # the report names only those claims
-        return await self._finish(decider, restored, whole or report.backup, generation)
+        return await self._save_result(decider, restored, whole or report.backup, generation)
 
-    async def _take_over(self, decider: Decider) -> Hold | None:
+    async def _allow_revocation(self, decider: Decider) -> Problem | None:
         """Let the source's lease be revoked if the failover can then continue, and return why it must wait for that."""
         if decider.operation.status.is_source_stopped:
             return None
         await self._context.save(is_decided=decider.may_revoke)
         return decider.gate(switching=True)
 
-    async def _finish(
+    async def _save_result(
         self, decider: Decider, restored: Restored, backup: ReportedBackup | None, generation: int
     ) -> Verdict:
-        if hold := await self._take_over(decider):
+        if hold := await self._allow_revocation(decider):
             return hold
         await self._context.save(restored=restored, backup=backup, generation=generation)
         return DONE
 
-    async def _from_copy(self, decider: Decider, place: Place, copy: StandbyCopy) -> Verdict:
+    async def _promote_copy(self, decider: Decider, place: Place, copy: StandbyCopy) -> Verdict:
         state, is_decided = decider.state, decider.operation.status.is_decided
         # Only the repository can tell whether the copy's origin is the current one.
         if state.takes_over and state.cluster and not is_decided and not await self._compare(decider, place, copy):
             return None
-        if hold := await self._take_over(decider):
+        if hold := await self._allow_revocation(decider):
             return hold
         if (compared := await self._compare(decider, place, copy)) is None:
             return None
@@ -178,7 +179,7 @@ class Continuation:
         except FAILURES as error:
             why = f"the copy in {place.cluster} cannot be promoted: {describe_failure(error)}"
             log.warning("%s: %s", decider.operation.title, why)
-            self._findings.failures[Kind.COPY, place.cluster] = Hold(Reason.COPY_UNUSABLE, why)
+            self._findings.failures[Kind.COPY, place.cluster] = Problem(Reason.COPY_UNUSABLE, why)
             return None
         if outcome := self._why_not_needed():
             return outcome
@@ -190,16 +191,16 @@ class Continuation:
         decider = self._decisions.now()
         return decider.interruption() or decider.why_back()
 
-    async def _from_point(self, decider: Decider, point: Point, cluster: str) -> Verdict:
-        """No other place will do, because a person has chosen this one."""
+    async def _promote_point(self, decider: Decider, point: Point, cluster: str) -> Verdict:
+        """Make a recovery point the claims in the cluster. No other place will do, because a person has chosen it."""
         points, context = FromPoint(self._decisions), self._context
         try:
             copy = await points.stage(point, cluster)
         except FAILURES as error:
             if context.operation.status.order.replaces_claims and cluster == decider.state.cluster:
-                return Hold(Reason.COPY_UNUSABLE, describe_failure(error))
+                return Problem(Reason.COPY_UNUSABLE, describe_failure(error))
             return Outcome(Event.FAILED, f"{cluster} cannot get {describe_point(point)}: {describe_failure(error)}")
-        if hold := await self._take_over(decider):
+        if hold := await self._allow_revocation(decider):
             return hold
         if cluster == decider.state.cluster:
             await context.order(replaces_claims=True)
@@ -207,7 +208,9 @@ class Continuation:
         try:
             await self._standby.promote(decider, cluster, copy, backup)
         except FAILURES as error:
-            return Hold(Reason.COPY_UNUSABLE, f"the claims in {cluster} cannot be replaced: {describe_failure(error)}")
+            return Problem(
+                Reason.COPY_UNUSABLE, f"the claims in {cluster} cannot be replaced: {describe_failure(error)}"
+            )
         if outcome := self._why_not_needed():
             return outcome
         restored = restored_to(self._decisions.now(), copy, await points.replaced_copy(point, cluster))
@@ -227,9 +230,9 @@ class Continuation:
         restored = restored_from(decider, place, copy, backup, inspection) if backup else None
         if backup is not None and isinstance(restored, Restored):
             return restored, backup, inspection.line.generation if inspection.line else 0
-        if isinstance(restored, Hold):
+        if isinstance(restored, Problem):
             findings.failures[Kind.COPY, place.cluster] = restored
         elif self._decisions.now().choose() == place:  # no later backup explains it
             why = f"the repository does not show that the copy in {place.cluster} has the current data"
-            findings.failures[Kind.COPY, place.cluster] = Hold(Reason.SUPERSEDED, why)
+            findings.failures[Kind.COPY, place.cluster] = Problem(Reason.SUPERSEDED, why)
         return None

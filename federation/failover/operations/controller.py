@@ -56,7 +56,7 @@ class OperationController:
 
     def _on_change(self, stored: Object) -> None:
         if running := self._running.get(stored["metadata"]["uid"]):
-            running[0].observe(stored)
+            running[0].take_newer_spec(stored)
         self._changed.set()
 
     def _on_delete(self, stored: Object) -> None:

@@ -8,6 +8,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time, parse_time
+from cluster.problems import Problem
 from federation.failover.choice.availability import node_hold, why_cannot_stop
 from federation.failover.choice.gate import Replacement, why_not_restore, why_not_switch
 from federation.failover.choice.places import (
@@ -29,7 +30,6 @@ from federation.failover.records.operation import Operation, Type
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import (
     DataState,
-    Hold,
     Kind,
     Place,
     ReportedBackup,
@@ -43,7 +43,7 @@ COMPLETED, FAILED = "Completed", "Failed"
 _FINAL = (Reason.NO_BACKUP, Reason.BACKUP_OUTDATED, Reason.AMBIGUOUS)
 """Reasons of a failed VolumeRestore that another cluster would have too."""
 _FRESH_SECONDS = 30
-NO_STANDBY = Hold(Reason.NO_STANDBY, "no cluster can take the data")
+NO_STANDBY = Problem(Reason.NO_STANDBY, "no cluster can take the data")
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,10 +131,10 @@ class Decider:
     def interruption(self) -> Outcome | None:
         """Return the end of an operation that is no longer needed, or that the data has overtaken."""
         state, situation = self.state, self.situation
-        holder = state.operation
-        if holder is None or holder.uid != self.operation.uid or state.origin not in self.operation.spec.replaces:
+        owner = state.operation
+        if owner is None or owner.uid != self.operation.uid or state.origin not in self.operation.spec.replaces:
             return Outcome(Event.FAILED, "the data has changed its origin meanwhile")
-        if holder.is_void:
+        if owner.is_void:
             return Outcome(Event.FAILED, "the federation's store was restored meanwhile")
         is_back = state.cluster in situation.healthy and situation.source(state) is not None
         if self._is_automatic and is_back and not needs_failover(state, situation):
@@ -182,7 +182,7 @@ class Decider:
         listed = self._places()
         return first_usable(listed) or worth_trying(listed, self.findings.failures)
 
-    def choose(self) -> Place | Hold | Outcome:
+    def choose(self) -> Place | Problem | Outcome:
         """Return the place to continue from, or why there is none yet. A source that has stopped starts again."""
         listed, place = self._places(), self.expected()
         obstacle = place.obstacle if place else next((each.obstacle for each in listed if each.obstacle), NO_STANDBY)
@@ -192,7 +192,7 @@ class Decider:
             return replace(obstacle or NO_STANDBY, command=self._force if listed and self.targets() else "")
         return (place.time and self.before_losing_more(place.time, place.backup)) or place
 
-    def before_losing_more(self, time: str, backup: str) -> Hold | None:
+    def before_losing_more(self, time: str, backup: str) -> Problem | None:
         """Return the wait for an unusable place that has later writes than `time`."""
         spec, findings, now = self.operation.spec, self.findings, self.situation.now
         wait, better = fallback_wait(self._places(), time)
@@ -202,7 +202,7 @@ class Decider:
             return None
         why = f"{better.obstacle.message}; without {describe_place(better)}, the writes after {time} are lost"
         command = self.situation.command("restore", "--backup", backup) if backup else ""
-        return Hold(Reason.LOSES_MORE, why, command, format_time(until))
+        return Problem(Reason.LOSES_MORE, why, command, format_time(until))
 
     def promoted(self, place: Place, others: Restored | None = None) -> Restored:
         """Return what promoting a replica loses. `others` is the restore of the remaining claims."""
@@ -216,7 +216,7 @@ class Decider:
         age, now = age_at(contact, fresh, state), format_time(self.situation.now)
         return Restored(backup, time, age, state.cluster, now, last_contact=contact, replica_time=fresh)
 
-    def before_restoring(self) -> Place | Outcome | Hold:
+    def before_restoring(self) -> Place | Outcome | Problem:
         """Decide whether the source is stopped to hand over to a place, or its last writes are given up."""
         state, situation, spec = self.state, self.situation, self.operation.spec
         is_declared = spec.type == Type.DECLARE
@@ -225,25 +225,25 @@ class Decider:
         if not state.cluster or (is_declared and spec.target == state.cluster):
             return DONE
         if state.cluster in situation.healthy and situation.source(state) is None:
-            return Hold(Reason.READING_CLAIMS, f"the federation is reading the claims in {state.cluster}")
+            return Problem(Reason.READING_CLAIMS, f"the federation is reading the claims in {state.cluster}")
         if situation.is_whole(state):
             return Outcome(Event.SOURCE_READY) if is_declared else self._before_stopping()
         if not (needs_failover(state, situation) if self._is_automatic else self.is_source_gone):
-            return Hold(Reason.SOURCE_UNDECIDED, f"it is not yet known whether {state.cluster} is lost")
+            return Problem(Reason.SOURCE_UNDECIDED, f"it is not yet known whether {state.cluster} is lost")
         waits_for_node = self._is_automatic and not spec.force and node_hold(state, situation, self._places())
         return self.gate(switching=is_declared) or waits_for_node or DONE
 
-    def _before_stopping(self) -> Place | Outcome | Hold:
+    def _before_stopping(self) -> Place | Outcome | Problem:
         """Nothing is stopped for a cluster that could not start the application."""
         state, situation, spec = self.state, self.situation, self.operation.spec
         source, targets = situation.source(state), self.targets()
         if not spec.force and (why := why_cannot_stop(state, situation)):
-            return Hold(Reason.CANNOT_STOP, why) if self._is_automatic else Outcome(Event.FAILED, why)
+            return Problem(Reason.CANNOT_STOP, why) if self._is_automatic else Outcome(Event.FAILED, why)
         if situation.has_lost_claims(state):
             return Outcome(Event.SOURCE_READY)
         if source is not None and source.is_outdated and not spec.force:
             why = f"{state.cluster} or its agent runs an earlier release, and cannot take a last backup"
-            return Hold(Reason.NO_FINAL_BACKUP, why, self._force)
+            return Problem(Reason.NO_FINAL_BACKUP, why, self._force)
         if self._is_automatic and (hold := self.gate(switching=False)):
             return hold
         problems = {name: self._problem_in(name) for name in targets}
@@ -261,7 +261,7 @@ class Decider:
         refusal = Outcome(Event.FAILED, f"{why}; restore in that cluster, or give them up with `{self._force}`")
         return Place(Kind.SOURCE, target, earlier=dict.fromkeys(place.earlier, "")) if spec.force else refusal
 
-    def _problem_in(self, cluster: str) -> Hold | None:
+    def _problem_in(self, cluster: str) -> Problem | None:
         repository = None if self.operation.copy else self.situation.checks.repositories.get(cluster)
         problems = (self.findings.standbys.get(cluster), repository)
         return next((problem for problem in problems if problem and problem.reason not in ADVISORY), None)
@@ -283,23 +283,23 @@ class Decider:
             return None
         return Outcome(Event.HELD) if self.situation.is_whole(self.state) or self.gate(switching=False) else None
 
-    def gate(self, *, switching: bool) -> Hold | None:
+    def gate(self, *, switching: bool) -> Problem | None:
         """Return why the writes of a source that was not seen to stop must not be given up yet."""
         evidence, restore = self.situation.evidence, self.situation.command("restore")
         if self.operation.spec.force or not self.state.cluster:
             return None
         if why := why_not_restore(evidence, self._replacement):
-            return Hold(Reason.MAINTENANCE if evidence.maintenance else Reason.APPLICATION_ANSWERS, why, restore)
+            return Problem(Reason.MAINTENANCE if evidence.maintenance else Reason.APPLICATION_ANSWERS, why, restore)
         if not switching or not (why := why_not_switch(evidence, self._replacement)):
             return None
         if evidence.cannot_fence:
             why = evidence.cannot_fence if self._is_automatic else why
-            return Hold(
+            return Problem(
                 Reason.NOT_FENCED, why, restore if self._is_automatic and not evidence.not_fenced else self._force
             )
         # Nodes that still renew their lease stop when a person's request revokes it.
         is_endless = self._is_automatic and not evidence.fenced_at and self.state.cluster not in self.situation.healthy
-        return Hold(Reason.NOT_FENCED, why, restore if is_endless else "", evidence.fenced_at)
+        return Problem(Reason.NOT_FENCED, why, restore if is_endless else "", evidence.fenced_at)
 
     def attempt(
         self,
@@ -345,7 +345,7 @@ class Decider:
 
     def after_failure(
         self, restore: Restore, report: RestoreReport, known: ReportedBackup | None
-    ) -> Restore | Outcome | Hold:
+    ) -> Restore | Outcome | Problem:
         """Return another attempt in the same cluster, the end, or why the attempt keeps failing."""
         operation, state, situation = self.operation, self.state, self.situation
         again = partial(self.attempt, restore.cluster, known, promotes=restore.promotes)
@@ -388,11 +388,11 @@ class Decider:
             Reason.BACKUP_OUTDATED: self._force,
             Reason.AMBIGUOUS: situation.command("restore", "--backup BACKUP"),
         }
-        return Hold(
+        return Problem(
             report.reason if report.reason in commands else Reason.RESTORE_FAILED, why, commands.get(report.reason, "")
         )
 
-    def why_superseded(self, report: RestoreReport, origin: str) -> Hold | None:
+    def why_superseded(self, report: RestoreReport, origin: str) -> Problem | None:
         """Return a hold if the repository has later data than that of `origin`, and than the federation knows."""
         state, spec, line = self.state, self.operation.spec, report.current_line
         if spec.force or self.operation.goes_back or not state.cluster or line is None:
@@ -400,9 +400,9 @@ class Decider:
         if line.origin in (state.origin, origin) or line.generation < state.generation:
             return None
         why = f"the repository has backups of {line.origin}, which is later than the federation knows"
-        return Hold(Reason.SUPERSEDED, why, self.situation.command("restore", "--backup", line.backup))
+        return Problem(Reason.SUPERSEDED, why, self.situation.command("restore", "--backup", line.backup))
 
-    def restored(self, report: RestoreReport, backup: ReportedBackup) -> Restored | Hold:
+    def restored(self, report: RestoreReport, backup: ReportedBackup) -> Restored | Problem:
         """Return what a complete restore has lost, or why the application must not start on it."""
         operation, state, situation = self.operation, self.state, self.situation
         is_last, order = backup.name == operation.status.final_backup, operation.status.order.restore
@@ -418,13 +418,13 @@ class Decider:
             return restored
         if missing := missing_claims(operation.spec.claims or situation.required.difference(replicated), backup.claims):
             why = f"backup {backup.name} lacks these claims: {', '.join(missing)}"
-            return Hold(Reason.CLAIMS_NOT_BACKED_UP, why, self._force)
+            return Problem(Reason.CLAIMS_NOT_BACKED_UP, why, self._force)
         if hold := self.why_superseded(report, backup.origin):
             return hold
         limit = situation.max_age_seconds
         if limit is not None and age > limit and state.cluster and not operation.backup:
             why = f"backup {backup.name} was {age} seconds old at the last contact, which exceeds maxAgeSeconds"
-            return Hold(Reason.BACKUP_TOO_OLD, why, self._force)
+            return Problem(Reason.BACKUP_TOO_OLD, why, self._force)
         return restored
 
     def loss(

@@ -8,12 +8,12 @@ from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.waiting import for_each
 from cluster.clock import monotonic
 from cluster.machinery.objects import Key, Object, name_of
-from federation.controllers.placement.application_data import ApplicationData
+from cluster.problems import Problem
+from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.places import Findings
 from federation.failover.members.access import FAILURES, PRIORITY_CLASSES, READ_TIMEOUT, Members, describe_failure
 from federation.failover.operations.context import Context, Refusal
 from federation.failover.operations.decider import Decider
-from federation.failover.records.state import Hold
 from federation.failover.standby.fitness import read_replica, what_standby_lacks
 from federation.failover.standby.updates import WarmStandbys
 
@@ -38,8 +38,8 @@ class Decisions:
             raise Refusal(f"no policy names a BackupSchedule {self.key.name} in failover.data")
         return Decider(self.context.operation, state, situation, self.findings)
 
-    async def show(self, hold: Hold | None, message: str = "") -> None:
-        """Say what the operation waits for, and wait a moment."""
+    async def show_and_pause(self, hold: Problem | None, message: str = "") -> None:
+        """Write to the operation's status what it waits for, and wait a moment."""
         await self.context.save(holds=(hold,) if hold else (), message=message)
         await asyncio.sleep(POLL_SECONDS)
 

@@ -14,7 +14,8 @@ from cluster.backups.waiting import for_each, wait_until
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import name_of
 from cluster.machinery.timestamps import parse_time
-from federation.controllers.placement.application_data import ApplicationData
+from cluster.problems import Problem
+from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.places import age_at
 from federation.failover.choice.situation import Inspection
 from federation.failover.inventory.patterns import matches
@@ -23,7 +24,7 @@ from federation.failover.members.requests import inspect_repository
 from federation.failover.members.restores import FAILOVER
 from federation.failover.operations.context import Context
 from federation.failover.operations.decider import Decider
-from federation.failover.records.state import Hold, Place, ReportedBackup, Restored, RestoreReport
+from federation.failover.records.state import Place, ReportedBackup, Restored, RestoreReport
 from federation.failover.standby.updates import WarmStandbys
 from federation.membership.retention.marks import is_retained
 from federation.membership.retention.unmerged import is_unmerged, mark_unmerged
@@ -40,7 +41,7 @@ class FromStandby:
         self._data, self._standbys, self._context = data, standbys, context
 
     async def inspect(self, decider: Decider, cluster: str, copy: StandbyCopy, skip: Sequence[str]) -> Inspection:
-        """A cluster that is cut off from the federation may have taken backups after the copy."""
+        """Let the standby read the repository. A source that is cut off may have taken backups after the copy."""
         state, situation = decider.state, decider.situation
         least, most = INSPECTION_SECONDS
         seconds = min(most, max(least, (situation.now - copy.time).total_seconds() / 3))
@@ -53,7 +54,7 @@ class FromStandby:
             return Inspection(error=str(error) or f"it did not answer within {seconds:.0f} s")
 
     async def promote(self, decider: Decider, cluster: str, copy: StandbyCopy, backup: ReportedBackup) -> None:
-        """Raises one of FAILURES. The claims of a failed attempt are set aside by a restore that follows."""
+        """Make the copy the application's claims. Raises one of FAILURES; a later restore then sets them aside."""
 
         async def obstacle() -> str:
             try:
@@ -103,7 +104,7 @@ def continued_backup(
 
 def restored_from(
     decider: Decider, place: Place, copy: StandbyCopy, backup: ReportedBackup, found: Inspection
-) -> Restored | Hold:
+) -> Restored | Problem:
     """Return what the copy loses, or why the repository forbids it. Pure."""
     if hold := decider.why_superseded(RestoreReport("", current_line=found.line), copy.origin):
         return hold

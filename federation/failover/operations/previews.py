@@ -10,7 +10,7 @@ from cluster.backups.drills.preview import start_preview
 from cluster.backups.drills.schedule import drill_for
 from cluster.backups.repository import declared_repository
 from cluster.machinery.timestamps import format_time
-from federation.controllers.placement.application_data import ApplicationData
+from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.points import describe_point, image_warnings
 from federation.failover.inventory.patterns import as_fields, missing_claims
 from federation.failover.members.access import FAILURES, Members, describe_failure

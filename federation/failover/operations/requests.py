@@ -8,7 +8,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.resources import DATA_OPERATIONS
-from federation.controllers.placement.application_data import ApplicationData
+from federation.failover.applications.data import ApplicationData
 from federation.failover.records.operation import Type
 from federation.failover.records.state import Request
 

@@ -9,8 +9,9 @@ from collections.abc import AsyncIterator, Mapping
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
+from cluster.problems import Problem
 from cluster.shares.turns import Slots
-from federation.controllers.placement.application_data import ApplicationData
+from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.availability import describe_node, why_not_started
 from federation.failover.choice.points import describe_point, image_warnings
 from federation.failover.choice.transitions import needs_failover
@@ -26,7 +27,7 @@ from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.operation import Stage, Type
 from federation.failover.records.orders import Switch
 from federation.failover.records.reasons import Reason
-from federation.failover.records.state import Hold, Place, Point
+from federation.failover.records.state import Place, Point
 from federation.failover.standby.updates import WarmStandbys
 from federation.failover.status.losses import describe_restore
 from federation.membership.member_clients import MemberError
@@ -62,7 +63,7 @@ async def open_steps(
 class _Steps:
     def __init__(self, decisions: Decisions) -> None:
         self._decisions, self._data, self._context = decisions, decisions.data, decisions.context
-        self._key, self._show, self._points = decisions.key, decisions.show, FromPoint(decisions)
+        self._key, self._show_and_pause, self._points = decisions.key, decisions.show_and_pause, FromPoint(decisions)
 
     async def plan(self) -> Outcome:
         context, spec = self._context, self._context.operation.spec
@@ -73,14 +74,14 @@ class _Steps:
             await context.save(point=await self._points.find(spec.at))
         operation = context.operation
         if spec.type == Type.RESTORE and (operation.backup or not (decider.state.cluster or operation.copy)):
-            await self._find_backup(self._decisions.now())
-        await self._supersede()
-        await context.hold([spec.schedule])
+            await self._require_backup(self._decisions.now())
+        await self._cancel_lock_owner()
+        await context.lock_data([spec.schedule])
         await context.save(source=decider.state.cluster, target=spec.target)
         return DONE
 
-    async def _find_backup(self, decider: Decider) -> None:
-        """Reject a wrong name before the application is stopped for it."""
+    async def _require_backup(self, decider: Decider) -> None:
+        """Find the backup and save it in the status, so that no application is stopped for a wrong name."""
         if not (targets := decider.targets()):
             raise Refusal(NO_STANDBY.message)
         schedule, name = self._data.rendered(self._key, targets[0]), decider.operation.backup
@@ -95,17 +96,17 @@ class _Steps:
             raise Refusal(f"backup {found.backup.name} lacks claim {missing[0]}")
         await self._context.save(backup=found.backup)
 
-    async def _supersede(self) -> None:
-        """A person's request ends any operation but a move. A failover follows one that only waits for the Pods."""
+    async def _cancel_lock_owner(self) -> None:
+        """Cancel the operation that has the data, unless it is a move. A failover cancels only one that is starting."""
         own = self._context.operation
-        while (holder := (state := self._decisions.now().state).operation) is not None and holder.uid != own.uid:
-            if holder.type == Type.MOVE or (own.spec.type == Type.FAILOVER and state.is_busy):
+        while (owner := (state := self._decisions.now().state).operation) is not None and owner.uid != own.uid:
+            if owner.type == Type.MOVE or (own.spec.type == Type.FAILOVER and state.is_busy):
                 return
-            await self._context.cancel(holder)
+            await self._context.cancel(owner)
             await asyncio.sleep(POLL_SECONDS)
 
     async def wait(self) -> Outcome:
-        """Nothing is stopped or revoked before this step has found a way to continue."""
+        """Wait for a way to continue, and save that choice. Nothing is stopped or revoked before that."""
         context, is_declared = self._context, self._context.operation.spec.type == Type.DECLARE
         await context.order(restore=None, final_backup="", stops_application=False)
         await context.save(is_source_stopped=False, final_backup="", is_decided=False)
@@ -125,10 +126,10 @@ class _Steps:
                     await context.order(stops_application=True)
                 return verdict
             await context.save(choice=None if is_declared else decider.expected())
-            await self._show(verdict)
+            await self._show_and_pause(verdict)
 
     async def _stage(self, cluster: str) -> Outcome:
-        """The application runs until the files of a recovery point have arrived."""
+        """Send the chosen recovery point, if any, to the cluster. The application runs until it has arrived."""
         if (point := self._context.operation.copy) is not None:
             try:
                 await self._points.stage(point, cluster)
@@ -152,7 +153,7 @@ class _Steps:
                 return DONE
             if monotonic() > deadline:
                 return DONE if decider.operation.spec.force else Outcome(Event.FAILED, f"in {cluster}, {why}")
-            await self._show(None, f"stopping the application in {cluster}")
+            await self._show_and_pause(None, f"stopping the application in {cluster}")
         return outcome
 
     async def back_up(self) -> Outcome:
@@ -181,11 +182,11 @@ class _Steps:
             if ready.get("status") == "False" and ready.get("observedGeneration") != before.get("observedGeneration"):
                 why = f"the last backup in {cluster} has failed: {ready.get('message')}"
                 return DONE if decider.operation.spec.force else Outcome(Event.FAILED, why)
-            await self._show(None, f"{cluster} is taking a last backup")
+            await self._show_and_pause(None, f"{cluster} is taking a last backup")
         return outcome
 
     async def _save_for_undoing(self, decider: Decider, point: Point) -> Outcome:
-        """Without a last copy, the newer data is still in the claims that are set aside."""
+        """Try to send a last copy to the standby. Without one, the newer data is still in the claims set aside."""
         began, standbys = utc_now(), self._decisions.standbys
         await self._context.save(message=f"{decider.state.cluster} is sending a last copy to {point.cluster}")
         try:
@@ -248,11 +249,11 @@ class _Steps:
                 return Outcome(Event.DONE, switched)
             if situation.now > until or needs_failover(state, situation):
                 return Outcome(Event.FAILED, f"{state.cluster} has the data, but {why} ({switched})")
-            await self._show(Hold(Reason.STARTING, why, until=format_time(until)), switched)
+            await self._show_and_pause(Problem(Reason.STARTING, why, until=format_time(until)), switched)
 
 
 def _without_source(decider: Decider) -> Outcome | None:
-    """A dead node may hold a shared claim only while the other Pods are stopped, so going back could repeat forever."""
+    """End a step whose source is gone. With a dead node, going back to the stage Waiting could repeat forever."""
     state = decider.state
     if outcome := decider.interruption():
         return outcome

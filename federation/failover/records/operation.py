@@ -6,9 +6,10 @@ from typing import Any
 import msgspec
 
 from cluster.machinery.objects import Key, Object
+from cluster.problems import Problem
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.failover.records.orders import Order
-from federation.failover.records.state import Hold, Kind, Place, Point, ReportedBackup, Restored
+from federation.failover.records.state import Kind, Place, Point, ReportedBackup, Restored
 from federation.placement.stored import Stored
 
 
@@ -18,7 +19,7 @@ class Type(StrEnum):
     RESTORE = "Restore"
     DECLARE = "Declare"
     PREVIEW = "Preview"
-    """It starts a second, isolated application, and so never holds the data."""
+    """It starts a second, isolated application, and so never locks the data."""
 
 
 class Stage(StrEnum):
@@ -80,7 +81,7 @@ class Status(Stored, frozen=True):
     completion_time: str = ""
     source: str = msgspec.field(default="", name="from")
     target: str = msgspec.field(default="", name="to")
-    holds: tuple[Hold, ...] = ()
+    holds: tuple[Problem, ...] = ()
     order: Order = Order()
     last_contact: str = ""
     """When the application was last known to run in the source."""

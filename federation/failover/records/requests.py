@@ -1,7 +1,6 @@
 """The annotations with which operators and `federate` stop a workload and ask for operations on its data. Pure."""
 
 import hashlib
-from collections.abc import Iterable
 
 from msgspec.structs import replace
 
@@ -28,11 +27,6 @@ def paused_message(move: str) -> str:
 
 def annotation(template: Object, key: str) -> str:
     return str((template["metadata"].get("annotations") or {}).get(key) or "")
-
-
-def stopped_clusters(template: Object, assigned: Iterable[str]) -> tuple[str, ...]:
-    names = {name.strip() for name in annotation(template, STOPPED_IN).split(",")}
-    return tuple(name for name in assigned if name in names or "*" in names)
 
 
 def without_requests(state: DataState, schedule: Object) -> DataState:

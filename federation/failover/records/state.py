@@ -4,19 +4,8 @@ from enum import StrEnum
 
 import msgspec
 
+from cluster.problems import Problem
 from federation.placement.stored import Stored
-
-
-class Hold(Stored, frozen=True):
-    """Something that delays, would prevent or would weaken a failover."""
-
-    reason: str
-    """A `Reason`, unless another release wrote it."""
-    message: str
-    command: str = ""
-    """Releases it."""
-    until: str = ""
-    """When it ends by itself."""
 
 
 class Kind(StrEnum):
@@ -37,7 +26,7 @@ class Place(Stored, frozen=True):
     backup: str = ""
     earlier: dict[str, str] = msgspec.field(default_factory=dict)
     """The claims whose files are older, each with their time. That is empty if no files are left."""
-    obstacle: Hold | None = None
+    obstacle: Problem | None = None
     """Why the application could not start from it."""
     uses_copy: bool = False
     """The source hands over through the warm standby, because that has newer files of a lost claim than any backup."""
@@ -278,8 +267,8 @@ class Unmerged(Stored, frozen=True):
     """When it became a member again. Its tombstones ended when it left, so it needs new ones."""
 
 
-class Holder(Stored, frozen=True):
-    """The only DataOperation that may act on the data."""
+class LockOwner(Stored, frozen=True):
+    """The DataOperation that has locked the data. No other one may act on it."""
 
     name: str
     uid: str
@@ -357,7 +346,7 @@ class DataState(Stored, frozen=True):
     replicas: tuple[Replica, ...] = ()
     drills: tuple[DrillReport, ...] = ()
     measurements: Measurements | None = None
-    operation: Holder | None = None
+    operation: LockOwner | None = None
     request: Request | None = None
     stopped: bool = False
     final_backup: str = ""
@@ -377,8 +366,8 @@ class DataState(Stored, frozen=True):
     """Why the last DataOperation had no effect."""
     message: str = ""
     """Why no cluster has the data, or that a move has paused the failover."""
-    holds: tuple[Hold, ...] = ()
-    warnings: tuple[Hold, ...] = ()
+    holds: tuple[Problem, ...] = ()
+    warnings: tuple[Problem, ...] = ()
 
     @property
     def recovery_point(self) -> str:
@@ -393,8 +382,8 @@ class DataState(Stored, frozen=True):
     @property
     def is_busy(self) -> bool:
         """Whether an operation may still change the data. One that waits for the Pods to start does not."""
-        holder = self.operation
-        return holder is not None and (holder.type == "Move" or holder.stage != "Starting")
+        owner = self.operation
+        return owner is not None and (owner.type == "Move" or owner.stage != "Starting")
 
     @property
     def returns(self) -> tuple[str, ...]:
@@ -414,7 +403,7 @@ class Following(Stored, frozen=True):
     claims: tuple[str, ...] = ()
     """Patterns of the object's claims that have a backup. It is not created in a cluster that lacks them."""
     returns: tuple[str, ...] = ()
-    """Those of the DataState for which the object's copies have been given tombstones."""
+    """Those of the DataState for which the object has been given tombstones."""
     replicas: tuple[str, ...] | None = None
     """The standbys that run the object too. None unless the policy's replication selects it."""
 

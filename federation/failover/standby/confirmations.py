@@ -12,7 +12,7 @@ from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.resources import CLUSTERS
-from federation.controllers.placement.application_data import ApplicationData
+from federation.failover.applications.data import ApplicationData
 from federation.failover.records.current_copies import CURRENT_COPIES, current_copies
 
 log = logging.getLogger(__name__)

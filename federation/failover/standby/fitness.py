@@ -12,12 +12,13 @@ from cluster.backups.workloads import is_using, mounted_claims
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import is_ready, name_of
 from cluster.machinery.status_errors import NotFound
-from federation.controllers.placement.application_data import ApplicationData
+from cluster.problems import Problem
+from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.situation import ReplicaReading, Situation
 from federation.failover.inventory.patterns import matches
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, Members, describe_failure
 from federation.failover.records.reasons import Reason
-from federation.failover.records.state import DataState, Hold
+from federation.failover.records.state import DataState
 
 _STORAGE_CLASSES = resources.named("storageclasses.storage.k8s.io")
 
@@ -30,7 +31,7 @@ async def what_standby_lacks(
     situation: Situation,
     *,
     cached: bool = False,
-) -> Hold | None:
+) -> Problem | None:
     """A cluster that cannot be read, as one without a tunnel, gets a warning and is tried."""
     try:
         async with asyncio.timeout(READ_TIMEOUT):
@@ -43,7 +44,7 @@ async def what_standby_lacks(
                 problem = problem or await _lacks_nodes(data, member, cluster, situation, sites)
             return problem or await _is_outdated(member, cluster)
     except FAILURES as error:
-        return Hold(Reason.REPOSITORY_NOT_CHECKED, f"cannot check standby {cluster}: {describe_failure(error)}")
+        return Problem(Reason.REPOSITORY_NOT_CHECKED, f"cannot check standby {cluster}: {describe_failure(error)}")
 
 
 async def read_replica(member: ApiClient, state: DataState, situation: Situation) -> ReplicaReading:
@@ -78,35 +79,39 @@ async def _exists(member: ApiClient, kind: str, name: str, namespace: str) -> bo
     return True
 
 
-async def _lacks_storage(data: ApplicationData, member: ApiClient, cluster: str, situation: Situation) -> Hold | None:
+async def _lacks_storage(
+    data: ApplicationData, member: ApiClient, cluster: str, situation: Situation
+) -> Problem | None:
     secret = data.rendered(situation.key, cluster)["spec"]["repository"]["secretName"]
     if not await _exists(member, "Secret", secret, situation.key.namespace):
-        return Hold(
+        return Problem(
             Reason.STANDBY_LACKS_SECRET, f"standby {cluster} lacks Secret {secret}; create it in the federation"
         )
     classes = situation.checks.needs.storage_classes
     if classes and (lacking := classes - set(map(name_of, await list_all(member, _STORAGE_CLASSES, "")))):
         remedy = f"create it, or join the cluster again with --storage-class {min(lacking)}"
         why = f"standby {cluster} lacks StorageClass {min(lacking)}; {remedy}"
-        return Hold(Reason.STANDBY_LACKS_STORAGE_CLASS, why)
+        return Problem(Reason.STANDBY_LACKS_STORAGE_CLASS, why)
     return None
 
 
 async def _lacks_objects(
     data: ApplicationData, member: ApiClient, cluster: str, state: DataState, situation: Situation
-) -> Hold | None:
+) -> Problem | None:
     if kind := data.unserved_kind(situation.key, cluster, state.operated):
-        return Hold(Reason.STANDBY_LACKS_OBJECT, f"standby {cluster} does not serve {kind}; install its operator there")
+        return Problem(
+            Reason.STANDBY_LACKS_OBJECT, f"standby {cluster} does not serve {kind}; install its operator there"
+        )
     # An operator may create what the Pods use.
     for needed in () if situation.declared.operated else data.unfederated_objects(situation.key, cluster):
         if not await _exists(member, needed.kind, needed.name, needed.namespace):
             remedy = "add it to the schedule's spec.secrets, or " * (needed.kind == "Secret")
             why = f"standby {cluster} lacks {needed.kind} {needed.name}; {remedy}create it in the federation"
-            return Hold(Reason.STANDBY_LACKS_OBJECT, why)
+            return Problem(Reason.STANDBY_LACKS_OBJECT, why)
     return None
 
 
-async def _has_claim_in_use(member: ApiClient, cluster: str, state: DataState, situation: Situation) -> Hold | None:
+async def _has_claim_in_use(member: ApiClient, cluster: str, state: DataState, situation: Situation) -> Problem | None:
     """A replica's Pods keep their claims, and a restore outlasts a Pod that is being deleted."""
     has_replica = any(replica.cluster == cluster for replica in state.replicas)
     replicated = (state.replicated or state.claims) if has_replica else ()
@@ -118,25 +123,25 @@ async def _has_claim_in_use(member: ApiClient, cluster: str, state: DataState, s
         ]
         if is_using(pod, claims) and not pod["metadata"].get("deletionTimestamp"):
             why = f"in standby {cluster}, Pod {name_of(pod)} uses claim {claims[0]}; stop that Pod"
-            return Hold(Reason.CLAIM_IN_USE, why)
+            return Problem(Reason.CLAIM_IN_USE, why)
     return None
 
 
 async def _lacks_nodes(
     data: ApplicationData, member: ApiClient, cluster: str, situation: Situation, sites: SiteReader
-) -> Hold | None:
+) -> Problem | None:
     """A cluster that can grow adds nodes for pending Pods, so its present ones prove nothing."""
     if cluster in situation.growing:
         return None
     why = await why_cannot_start(
         member, situation.key.namespace, data.essential_pods(situation.key, cluster), {}, sites
     )
-    return Hold(Reason.CANNOT_SCHEDULE, f"in standby {cluster}, {why}") if why else None
+    return Problem(Reason.CANNOT_SCHEDULE, f"in standby {cluster}, {why}") if why else None
 
 
-async def _is_outdated(member: ApiClient, cluster: str) -> Hold | None:
+async def _is_outdated(member: ApiClient, cluster: str) -> Problem | None:
     schema = (await member.get(DEFINITIONS, RESTORES.qualified))["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     if "dryRun" in schema["properties"]["spec"]["properties"]:
         return None
     lacks = "it restores no Secret, tries no older backup, and needs a writable repository to replace old claims"
-    return Hold(Reason.OUTDATED_MEMBER, f"standby {cluster} runs an earlier release: {lacks}")
+    return Problem(Reason.OUTDATED_MEMBER, f"standby {cluster} runs an earlier release: {lacks}")

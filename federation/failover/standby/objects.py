@@ -4,7 +4,7 @@ from cluster.backups.finished_jobs import is_finished_job
 from cluster.backups.workloads import pod_of
 from cluster.machinery.objects import Key, Object, name_of
 from federation.api.refs import Ref, group_of, ref_of
-from federation.controllers.placement.application_data import ApplicationData
+from federation.failover.applications.data import ApplicationData
 from federation.placement.dependencies import dependencies_of
 from federation.placement.record import record_of
 from federation.placement.rendering.overrides import override
@@ -17,7 +17,7 @@ def objects_after_failover(data: ApplicationData, key: Key, cluster: str) -> lis
         if (stored := data.store.get(ref_of(template))) is None:
             continue
         record = record_of(stored)
-        is_there = pod_of(template) is not None and any(copy.cluster == cluster for copy in record.clusters)
+        is_there = pod_of(template) is not None and any(assignment.cluster == cluster for assignment in record.clusters)
         if record.follows.schedule == key.name if record.follows else is_there:
             chosen[ref_of(template)] = template
     objects, pending = [], list(chosen.values())

@@ -21,7 +21,7 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import Forbidden
 from cluster.machinery.timestamps import parse_time
-from federation.controllers.placement.application_data import ApplicationData
+from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.records.state import DataState, ReportedBackup
 from federation.failover.standby.leftovers import retire, sweep

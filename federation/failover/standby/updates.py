@@ -28,7 +28,7 @@ from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.shares.limits import ROUTINE_COPIES
 from cluster.shares.turns import Slots
-from federation.controllers.placement.application_data import ApplicationData
+from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.choice.standby import warm_cluster
 from federation.failover.members.access import FAILURES, Members, describe_failure
@@ -229,7 +229,7 @@ class WarmStandbys:
     def _report(self, key: Key, standby: Standby) -> None:
         if (checks := self._data.checks_of(key)).warm != standby:
             checks.warm = standby
-            self._data.checked(key)
+            self._data.replan(key)
 
     async def clean(self, key: Key, cluster: str, state: DataState, situation: Situation) -> float:
         """Remove the claims of a cluster that is not the warm standby, once nothing depends on them."""

@@ -48,7 +48,7 @@ def describe_restore(restored: Restored) -> str:
 
 
 def describe_unmerged(kept: Unmerged) -> Iterator[str]:
-    """Yield one line for the claims that each failover has left behind."""
+    """Yield one message for the claims that each failover has left behind."""
     if not kept.until:
         writes = f"writes{_after(kept.since)} that the application lacks"
         yield f"{kept.cluster} may have {writes}, and was not yet seen to stop"

@@ -73,7 +73,7 @@ def describe_drill(drill: Object) -> str:
     return f"the drill in {drill['cluster']} {', and '.join(parts)}"
 
 
-def preparedness_lines(summary: Object) -> Iterator[str]:
+def describe_preparedness(summary: Object) -> Iterator[str]:
     """Failed drills and replicas that are not fresh are among the holds and the warnings."""
     yield from (f"the replica in {each['cluster']} is fresh" for each in summary["replicas"] if each["fresh"])
     yield from map(describe_drill, summary["drills"])

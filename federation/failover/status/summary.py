@@ -7,9 +7,10 @@ import msgspec
 
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
+from cluster.problems import Problem
 from federation.failover.choice.places import first_usable
 from federation.failover.records.reasons import BRIEF, Reason
-from federation.failover.records.state import DataState, Hold, Place, Restored, Standby
+from federation.failover.records.state import DataState, Place, Restored, Standby
 from federation.failover.status.losses import describe_prospect, describe_restore, describe_unmerged
 from federation.failover.status.preparedness import preparedness
 
@@ -21,25 +22,25 @@ _NOTICE_SECONDS = 10
 def data_summary(placement: Object, now: dt.datetime) -> Object:
     """Summarize the Placement of a BackupSchedule that has `spec.data`."""
     state, template = msgspec.convert(placement["spec"]["data"], DataState), placement["spec"]["template"]
-    holder, holds, warnings = state.operation, list(state.holds), list(state.warnings)
+    owner, holds, warnings = state.operation, list(state.holds), list(state.warnings)
     time = state.backup_time or (state.restored.backup_time if state.restored else "")
     age, standby = _age(state.recovery_point, now), state.standby
     if (
-        holder is None
+        owner is None
         and age is not None
         and state.max_age_seconds is not None
         and age + _NOTICE_SECONDS > state.max_age_seconds
     ):
         holds.append(
-            Hold(Reason.BACKUP_TOO_OLD, f"the last backup is too old for maxAgeSeconds ({state.max_age_seconds})")
+            Problem(Reason.BACKUP_TOO_OLD, f"the last backup is too old for maxAgeSeconds ({state.max_age_seconds})")
         )
-    if not holds and holder is None and (state.backup is None or state.message or not state.places):
+    if not holds and owner is None and (state.backup is None or state.message or not state.places):
         unchecked = "no backup is known" if state.backup is None else "the federation has not checked it yet"
-        holds.append(Hold(Reason.NOT_CHECKED, state.message or unchecked))  # an earlier release wrote the state
+        holds.append(Problem(Reason.NOT_CHECKED, state.message or unchecked))  # an earlier release wrote the state
     if state.rejected:
-        warnings.insert(0, Hold(Reason.OPERATION_FAILED, state.rejected))
-    choice = next(iter(state.places), None) if holder else first_usable(state.places)
-    operation = holder and {"name": holder.name, "type": holder.type, "stage": holder.stage, "message": holder.message}
+        warnings.insert(0, Problem(Reason.OPERATION_FAILED, state.rejected))
+    choice = next(iter(state.places), None) if owner else first_usable(state.places)
+    operation = owner and {"name": owner.name, "type": owner.type, "stage": owner.stage, "message": owner.message}
     told = (restored_message(placement["spec"]["data"]), *_problems(state, holds))
     return {
         "namespace": template["namespace"],
@@ -60,8 +61,8 @@ def data_summary(placement: Object, now: dt.datetime) -> Object:
         "standby": standby and _standby_fields(standby, now),
         "message": "; ".join(filter(None, told)),
         "operation": operation,
-        "holds": list(map(_hold_fields, holds)),
-        "warnings": list(map(_hold_fields, warnings)),
+        "holds": list(map(_problem_fields, holds)),
+        "warnings": list(map(_problem_fields, warnings)),
         "lastRestore": state.restored and _restore_fields(state.restored),
         **preparedness(state, now),
         "unmergedWrites": [
@@ -77,8 +78,13 @@ def data_summary(placement: Object, now: dt.datetime) -> Object:
     }
 
 
-def _hold_fields(hold: Hold) -> Object:
-    return {"reason": str(hold.reason), "message": hold.message, "command": hold.command, "until": hold.until or None}
+def _problem_fields(problem: Problem) -> Object:
+    return {
+        "reason": str(problem.reason),
+        "message": problem.message,
+        "command": problem.command,
+        "until": problem.until or None,
+    }
 
 
 def _age(time: str, now: dt.datetime) -> int | None:
@@ -121,13 +127,13 @@ def _place_fields(place: Place) -> Object:
     }
 
 
-def _verdict(state: DataState, holds: Sequence[Hold]) -> str:
+def _verdict(state: DataState, holds: Sequence[Problem]) -> str:
     if state.operation is None and state.cluster:
         return AT_RISK if holds else PROTECTED
     return BLOCKED if any(map(needs_person, holds)) else RECOVERING
 
 
-def needs_person(hold: Hold) -> bool:
+def needs_person(hold: Problem) -> bool:
     """Return False for a wait that ends by itself."""
     return not (hold.until or hold.reason in BRIEF or (hold.reason == Reason.NOT_FENCED and not hold.command))
 
@@ -141,13 +147,13 @@ def data_warning(placement: Object) -> str:
     return "; ".join(_problems(state, list(state.holds)))
 
 
-def _problems(state: DataState, holds: list[Hold]) -> Iterator[str]:
-    if (holder := state.operation) is not None:
-        yield operation_text(holder.name, holder.type, holder.stage, holder.message)
+def _problems(state: DataState, holds: list[Problem]) -> Iterator[str]:
+    if (owner := state.operation) is not None:
+        yield operation_text(owner.name, owner.type, owner.stage, owner.message)
     yield from (f"{hold.message} (`{hold.command}`)" if hold.command else hold.message for hold in holds)
     if state.rejected:
         yield state.rejected
-    yield from (line for kept in state.unmerged for line in describe_unmerged(kept))
+    yield from (message for kept in state.unmerged for message in describe_unmerged(kept))
 
 
 def operation_text(name: str, type: str, stage: str, message: str) -> str:  # noqa: A002 - the field's name

@@ -9,7 +9,7 @@ from cluster.backups.kinds import DRILLS, EXCLUDE
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
 from cluster.machinery.status_errors import NotFound
-from federation.controllers.placement.application_data import ApplicationData
+from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.inventory.patterns import as_fields, missing_claims
 from federation.failover.records.reported import drill_report
@@ -27,27 +27,27 @@ async def keep_drill(
     """Create or update the Drill, and return its results. Raises ApiError."""
     key = situation.key
 
-    def held(obstacle: str) -> DrillReport:
+    def not_possible(obstacle: str) -> DrillReport:
         return DrillReport(cluster, obstacle=obstacle)
 
     if state.operation is not None:  # the standby needs its capacity for the application
         await delete_drill(member, key)
-        return held(f"DataOperation {state.operation.name} has not finished")
+        return not_possible(f"DataOperation {state.operation.name} has not finished")
     if state.backup is None or state.backup.origin != state.origin:
         await delete_drill(member, key)
-        return held("the current data has no backup yet")
+        return not_possible("the current data has no backup yet")
     lacking = missing_claims(state.claims, state.backup.claims)
     if needed := situation.required.intersection(lacking):
-        return held(f"the last backup lacks claim {min(needed)}")
+        return not_possible(f"the last backup lacks claim {min(needed)}")
     try:
         packed = pack_objects(objects_after_failover(data, key, cluster))
     except ValueError as error:
-        return held(str(error))
+        return not_possible(str(error))
     if len(packed) > _MAX_SECRET_BYTES:
-        return held("the application's objects exceed 1 MiB after compression")
+        return not_possible("the application's objects exceed 1 MiB after compression")
     schedule = data.rendered(key, cluster)
     if "drill" not in schedule["spec"]:
-        return held("an override removes spec.drill")
+        return not_possible("an override removes spec.drill")
     # The member deletes the drill with the repository's Secret, even if the federation is gone by then.
     owner = await member.get(SECRETS, schedule["spec"]["repository"]["secretName"], namespace=key.namespace)
     reference = {"apiVersion": "v1", "kind": "Secret", "name": name_of(owner), "uid": owner["metadata"]["uid"]}
@@ -60,11 +60,11 @@ async def keep_drill(
     try:
         await member.list(DRILLS, namespace=key.namespace, limit=1)
     except NotFound:
-        return held("the cluster does not serve Drills; upgrade it")
-    if not await _put(member, SECRETS, secret, "data", {OBJECTS_KEY: base64.b64encode(packed).decode()}):
-        return held(f"Secret {_secret_name(key)} exists in the cluster, and belongs to someone else")
-    if (live := await _put(member, DRILLS, drill, "spec", drill["spec"])) is None:
-        return held(f"Drill {key.name} exists in the cluster, and belongs to someone else")
+        return not_possible("the cluster does not serve Drills; upgrade it")
+    if not await _create_or_update(member, SECRETS, secret, "data", {OBJECTS_KEY: base64.b64encode(packed).decode()}):
+        return not_possible(f"Secret {_secret_name(key)} exists in the cluster, and belongs to someone else")
+    if (live := await _create_or_update(member, DRILLS, drill, "spec", drill["spec"])) is None:
+        return not_possible(f"Drill {key.name} exists in the cluster, and belongs to someone else")
     return drill_report(cluster, live.get("status") or {})
 
 
@@ -79,8 +79,10 @@ def _secret_name(key: Key) -> str:
     return f"{key.name[:240]}-drill"
 
 
-async def _put(member: ApiClient, resource: Resource, wanted: Object, field: str, value: Object) -> Object | None:
-    """Return the object with this value in the field, or None if the federation has not created it."""
+async def _create_or_update(
+    member: ApiClient, resource: Resource, wanted: Object, field: str, value: Object
+) -> Object | None:
+    """Give the object this value in the field, and return it, or None if the federation has not created it."""
     namespace, name = key_of(wanted)
     try:
         live = await member.get(resource, name, namespace=namespace)

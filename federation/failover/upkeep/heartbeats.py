@@ -9,7 +9,7 @@ from cluster.backups.waiting import for_each
 from cluster.clock import monotonic, utc_now
 from cluster.fencing.timers import SHORT
 from cluster.machinery.objects import Key
-from federation.controllers.placement.application_data import ApplicationData
+from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.heartbeats import Heartbeats, Silence
 from federation.failover.members.access import FAILURES, Members, describe_failure
 from federation.failover.records.state import DataState
@@ -39,7 +39,7 @@ class HeartbeatWatch:
                     silence = self._clusters[state.cluster].silence(state.origin, state.claim_nodes.values())
                 if silence != checks.silence:
                     checks.silence = silence
-                    self._data.checked(key)
+                    self._data.replan(key)
             await asyncio.sleep(TICK)
 
     def _watched(self) -> dict[Key, DataState]:

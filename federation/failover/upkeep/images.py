@@ -6,10 +6,11 @@ from cluster.api.resources import NODES
 from cluster.backups.standby.images import Pull, missing_images, pull_for, pull_images
 from cluster.clock import monotonic
 from cluster.machinery.objects import Key, Object, name_of
+from cluster.problems import Problem
 from federation.failover.choice.situation import Checks, Situation
 from federation.failover.members.access import FAILURES, describe_failure
 from federation.failover.records.reasons import Reason
-from federation.failover.records.state import DataState, Hold
+from federation.failover.records.state import DataState
 from federation.failover.upkeep.job import Job, Tools
 
 IMAGE_SECONDS, PULL_SECONDS = 300.0, 6 * 3600.0
@@ -41,11 +42,11 @@ class PullImages(Job):
         for name in sorted({await storage.copies.node_of(claim) for claim in await storage.claims()}):
             node = await storage.client.get(NODES, name)
             problems += filter(None, [await self._pull(node, pull) for pull in sorted(pulls)])
-        self.checks.images = Hold(Reason.IMAGE_NOT_PULLED, problems[0]) if problems else None
+        self.checks.images = Problem(Reason.IMAGE_NOT_PULLED, problems[0]) if problems else None
         return IMAGE_SECONDS
 
     async def _pull(self, node: Object, pull: Pull) -> str:
-        """Return why the node lacks an image."""
+        """Pull the images that the node lacks, and return why that has failed."""
         name, member = name_of(node), self.tools.members.client(self.cluster)
         if not (
             images := tuple(each for each in missing_images(node, pull.images) if (name, each) not in self._pulled)

@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key
-from federation.controllers.placement.application_data import ApplicationData
+from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.situation import Checks, Situation
 from federation.failover.members.access import Members
 from federation.failover.records.state import DataState

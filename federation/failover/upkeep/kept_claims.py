@@ -41,14 +41,14 @@ class MarkKeptClaims(Job):
         is_open, is_unused, has_dead_nodes = entry is not None and not entry.until, True, False
         self.is_routine &= not is_open
         async with asyncio.timeout(READ_TIMEOUT):
-            marked = await self._mark(state, entry.since if entry else "", is_open=is_open)
+            marked = await self._mark_unmerged(state, entry.since if entry else "", is_open=is_open)
             if is_open or (state.restored and state.restored.previous_cluster == self.cluster != state.cluster):
                 inventory = await InventoryReader(self.key.namespace).read(
                     self.member, situation.declared.owners, lambda claim: name_of(claim) in marked
                 )
                 is_unused, has_dead_nodes = _is_unused(inventory, marked), bool(inventory.dead_nodes)
                 if self._is_only_standby():
-                    await self._release_pods(inventory)
+                    await self._delete_pods_of_dead_nodes(inventory)
             if self._is_only_standby():  # a restored store has forgotten the restores that it ordered
                 schedule = Ref(SCHEDULES.group, SCHEDULES.kind, *self.key)
                 await MemberRestores(self.member).end(schedule, is_abandoned=True)
@@ -60,8 +60,8 @@ class MarkKeptClaims(Job):
             return TICK
         return CLAIMS_SECONDS if entry or self.cluster == state.cluster else STANDBY_SECONDS
 
-    async def _mark(self, state: DataState, since: str, *, is_open: bool) -> dict[str, str]:
-        """Return the time in each claim's mark."""
+    async def _mark_unmerged(self, state: DataState, since: str, *, is_open: bool) -> dict[str, str]:
+        """Mark the claims that have writes which the application lacks, and return the time in each claim's mark."""
         marked, is_target = {}, self.cluster in (state.cluster, state.restore.cluster if state.restore else "")
         patterns = state.claims or (*state.found_claims, *(state.backup.claims if state.backup else ()))
         for claim in await list_all(self.member, CLAIMS, self.key.namespace):
@@ -76,8 +76,8 @@ class MarkKeptClaims(Job):
                 marked[name] = unmerged_since(claim) if is_unmerged(claim) else since
         return dict(sorted(marked.items())[:_MAX_CLAIMS])
 
-    async def _release_pods(self, inventory: Inventory) -> None:
-        """No kubelet confirms the end of a Pod on a dead node. It would keep its name and its claims from a restore."""
+    async def _delete_pods_of_dead_nodes(self, inventory: Inventory) -> None:
+        """Remove the terminating Pods whose end no kubelet confirms. They would keep their claims from a restore."""
         for pod in inventory.pods:
             if pod["metadata"].get("deletionTimestamp") and pod["spec"].get("nodeName") in inventory.dead_nodes:
                 options: Object = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
@@ -85,7 +85,7 @@ class MarkKeptClaims(Job):
                     await self.member.delete(PODS, name_of(pod), namespace=self.key.namespace, options=options)
 
     async def _delete_forgotten_drill(self, state: DataState) -> None:
-        """An earlier federation, or this one before its store was restored, may have created it."""
+        """Delete a Drill that an earlier federation has created, or this one before its store was restored."""
         is_known = self._has_no_drill or any(entry.cluster == self.cluster for entry in state.drills)
         if not is_known and not self.tools.members.why_read_only(self.cluster):
             await delete_drill(self.member, self.key)

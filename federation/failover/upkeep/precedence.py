@@ -1,4 +1,4 @@
-"""Holds routine work back while a move or a failover has an application stopped in the same cluster."""
+"""Delays routine work while a move or a failover has an application stopped in the same cluster."""
 
 import asyncio
 from collections.abc import Iterable

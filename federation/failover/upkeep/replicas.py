@@ -60,9 +60,9 @@ class KeepReplica(Job):
 
 
 async def prepare_replica(member: ApiClient, replica: Replica, state: DataState, situation: Situation) -> str:
-    """Return why the replica must not start yet, or an empty string. Can be repeated. Raises ApiError."""
+    """Set aside the claims with other data, and return why the replica must not start yet. Raises ApiError."""
     key, cluster = situation.key, replica.cluster
-    if cluster in situation.holders:
+    if cluster in situation.with_workloads:
         return "the cluster still has the application's earlier workloads"
     if any(entry.cluster == cluster and not (entry.until or entry.claims) for entry in state.unmerged):
         return "the claims with unmerged writes are not marked yet"

@@ -54,7 +54,7 @@ class Upkeep:
                     task.cancel()
                     if job.key in schedules:
                         job.forget(job.checks)
-                        self._data.checked(job.key)
+                        self._data.replan(job.key)
                     else:
                         tasks.create_task(_clean_up(job))
                 for name, trigger in wanted.items():
@@ -93,7 +93,7 @@ class Upkeep:
                 except Exception:
                     log.exception("cannot check the data of %s in %s", job.key, job.cluster)
                 if any(getattr(checks, name) != value for name, value in before.items()):
-                    self._data.checked(job.key)
+                    self._data.replan(job.key)
             await asyncio.sleep(seconds)
             if job.gives_way and job.is_routine and state and situation:
                 await self._precedence.give_way(situation, state.cluster, job.cluster)

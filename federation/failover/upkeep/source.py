@@ -72,10 +72,10 @@ class ReadSource(Job):
                 self._basis = before, until
                 return CLAIMS_SECONDS
             async with asyncio.timeout(READ_TIMEOUT):
-                source = await self._read(state, situation)
+                source = await self._read_and_unmark(state, situation)
                 if source.lost and self.is_routine:  # this can start a failover
                     self.is_routine = False
-                    source = await self._read(state, situation)
+                    source = await self._read_and_unmark(state, situation)
         except FAILURES as error:
             self._unreadable_since = self._unreadable_since or monotonic()
             source = _as_reported(state, situation, describe_failure(error))
@@ -89,7 +89,8 @@ class ReadSource(Job):
         self.checks.source = source
         return TICK if any(operation.is_starting for operation in situation.operations) else CLAIMS_SECONDS
 
-    async def _read(self, state: DataState, situation: Situation) -> Source:
+    async def _read_and_unmark(self, state: DataState, situation: Situation) -> Source:
+        """Read the application, and remove the mark of unmerged writes from the claims that it uses again."""
         member, schedule = self.member, Object()
         inventory = await self.data.inventory(self.key, member, state, situation)
         with contextlib.suppress(NotFound):

@@ -3,13 +3,14 @@
 import asyncio
 from collections.abc import Iterable
 
+from cluster.problems import Problem
 from federation.failover.choice.places import ADVISORY
 from federation.failover.choice.situation import Checks, Situation
 from federation.failover.choice.standby import warm_cluster
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_failure
 from federation.failover.records.operation import Operation, Stage, Type
 from federation.failover.records.reasons import Reason
-from federation.failover.records.state import DataState, DrillReport, Hold
+from federation.failover.records.state import DataState, DrillReport
 from federation.failover.standby.fitness import what_standby_lacks
 from federation.failover.upkeep.drills import delete_drill, keep_drill
 from federation.failover.upkeep.job import RETRY, STANDBY_SECONDS, Job
@@ -66,14 +67,14 @@ class CheckRepository(Job):
             return RETRY
         if self.cluster not in situation.with_nodes:
             why = f"standby {self.cluster} has no node, so it has not tried to open the repository"
-            results[self.cluster] = Hold(Reason.REPOSITORY_NOT_CHECKED, why)
+            results[self.cluster] = Problem(Reason.REPOSITORY_NOT_CHECKED, why)
             return REPOSITORY_SECONDS
         inspection = await inspect(self, backup.origin)
         if not (inspection.error or inspection.backup) and backup.origin != state.origin:
             return STANDBY_SECONDS  # the first backup of the new origin may have made it expire
         why = inspection.error or ("" if inspection.backup else "the repository has no backup")
         results[self.cluster] = (
-            Hold(Reason.STANDBY_CANNOT_RESTORE, f"in standby {self.cluster}, {why}") if why else None
+            Problem(Reason.STANDBY_CANNOT_RESTORE, f"in standby {self.cluster}, {why}") if why else None
         )
         return REPOSITORY_RETRY if why else REPOSITORY_SECONDS
 

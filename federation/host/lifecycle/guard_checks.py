@@ -18,7 +18,6 @@ from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api import resources as own
 from federation.api.kinds import GROUP
 from federation.api.refs import ref_of, ref_of_template
-from federation.controllers.placement.confined_secrets import confined, secrets_of, user_kinds
 from federation.dns.addresses import external_ips, one_per_family
 from federation.dns.probes.exposure import ingress_exposure
 from federation.dns.probes.reports import probes_over_limits
@@ -27,6 +26,7 @@ from federation.host.fleet import Fleet
 from federation.multicluster.gateway.topology import CLIENT_NAMESPACES, why_clients_need_gateways
 from federation.multicluster.kinds import CLUSTER_LABEL, EXPORTS, IMPORTED, NETWORK, THROUGH_GATEWAY
 from federation.multicluster.port_limits import exports_over_limits
+from federation.placement.confined_secrets import confined, secrets_of, user_kinds
 from federation.placement.members import member_of
 from federation.placement.policies import override_policy_of, policy_for, propagation_policy_of
 from federation.placement.record import record_of

@@ -11,7 +11,7 @@ from cluster.machinery.status_errors import ApiError, Forbidden, Invalid
 from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.errors import FederateError, UnreachableError
-from federation.failover.status.preparedness import preparedness_lines
+from federation.failover.status.preparedness import describe_preparedness
 from federation.host.protection import changes, description
 from federation.host.protection.claims import Converter
 from federation.host.protection.objects import for_repository
@@ -92,7 +92,7 @@ def _result(plan: Plan, summary: Object) -> Iterator[str]:
     if plan.stored.schedule is None:
         yield f"Keep a copy of Secret {namespace}/{secret} outside your sites. Its password opens the backups."
     yield from (f"Warning: {warning['message'].rstrip('.')}." for warning in summary["warnings"])
-    yield from (f"{line[0].upper()}{line[1:]}." for line in preparedness_lines(summary))
+    yield from (f"{line[0].upper()}{line[1:]}." for line in describe_preparedness(summary))
     yield f"Namespace {namespace} is {summary['state']}."
 
 

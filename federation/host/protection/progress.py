@@ -18,8 +18,8 @@ from federation.errors import FederateError
 from federation.failover.inventory.patterns import is_opaque
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.reasons import Reason
-from federation.failover.status.lines import hold_line
 from federation.failover.status.summary import PROTECTED, data_summary
+from federation.failover.status.text import describe_hold
 from federation.host.protection.plan import Federation, Plan
 
 POLL_SECONDS = 1
@@ -89,10 +89,10 @@ class Progress:
         self._since = {reason: self._since.get(reason, monotonic()) for reason in holds}
         for reason, since in self._since.items():
             if monotonic() - since >= _TIMEOUTS[reason]:
-                raise self._unfinished(hold_line(holds[reason]))
+                raise self._unfinished(describe_hold(holds[reason]))
 
     def _first_hold(self, *ignored: Reason) -> str:
-        return next((hold_line(hold) for hold in self.summary["holds"] if hold["reason"] not in ignored), "")
+        return next((describe_hold(hold) for hold in self.summary["holds"] if hold["reason"] not in ignored), "")
 
     async def _why_nowhere(self) -> str:
         if self.summary.get("cluster"):

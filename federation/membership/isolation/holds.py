@@ -1,23 +1,15 @@
 """What keeps workloads from leaving members that do not respond, and how an administrator releases them. Pure."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple
 
 from cluster.machinery.objects import Object, name_of
+from cluster.problems import Problem
 from federation.membership.health import SUSPECT, UNREACHABLE, Health
 from federation.membership.peer_probes import peer_votes
 from federation.membership.remedies import SUSPEND
 
 CONFIRMED_LOST = "federation.hanse.io/confirmed-lost"
 """Cluster annotation: the start of the outage that an administrator has confirmed. It says nothing about later ones."""
-
-
-class Hold(NamedTuple):
-    cluster: str
-    reason: str
-    message: str
-    command: str
-    """Releases the failover."""
 
 
 def _condition(cluster: Object, kind: str) -> Object:
@@ -43,18 +35,20 @@ def is_confirmed_lost(cluster: Object) -> bool:
     return bool(start) and (cluster["metadata"].get("annotations") or {}).get(CONFIRMED_LOST) == start
 
 
-def failover_holds(clusters: Iterable[Object]) -> list[Hold]:
+def failover_holds(clusters: Iterable[Object]) -> list[Problem]:
     """Return the holds that the Clusters show. Those of one application are in its Placement."""
     ordered = sorted(clusters, key=name_of)
     isolated = list(filter(is_isolated_from, ordered))
     known = {name_of(cluster): Health(_phase(cluster)) for cluster in ordered}
-    holds: list[Hold] = []
+    holds: list[Problem] = []
     for cluster in ordered:
         name = name_of(cluster)
         if _phase(cluster) == UNREACHABLE:
             holds += _holds_of_unreachable(cluster, isolated)
         elif _phase(cluster) == SUSPECT and (votes := peer_votes(name, ordered, known)).vouched:
-            holds.append(Hold(name, "ReachedByPeers", f"it does not respond, but is {votes}", _eviction(name)))
+            holds.append(
+                Problem("ReachedByPeers", f"it does not respond, but is {votes}", _eviction(name), subject=name)
+            )
     return holds
 
 
@@ -62,13 +56,13 @@ def _eviction(name: str) -> str:
     return f"federate taint {name} lost:NoExecute"
 
 
-def _holds_of_unreachable(cluster: Object, isolated: Sequence[Object]) -> Iterator[Hold]:
+def _holds_of_unreachable(cluster: Object, isolated: Sequence[Object]) -> Iterator[Problem]:
     name = name_of(cluster)
     if isolated:  # it also holds the members that were lost earlier
         lost = [name_of(other) for other in isolated if _phase(other) == UNREACHABLE]
         command = f"federate confirm-lost {' '.join(lost)}" if lost else _eviction(name)
-        yield Hold(name, "Isolated", _condition(isolated[0], "Isolated").get("message") or "", command)
+        yield Problem("Isolated", _condition(isolated[0], "Isolated").get("message") or "", command, subject=name)
     for remedy in cluster["status"].get("remedies") or ():
         if remedy.get("failover") == SUSPEND:
             message = f"ClusterRemedy {remedy['name']} suspends its failover"
-            yield Hold(name, "Suspended", message, f"kubectl delete clusterremedy {remedy['name']}")
+            yield Problem("Suspended", message, f"kubectl delete clusterremedy {remedy['name']}", subject=name)

@@ -9,12 +9,12 @@ import orjson
 from cluster.api.resources import Resource
 from cluster.machinery.objects import Key, Object
 from federation.api.refs import Ref
-from federation.controllers.assignments import ClusterAssignment
 from federation.controllers.member_sync.copies import copy_of
 from federation.controllers.member_sync.rendering import render_for_member
 from federation.migration.recovery import limits, originals, shares
 from federation.migration.recovery.content import applied_of, comparable, differs
 from federation.migration.recovery.originals import Original
+from federation.placement.assignments import ClusterAssignment
 from federation.placement.kind_rules import NO_PATHS, KindPaths, Path
 from federation.placement.members import Member
 from federation.placement.policies import (

@@ -27,10 +27,10 @@ from federation.api.resources import (
     PLACEMENTS,
     PROPAGATION_POLICIES,
 )
-from federation.controllers.kind_rule_index import KindRuleIndex
+from federation.caches.kind_rule_index import KindRuleIndex
+from federation.caches.policy_index import PolicyInformers
+from federation.caches.templates import Change, Templates
 from federation.controllers.placement.controller import PlacerSources
-from federation.controllers.placement.policy_index import PolicyInformers
-from federation.controllers.templates import Change, Templates
 
 LATE = 0.05
 """Maximum delay of a watch event in seconds."""
@@ -201,7 +201,7 @@ def _tested(old: Object, patch: list[Object]) -> Object:
 
 
 class SimulatedTemplates:
-    """A `federation.controllers.templates.Templates` replacement for a few kinds."""
+    """A `federation.caches.templates.Templates` replacement for a few kinds."""
 
     def __init__(self, api: SimulatedApi) -> None:
         self._kinds = {kind: api.of(resource) for kind, resource in TEMPLATES.items()}

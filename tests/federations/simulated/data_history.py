@@ -21,7 +21,7 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Object, copy_object
 from federation.api.refs import Ref, placement_key
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES, placement_name
-from federation.controllers.placement.effective_policy import REBALANCE
+from federation.caches.effective_policy import REBALANCE
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.requests import DATA_IN
 from federation.failover.status.summary import data_summary

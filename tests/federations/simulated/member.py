@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, placement_key, placement_resource
 from federation.api.resources import CLUSTERS, PLACEMENTS
-from federation.controllers.assignments import APPLIED, GONE, cluster_assignment
 from federation.controllers.member_sync.reports import MemberStatus
 from federation.controllers.member_sync.status_reporter import status_with
+from federation.placement.assignments import APPLIED, GONE, cluster_assignment
 from federation.placement.record import EVICTED
 from tests.federations.simulated.api import SimulatedApi
 

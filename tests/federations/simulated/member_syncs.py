@@ -13,12 +13,12 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Conflict, NotFound
 from federation.api.refs import Ref, placement_key, placement_resource, ref_of
 from federation.api.resources import CLUSTERS, KIND_RULES
-from federation.controllers.kind_rule_index import KindRuleIndex
+from federation.caches.kind_rule_index import KindRuleIndex
+from federation.caches.templates import Templates
 from federation.controllers.member_sync.member_sync import MemberSync
 from federation.controllers.member_sync.sources import Sources, informers
 from federation.controllers.member_sync.status_reporter import StatusReporter
 from federation.controllers.status.controller import StatusController
-from federation.controllers.templates import Templates
 from tests.fakes.fake_member import FakeMember
 from tests.federations.simulated.stack import Stack
 from tests.integration.federation.members import entries, placement_for

@@ -22,10 +22,10 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key
 from federation.api.resources import CLUSTERS
 from federation.controllers.member_sync import deletion_brake
+from federation.failover.members.site import Site
 from federation.failover.moves import steps
 from federation.failover.moves.command import Command
 from federation.failover.moves.record import Request, Settings
-from federation.failover.moves.site import Site
 from federation.failover.moves.state import MoveState
 from federation.failover.operations.context import Superseded
 from federation.migration.promote import Promoter

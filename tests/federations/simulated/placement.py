@@ -25,16 +25,16 @@ from federation.api.resources import (
     PROPAGATION_POLICIES,
     SCALING_SCHEDULES,
 )
+from federation.caches.kind_rule_index import KindRuleIndex
+from federation.caches.policy_index import PolicyInformers
+from federation.caches.templates import Templates
 from federation.controllers.end_namespaces import NamespaceDeletionController
 from federation.controllers.expire_jobs import JobTtlController
 from federation.controllers.keep_remedies import ClusterRemedyController
-from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.placement.controller import PlacementController, PlacerSources
-from federation.controllers.placement.policy_index import PolicyInformers
 from federation.controllers.scale_on_schedule import ScalingScheduleController
 from federation.controllers.status.controller import StatusController
 from federation.controllers.status.kind_rules import KindRuleStatuses
-from federation.controllers.templates import Templates
 from tests.federations.simulated.stack import Stack
 from tests.waiting import until, until_equal
 

@@ -19,7 +19,7 @@ from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import Ref, placement_key
 from federation.api.resources import OVERRIDE_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
-from federation.controllers.placement.effective_policy import REBALANCE
+from federation.caches.effective_policy import REBALANCE
 from federation.placement.rollout.requests import APPROVE
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.store import DELETED, Change, place_of

@@ -80,12 +80,12 @@ from cluster.store.own_writes import OwnWrites
 from cluster.store.packed_entries import pack
 from federation.api.refs import Ref
 from federation.api.resources import placement_name
-from federation.controllers.assignments import PendingDeletion
 from federation.controllers.member_sync.guards.field_support import FieldSupport
 from federation.controllers.member_sync.prune import Pruner
 from federation.dns.recordsets import RecordSet, Target
 from federation.dns_server.rate_limit import RateLimit
 from federation.dns_server.zone import FederationZone
+from federation.placement.assignments import PendingDeletion
 from federation.placement.tenancy import allowed_clusters
 from tests.fakes.object_store import FakeObjects
 from tests.fakes.protobuf_encoder import envelope

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 
 from cluster.api.resources import CONFIG_MAPS
 from cluster.machinery.objects import Key, Object
-from federation.controllers.placement.fleet import RECOVERY_DISTRUST
+from federation.caches.fleet import RECOVERY_DISTRUST
 from federation.placement.rollout.requests import APPROVE
 from tests.unit.federation.rollout_simulation import (
     APPROVED,

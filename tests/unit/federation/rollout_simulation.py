@@ -19,12 +19,12 @@ from cluster.machinery.objects import Key, Object
 from cluster.machinery.patches import merge_patch
 from federation.api.refs import Ref, placement_key, ref_of_template
 from federation.api.resources import CLUSTERS, OVERRIDE_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
-from federation.controllers.assignments import APPLIED, GONE, cluster_assignment
 from federation.controllers.member_sync.rendering import render_for_member
 from federation.controllers.member_sync.reports import MemberStatus
 from federation.controllers.member_sync.status_reporter import status_with
 from federation.controllers.placement.controller import PlacementController
 from federation.controllers.status.controller import StatusController
+from federation.placement.assignments import APPLIED, GONE, cluster_assignment
 from federation.placement.members import member_of
 from federation.placement.policies import override_policy_of, overrides_for
 from federation.placement.rollout.budgets import scaled

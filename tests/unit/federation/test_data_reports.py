@@ -8,9 +8,9 @@ import pytest
 from cluster.backups.drills.schedule import overdue_time
 from cluster.backups.kinds import SCHEDULES
 from cluster.machinery.timestamps import parse_time
-from federation.controllers.placement.reports import pods_refused, reports_of
 from federation.failover.records.reported import drill_report
 from federation.failover.records.state import Line, ReportedBackup
+from federation.placement.reports import pods_refused, reports_of
 
 TIME = "2027-01-15T08:00:00Z"
 BACKUP = {

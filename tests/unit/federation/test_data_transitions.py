@@ -9,11 +9,12 @@ from msgspec.structs import replace
 from cluster.backups.history.contents import Contents, Files, contents_of, contents_patch
 from cluster.backups.kinds import LOST
 from cluster.machinery.objects import Key
+from cluster.problems import Problem
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.planning import local_secrets, next_following
 from federation.failover.choice.risks import with_risks
 from federation.failover.choice.situation import Checks, Inspection, Kept, Situation
-from federation.failover.choice.stopping import is_stopped, stopped_copy, without_stop
+from federation.failover.choice.stopping import as_stopped, is_stopped, without_stop
 from federation.failover.choice.transitions import next_state, recovered
 from federation.failover.inventory.patterns import application_claims, declared_by, may_have_data, required_claims
 from federation.failover.inventory.source import Source, has_lost_data
@@ -22,9 +23,9 @@ from federation.failover.operations.table import TABLE, Event
 from federation.failover.records.operation import Operation, Result, Spec, Stage, Status, Type
 from federation.failover.records.orders import Order, Switch
 from federation.failover.records.requests import DATA_IN, MOVING, RESTORE_IN
-from federation.failover.records.state import DataState, Hold, Holder, Line, ReportedBackup, RestoreReport, Unmerged
-from federation.failover.status.lines import data_lines
+from federation.failover.records.state import DataState, Line, LockOwner, ReportedBackup, RestoreReport, Unmerged
 from federation.failover.status.summary import data_summary
+from federation.failover.status.text import detailed_status
 from federation.migration.recovery.content import comparable
 from federation.placement.kind_rules import NO_PATHS
 from federation.placement.plans import Assignment
@@ -58,7 +59,7 @@ def operation(kind=Type.FAILOVER, status=None, **spec):
 
 
 def decider(*lost, state=IN_EAST, op=None, **changes):
-    return Decider(op or operation(), replace(state, operation=Holder("op", "uid")), situation(*lost, **changes))
+    return Decider(op or operation(), replace(state, operation=LockOwner("op", "uid")), situation(*lost, **changes))
 
 
 def summary(state, now=NOW):
@@ -125,7 +126,7 @@ def test_switch_takes_effect_once_and_not_after_a_restore_of_the_store():
     state = next_state(IN_EAST, facts)
     assert (state.cluster, state.generation, state.replaces, state.unmerged[0].cluster) == ("west", 2, "east-1", "east")
     assert next_state(state, facts) == state
-    outdated = replace(IN_EAST, operation=Holder("op", "uid", type="Declare"))
+    outdated = replace(IN_EAST, operation=LockOwner("op", "uid", type="Declare"))
     assert next_state(recovered(outdated, {"east": 1}, NAMES, NOW), facts).cluster == "east"
 
 
@@ -203,7 +204,7 @@ def test_backup_without_a_claim_starts_nothing_and_missing_replicas_are_named():
     assert "data-db-1, data-db-2" in with_risks(IN_EAST, situation(declared=three)).holds[0].message
 
 
-LACKS = Hold("StandbyLacksStorageClass", "it lacks one")
+LACKS = Problem("StandbyLacksStorageClass", "it lacks one")
 
 
 @pytest.mark.parametrize(
@@ -226,7 +227,7 @@ def test_status_names_what_would_prevent_a_failover(changes, reason):
     facts = situation(**changes)
     shown = summary(with_risks(next_state(IN_EAST, facts), facts))
     assert (shown["state"], shown["holds"][0]["reason"]) == ("AtRisk", reason)
-    assert shown["holds"][0]["message"] in data_lines(shown)[0]
+    assert shown["holds"][0]["message"] in detailed_status(shown)[0]
 
 
 def test_status_warns_of_live_backups_and_of_data_outside_the_first_group():
@@ -270,7 +271,7 @@ def test_recovered_copy_that_lacks_the_last_backup_does_not_take_over():
 @pytest.mark.parametrize("kind", ["StatefulSet", "Job"])
 def test_stop_of_a_copy_can_be_undone(kind):
     workload = {**DATABASE, "apiVersion": "batch/v1" if kind == "Job" else "apps/v1", "kind": kind}
-    stopped = stopped_copy(workload, NO_PATHS)
+    stopped = as_stopped(workload, NO_PATHS)
     assert (is_stopped(workload, NO_PATHS), is_stopped(stopped, NO_PATHS)) == (False, True)
     assert (without_stop(stopped)["spec"], without_stop(stopped)["metadata"]["annotations"]) == (workload["spec"], {})
 

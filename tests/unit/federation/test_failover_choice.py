@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from cluster.machinery.objects import Key
 from cluster.machinery.timestamps import format_time, parse_time
+from cluster.problems import Problem
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement, replacement_by
 from federation.failover.choice.heartbeats import Heartbeats
@@ -26,9 +27,8 @@ from federation.failover.records.reasons import Reason
 from federation.failover.records.state import (
     DataState,
     DeadNode,
-    Hold,
-    Holder,
     Kind,
+    LockOwner,
     Place,
     Replica,
     ReportedBackup,
@@ -37,9 +37,9 @@ from federation.failover.records.state import (
     Standby,
     Unmerged,
 )
-from federation.failover.status.lines import brief_lines, data_lines
 from federation.failover.status.losses import describe_restore, describe_unmerged
 from federation.failover.status.summary import data_summary
+from federation.failover.status.text import brief_status, detailed_status
 from federation.placement.policies import WarmStandby
 from federation.problems.find import Observed, find_problems
 from tests.federations.templates import stateful_set
@@ -79,7 +79,7 @@ def operation(kind=Type.FAILOVER, status=None, **spec):
 
 def decider(state, *lost, op=None, findings=None, **changes):
     findings = findings or Findings(standbys={"east": None, "west": None})
-    held = replace(state, operation=Holder("op", "uid"))
+    held = replace(state, operation=LockOwner("op", "uid"))
     return Decider(op or operation(), held, situation(state, *lost, **changes), findings)
 
 
@@ -94,13 +94,13 @@ def status(state, *lost, **changes):
 
 def problems(state, **changes):
     found = find_problems(Observed([], [placement(state, situation(state, **changes))], [], []), NOW)
-    return {problem.kind: problem for problem in found}
+    return {problem.reason: problem for problem in found}
 
 
 def test_protected_states_the_place_and_the_loss():
     shown = status(WARM)
     assert (shown["state"], [place["source"] for place in shown["places"]]) == ("Protected", ["Copy", "Backup"])
-    assert list(brief_lines(shown, NOW)) == [
+    assert list(brief_status(shown, NOW)) == [
         "if east or one of its nodes is lost, the application continues from the copy in west, "
         f"and loses the writes after {ago(90)}"
     ]
@@ -112,7 +112,7 @@ def test_protected_states_the_place_and_the_loss():
     ("changes", "reason"),
     [
         ({"standbys": {"north": None}}, "StandbyNotChecked"),
-        ({"standbys": {"west": Hold(Reason.CANNOT_SCHEDULE, "the Pods must not share a node")}}, "CannotSchedule"),
+        ({"standbys": {"west": Problem(Reason.CANNOT_SCHEDULE, "the Pods must not share a node")}}, "CannotSchedule"),
         ({"workloads": [Readiness("Deployment web", 2, 0)]}, "ApplicationDown"),
         ({"source": Source(origin="east-1", dead_nodes=(DEAD,), pods=(STUCK,))}, "NodeLost"),
         (
@@ -124,7 +124,7 @@ def test_protected_states_the_place_and_the_loss():
 def test_protected_is_not_said_of_an_application_that_is_down_or_could_not_start(changes, reason):
     shown = status(WARM, **changes)
     assert (shown["state"], shown["holds"][0]["reason"]) == ("AtRisk", reason)
-    assert len(list(brief_lines(shown, NOW))) <= 3 < len(data_lines(shown))
+    assert len(list(brief_status(shown, NOW))) <= 3 < len(detailed_status(shown))
 
 
 def test_outage_is_critical_and_lasts_through_an_operation():
@@ -204,11 +204,11 @@ def test_lease_is_revoked_only_after_the_choice_is_ready():
 def test_wait_for_the_lease_says_when_it_ends_and_recommends_nothing():
     hold = decider(COLD, "east", evidence=Evidence(not_fenced="it runs", fenced_at=ago(-20))).gate(switching=True)
     shown = status(COLD, "east", operations=[operation(status=Status(holds=(hold,), order=Order(("db",))))])
-    assert (shown["state"], next(brief_lines(shown, NOW))) == ("Recovering", f"it runs; this wait ends at {ago(-20)}")
+    assert (shown["state"], next(brief_status(shown, NOW))) == ("Recovering", f"it runs; this wait ends at {ago(-20)}")
 
 
 def test_nothing_is_stopped_for_a_cluster_that_could_not_start_the_application():
-    findings = Findings(standbys={"west": Hold(Reason.CANNOT_SCHEDULE, "it has one node")})
+    findings = Findings(standbys={"west": Problem(Reason.CANNOT_SCHEDULE, "it has one node")})
     request = operation(Type.RESTORE, target="west")
     assert decider(COLD, op=request, findings=findings).before_restoring().event == Event.FAILED
     assert decider(COLD, op=request).before_restoring() == Place(Kind.SOURCE, "west")

@@ -7,9 +7,8 @@ import msgspec
 import pytest
 
 from federation.api.refs import Ref
-from federation.controllers.placement.reports import Report, is_ready
 from federation.controllers.status.kind_rules import accepted_condition
-from federation.failover.choice.stopping import is_stopped, stopped_copy, without_stop
+from federation.failover.choice.stopping import as_stopped, is_stopped, without_stop
 from federation.placement.dependencies import dependencies_of
 from federation.placement.kind_rules import (
     KindRule,
@@ -26,6 +25,7 @@ from federation.placement.plan import plan
 from federation.placement.plans import Assignment
 from federation.placement.record import RulePaths
 from federation.placement.rendering.render import render
+from federation.placement.reports import Report, is_ready
 from federation.placement.status.aggregate import Reported, aggregate
 from federation.placement.workloads import demand_of, is_divided
 
@@ -173,7 +173,7 @@ def test_rule_status_is_written_only_when_it_changes() -> None:
 
 def test_a_rules_stop_replaces_scaling_to_zero() -> None:
     paths = rule(replicas=".spec.size.wanted", stop={"path": ".spec.pause", "value": True}).paths
-    assert stopped_copy(FLEET, paths)["spec"] == {**FLEET["spec"], "pause": True}
+    assert as_stopped(FLEET, paths)["spec"] == {**FLEET["spec"], "pause": True}
 
 
 def test_cloudnative_pg_hibernates_unless_another_rule_exists() -> None:
@@ -187,7 +187,7 @@ def test_cloudnative_pg_hibernates_unless_another_rule_exists() -> None:
     built_in = effective_rules(())[kind]
     paths = msgspec.convert(RulePaths.of(built_in.paths).as_json(), RulePaths).parsed()  # as an agent reads it
 
-    stopped = stopped_copy(database, paths)
+    stopped = as_stopped(database, paths)
 
     assert (stopped["metadata"]["annotations"]["cnpg.io/hibernation"], stopped["spec"]) == ("on", {"instances": 3})
     assert (is_stopped(database, paths), is_stopped(stopped, paths), without_stop(stopped)) == (False, True, database)

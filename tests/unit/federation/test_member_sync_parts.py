@@ -6,7 +6,6 @@ import pytest
 
 from cluster.api.resources import DEPLOYMENTS
 from federation.api.refs import Ref
-from federation.controllers.assignments import APPLIED, GONE, PENDING
 from federation.controllers.member_sync.deletion_brake import DeletionGuard
 from federation.controllers.member_sync.deletion_order import DeletionOrder
 from federation.controllers.member_sync.drift_backoff import IMMEDIATE_CORRECTIONS, after_correction
@@ -17,6 +16,7 @@ from federation.controllers.member_sync.three_way_patch import three_way_patch
 from federation.controllers.member_sync.write_budget import Budget
 from federation.controllers.priority_queue import PriorityQueue
 from federation.controllers.status.controller import changes
+from federation.placement.assignments import APPLIED, GONE, PENDING
 
 
 async def test_user_changes_have_priority_over_resyncs() -> None:

@@ -9,7 +9,6 @@ from msgspec import structs
 
 from federation.api.refs import Ref
 from federation.controllers.placement.decide import TransitionInput, decide, merge_tombstones, tombstone_all
-from federation.controllers.placement.reports import Report, are_ready
 from federation.placement.plans import Assignment, Displaced, Eviction, Plan
 from federation.placement.policies import DEFAULT_POLICY, Failover
 from federation.placement.record import (
@@ -23,6 +22,7 @@ from federation.placement.record import (
     spec_of,
     where,
 )
+from federation.placement.reports import Report, are_ready
 
 WEB = Ref("apps", "Deployment", "shop", "web")
 SETTINGS = Ref("", "ConfigMap", "shop", "settings")

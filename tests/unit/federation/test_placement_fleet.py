@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from federation.controllers.placement.fleet import Fleet
+from federation.caches.fleet import Fleet
 from federation.placement.affinity import Affinity
 from federation.placement.policies import DEFAULT_POLICY
 

@@ -3,8 +3,8 @@
 import datetime as dt
 
 from federation.api.refs import Ref
+from federation.caches.fleet import tolerated_seconds, with_kind
 from federation.controllers.placement.dependencies import Dependencies
-from federation.controllers.placement.fleet import tolerated_seconds, with_kind
 from federation.controllers.placement.reservations import SEEN_AFTER, Reservations
 from federation.placement.members import Capacity, Demand, Member
 from federation.placement.plans import Assignment

@@ -5,9 +5,9 @@ import random
 import pytest
 
 from federation.api.refs import Ref
-from federation.controllers.placement.reports import Report, are_ready
 from federation.controllers.placement.surge import with_replacement_replicas, with_surge
 from federation.placement.plans import Assignment
+from federation.placement.reports import Report, are_ready
 
 WEB = Ref("apps", "Deployment", "shop", "web")
 NAMES = ("east", "north", "west")

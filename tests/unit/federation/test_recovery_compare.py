@@ -4,7 +4,6 @@ from cluster.api.defaults import apply_defaults
 from cluster.api.resources import by_kind
 from cluster.machinery.objects import Key, copy_object
 from federation.api.refs import ref_of
-from federation.controllers.assignments import ClusterAssignment
 from federation.controllers.member_sync.guards.stale_store import relink_patch
 from federation.controllers.member_sync.rendering import render_for_member
 from federation.controllers.member_sync.writes import _with_last_applied
@@ -13,6 +12,7 @@ from federation.migration.recovery.adoption import adoption_of
 from federation.migration.recovery.compare import Comparison, Surroundings
 from federation.migration.recovery.content import applied_of
 from federation.migration.recovery.differences import differences_of
+from federation.placement.assignments import ClusterAssignment
 from federation.placement.members import member_of
 from federation.placement.plans import Assignment
 from federation.placement.policies import override_policy_of, overrides_for, propagation_policy_of

@@ -9,7 +9,6 @@ from cluster.api.defaults import apply_defaults
 from cluster.api.resources import by_kind
 from cluster.machinery.objects import Key, copy_object
 from federation.api.refs import ref_of
-from federation.controllers.assignments import ClusterAssignment
 from federation.controllers.member_sync.rendering import render_for_member
 from federation.controllers.member_sync.writes import _with_last_applied
 from federation.controllers.placement.recovery.request import Request, parse_request
@@ -22,6 +21,7 @@ from federation.migration.recovery.forecast import forecast
 from federation.migration.recovery.preferences import parse_preference
 from federation.migration.recovery.survey import Survey
 from federation.migration.recovery.versions import Versions
+from federation.placement.assignments import ClusterAssignment
 from federation.placement.members import member_of
 from federation.placement.policies import override_policy_of, overrides_for
 from federation.placement.record import PlacedTemplate, Record, assignment_of

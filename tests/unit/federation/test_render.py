@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from cluster.machinery.objects import Key
-from federation.controllers.assignments import ClusterAssignment
 from federation.controllers.member_sync.rendering import render_for_member
+from federation.placement.assignments import ClusterAssignment
 from federation.placement.dependencies import apply_order, dependencies_of
 from federation.placement.kind_rules import KindPaths
 from federation.placement.members import Member

@@ -12,12 +12,12 @@ from federation.controllers.placement.replica_ownership import (
     replicas_to_keep,
     with_running_replicas,
 )
-from federation.controllers.placement.reports import Report
 from federation.placement.members import Member
 from federation.placement.plan import plan
 from federation.placement.plans import Assignment, PlanInput
 from federation.placement.policies import DEFAULT_POLICY, DUPLICATED, Division
 from federation.placement.record import PlacedTemplate, Record
+from federation.placement.reports import Report
 
 BEFORE = Record(
     PlacedTemplate("apps/v1", "Deployment", "web", "shop", "u1", 3), clusters=(Assignment("east"), Assignment("west"))

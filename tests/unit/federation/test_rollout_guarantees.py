@@ -8,8 +8,8 @@ from cluster.api.resources import NAMESPACES
 from cluster.machinery.objects import Key
 from cluster.machinery.patches import merge_patch
 from federation.api.resources import CLUSTERS, PLACEMENTS
-from federation.controllers.placement.effective_policy import REBALANCE
-from federation.controllers.placement.fleet import RECOVERY_DISTRUST
+from federation.caches.effective_policy import REBALANCE
+from federation.caches.fleet import RECOVERY_DISTRUST
 from federation.placement.rollout.budgets import ROLLING, Workload, grants_for
 from federation.placement.rollout.copies import Copy, Pods
 from federation.placement.rollout.phases import FAILED_PHASES, TRANSITIONS, Phase, Trigger, next_phase

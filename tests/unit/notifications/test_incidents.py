@@ -8,11 +8,11 @@ import msgspec
 import pytest
 
 from cluster.notifications.incidents import MAX_INCIDENTS, RETRY_SECONDS, advance, mark_delivered, owed
-from cluster.notifications.problems import Findings, Problem, Severity, exit_code
 from cluster.notifications.receivers import receivers_in
+from cluster.problems import Findings, Problem, Severity, exit_code
 from federation.problems.find import Observed, find_problems
 
-LOST = Problem("MemberLost", "east", Severity.CRITICAL, "lost")
+LOST = Problem("MemberLost", "lost", subject="east", severity=Severity.CRITICAL)
 NOW = dt.datetime(2026, 12, 30, 12, tzinfo=dt.UTC)
 
 
@@ -70,11 +70,11 @@ def test_attempts_stop_a_day_after_the_end():
 def test_a_flood_of_warnings_fits_into_a_config_map_and_leaves_room_for_a_critical_problem():
     incidents = []
     for now in range(0, 400, 20):
-        flood = [Problem("Pod", f"{now // 60}-{n}", Severity.WARNING, "ü" * 5000, "x" * 5000) for n in range(500)]
+        flood = [Problem("Pod", "ü" * 5000, "x" * 5000, subject=f"{now // 60}-{n}") for n in range(500)]
         incidents = advance(incidents, Findings(flood), ["hook"], now)
     incidents = advance(incidents, Findings([*flood, LOST]), ["hook"], 400)
 
-    firing = [incident.problem.kind for incident in incidents if not incident.has_ended]
+    firing = [incident.problem.reason for incident in incidents if not incident.has_ended]
     assert {"MemberLost", "TooManyProblems"} <= set(firing)
     assert len(firing) <= MAX_INCIDENTS + 1
     assert len(msgspec.json.encode(incidents)) < 2**20
@@ -109,7 +109,7 @@ def schedule(**data):
 def problems(phase="Ready", placements=(), certificates=()):
     east = {"metadata": {"name": "east"}, "status": {"phase": phase}}
     found = find_problems(Observed([east], placements, [], certificates), NOW)
-    return [problem.kind for problem in found], exit_code([problem.severity for problem in found])
+    return [problem.reason for problem in found], exit_code([problem.severity for problem in found])
 
 
 def test_the_state_of_an_application_decides_its_problem():

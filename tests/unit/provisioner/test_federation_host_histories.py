@@ -79,7 +79,7 @@ def test_problems_of_the_hosts_name_the_take_over_first(team):
     for host in ("host-1", "host-2"):
         team.site.power_off(host)
     problems = state_of_hosts(team.run(["status", "sim"]).events[-1]).problems
-    assert [(problem.kind, problem.subject) for problem in problems[:3]] == [
+    assert [(problem.reason, problem.subject) for problem in problems[:3]] == [
         ("QuorumLost", ""),
         ("HostDown", "host-1"),
         ("HostDown", "host-2"),

@@ -11,7 +11,7 @@ import pytest
 from cluster.client.workqueue import WorkQueue
 from cluster.machinery.objects import Key
 from cluster.notifications.incidents import advance
-from cluster.notifications.problems import Findings, Problem, Severity
+from cluster.problems import Findings, Problem
 from cluster.shares import limits, parsing
 from cluster.shares.limits import Limit
 from cluster.shares.tables import Budgets, fair_part, refusals
@@ -112,7 +112,7 @@ async def test_the_child_has_limited_memory(tmp_path):
 
 def test_a_namespace_cannot_fill_the_incidents():
     subjects = [*(f"Deployment a/{number}" for number in range(250)), "namespace=b,pod=c", "east"]
-    findings = Findings([Problem("Failed", subject, Severity.WARNING, "") for subject in subjects])
+    findings = Findings([Problem("Failed", "", subject=subject) for subject in subjects])
     incidents = advance(advance([], findings, (), 0), findings, (), 1)
     assert [incident.problem.subject for incident in incidents] == [*subjects[:25], *subjects[-2:], ""]
 

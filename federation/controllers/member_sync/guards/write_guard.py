@@ -18,7 +18,6 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Forbidden
 from federation.api.refs import Ref
 from federation.api.resources import CLUSTERS
-from federation.controllers.assignments import cluster_assignment
 from federation.controllers.member_sync.context import SyncContext
 from federation.controllers.member_sync.copies import Copy
 from federation.controllers.member_sync.deletion_brake import is_confirmed
@@ -29,6 +28,7 @@ from federation.controllers.member_sync.waiting import ForDeletionsAllowed
 from federation.membership.health import LEAVING
 from federation.membership.ownership import mark as marks
 from federation.membership.ownership.mark import HOLD_CONDITION, OTHER_FEDERATION, RESTORED, STORE_IS_OLDER, Mark
+from federation.placement.assignments import cluster_assignment
 
 log = logging.getLogger(__name__)
 

@@ -11,9 +11,9 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Invalid
 from federation.api.refs import Ref, placement_key, placement_resource, ref_of_template
+from federation.caches.placement_store import PlacementStore
 from federation.controllers.placement.recovery.request import RECOVER, parse_request, request_text
 from federation.controllers.placement.recovery.starting_point import starting_point
-from federation.controllers.placement.store import PlacementStore
 from federation.placement.record import Record
 
 log = logging.getLogger(__name__)

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable, Iterator
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
+from federation.caches.templates import Change, Templates
 from federation.controllers.placement.related_objects import DEFINITION
-from federation.controllers.templates import Change, Templates
 from federation.placement.roles import extensions
 from federation.placement.roles.extensions import BINDINGS, CALLERS, ROLES
 

@@ -8,14 +8,14 @@ from collections.abc import Callable, Iterable, Iterator
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, ref_of
+from federation.caches.placement_store import PlacementStore
+from federation.caches.templates import Change, Templates
 from federation.controllers.placement.dependencies import Dependencies
 from federation.controllers.placement.roles.extension_index import ExtensionIndex
-from federation.controllers.placement.store import PlacementStore
-from federation.controllers.placement.template_info import TemplateInfo
-from federation.controllers.templates import Change, Templates
 from federation.placement.dependencies import dependencies_of
 from federation.placement.roles import extensions, releases
 from federation.placement.roles.role import NO_ROLE, Role, Runs
+from federation.placement.template_info import TemplateInfo
 from federation.placement.workloads import CRON_JOB, JOB, STATEFUL_SET, group_kind, is_finished
 
 CLAIM, DEPLOYMENT = ("", "PersistentVolumeClaim"), ("apps", "Deployment")

@@ -10,14 +10,14 @@ from dataclasses import dataclass, replace
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
+from federation.caches.effective_policy import EffectivePolicies
+from federation.caches.placement_store import PlacementStore
 from federation.controllers.placement.dependencies import Dependencies
-from federation.controllers.placement.effective_policy import EffectivePolicies
-from federation.controllers.placement.reports import NO_REPORT, Report, is_ready, reports_of
 from federation.controllers.placement.rollouts.observation import confirmed_step
-from federation.controllers.placement.store import PlacementStore
 from federation.placement.dependencies import dependencies_of
 from federation.placement.policies import PropagationPolicy
 from federation.placement.record import Record, record_of
+from federation.placement.reports import NO_REPORT, Report, is_ready, reports_of
 from federation.placement.rollout.copies import Copy
 from federation.placement.rollout.inputs import Relations
 from federation.placement.rollout.phases import FAILED_PHASES, State

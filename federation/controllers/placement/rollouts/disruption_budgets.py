@@ -8,18 +8,18 @@ from cluster.client.informer import Informer
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Key, Object
 from federation.api.refs import ref_of
-from federation.controllers.placement.fleet import Fleet
-from federation.controllers.placement.reports import APPLIED, NO_REPORT
+from federation.caches.fleet import Fleet
+from federation.caches.placement_store import PlacementStore
+from federation.caches.templates import Templates
 from federation.controllers.placement.rollouts.observation import confirmed_step
-from federation.controllers.placement.store import PlacementStore
-from federation.controllers.placement.template_info import TemplateInfo
-from federation.controllers.templates import Templates
 from federation.placement.policies import DIVIDED, OverridePolicy
 from federation.placement.record import Record, record_of
 from federation.placement.rendering.overrides import override
+from federation.placement.reports import APPLIED, NO_REPORT
 from federation.placement.rollout.disruptions import Guarded, share_budget
 from federation.placement.rollout.state import Rollout
 from federation.placement.status.conditions import number
+from federation.placement.template_info import TemplateInfo
 from federation.placement.workloads import DIVIDED_KINDS, pod_template, replicas_of
 
 RECHECK_SECONDS = 10.0

@@ -9,9 +9,9 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import Ref
+from federation.caches.placement_store import PlacementStore
+from federation.caches.templates import Templates
 from federation.controllers.placement.dependencies import Dependencies
-from federation.controllers.placement.store import PlacementStore
-from federation.controllers.templates import Templates
 from federation.placement.dependencies import Reference, dependencies_of
 from federation.placement.record import Record, record_of
 from federation.placement.rollout.revisions import ROLLING_KINDS, digest_of, with_content

@@ -7,12 +7,10 @@ from msgspec import structs
 
 from cluster.machinery.objects import Object
 from cluster.machinery.tolerations import first_untolerated
-from federation.controllers.assignments import APPLIED, CONFLICT, FAILED
-from federation.controllers.placement.fleet import LEAVING
+from federation.caches.fleet import LEAVING
 from federation.controllers.placement.paced_moves import planned_clusters
-from federation.controllers.placement.reports import NO_REPORT, Report, is_ready
 from federation.controllers.placement.rollouts.snapshots import SnapshotContents
-from federation.controllers.placement.template_info import TemplateInfo
+from federation.placement.assignments import APPLIED, CONFLICT, FAILED
 from federation.placement.kind_rules import value_at, with_value
 from federation.placement.members import Member
 from federation.placement.plans import Assignment
@@ -20,6 +18,7 @@ from federation.placement.policies import OverridePolicy
 from federation.placement.record import EVICTED, Record
 from federation.placement.rendering.overrides import override
 from federation.placement.rendering.render import render
+from federation.placement.reports import NO_REPORT, Report, is_ready
 from federation.placement.rollout.copies import Copy, Pods
 from federation.placement.rollout.override_patches import as_snapshot_content, overrides_patch
 from federation.placement.rollout.revisions import content_of, patch_between, with_content
@@ -28,6 +27,7 @@ from federation.placement.rollout.state import ClusterRollout, Version
 from federation.placement.rollout.strategies import Strategy
 from federation.placement.select import FAILOVER_REASONS
 from federation.placement.status.conditions import number
+from federation.placement.template_info import TemplateInfo
 
 DEADLINE_EXCEEDED, DONE = "ProgressDeadlineExceeded", "NewReplicaSetAvailable"
 """Reasons of a Deployment's Progressing condition."""

@@ -15,9 +15,10 @@ from msgspec import structs
 from cluster.api.acme.names import is_managed_secret
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, ref_of, ref_of_template
+from federation.caches.fleet import Fleet
+from federation.caches.policy_index import PolicyIndex
+from federation.caches.templates import Templates
 from federation.controllers.placement.decide import Decision
-from federation.controllers.placement.fleet import Fleet
-from federation.controllers.placement.policy_index import PolicyIndex
 from federation.controllers.placement.rollouts.configuration import (
     Configuration,
     cause_of,
@@ -29,8 +30,6 @@ from federation.controllers.placement.rollouts.disruption_budgets import Disrupt
 from federation.controllers.placement.rollouts.observation import Observer
 from federation.controllers.placement.rollouts.snapshots import SnapshotContents, Snapshots
 from federation.controllers.placement.rollouts.updates import Update
-from federation.controllers.placement.template_info import TemplateInfo
-from federation.controllers.templates import Templates
 from federation.placement.policies import PropagationPolicy
 from federation.placement.record import Record
 from federation.placement.rollout.disruptions import DISRUPTION_BUDGET
@@ -40,6 +39,7 @@ from federation.placement.rollout.phases import Phase, State
 from federation.placement.rollout.revisions import ROLLING_KINDS, SNAPSHOT_KINDS, with_content
 from federation.placement.rollout.state import Rollout
 from federation.placement.rollout.strategies import strategy_of
+from federation.placement.template_info import TemplateInfo
 from federation.placement.workloads import AUTOSCALER, BACKUP_SCHEDULE, DIVIDED_KINDS, JOB, QUOTA, is_finished
 
 TIMER_SECONDS, APPROVAL_SECONDS, RECHECK_SECONDS = 1.0, 3.0, 10.0

@@ -8,7 +8,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.refs import Ref
-from federation.controllers.templates import Templates
+from federation.caches.templates import Templates
 from federation.placement.rollout.revisions import (
     SnapshotLookup,
     revision_name,

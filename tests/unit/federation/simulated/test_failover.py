@@ -12,7 +12,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref
 from federation.api.resources import CLUSTER_REMEDIES, CLUSTERS, PROPAGATION_POLICIES
-from federation.controllers.assignments import cluster_assignment
+from federation.placement.assignments import cluster_assignment
 from tests.federations.simulated.placement import (
     Federation,
     config_map,

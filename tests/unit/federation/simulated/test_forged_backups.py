@@ -14,9 +14,9 @@ from cluster.backups.drills.schedule import OBJECTS_KEY, pack_objects
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import CLAIMS, DRILLS
 from cluster.machinery.objects import name_of
+from federation.failover.members.site import Site
 from federation.failover.moves.claims import create_claims
 from federation.failover.moves.record import Request
-from federation.failover.moves.site import Site
 from tests.federations.simulated.backup_sites import DECLARED, backup_sites
 from tests.federations.simulated.data_applications import deployment, storage
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE

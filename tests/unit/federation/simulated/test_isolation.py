@@ -87,7 +87,7 @@ async def test_administrator_confirms_one_outage(tmp_path):
         api = names.world.api
         await lose(names, "m0", "m1")
         first, second = await holds(names)
-        assert (first.cluster, second.cluster, first.command) == ("m0", "m1", "federate confirm-lost m0 m1")
+        assert (first.subject, second.subject, first.command) == ("m0", "m1", "federate confirm-lost m0 m1")
         assert "has no backup bucket" in first.message
         for name in ("m0", "m1"):
             confirmation = {CONFIRMED_LOST: outage_start(await api.get(CLUSTERS, name))}

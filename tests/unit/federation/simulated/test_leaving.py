@@ -10,7 +10,7 @@ from cluster.backups.kinds import CLAIMS
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from federation.api.resources import CLUSTER_PLACEMENTS, CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
-from federation.controllers.placement.effective_policy import REBALANCE
+from federation.caches.effective_policy import REBALANCE
 from federation.membership.leave import leave
 from federation.membership.storage_classes import StorageClassError, provide_class
 from tests.federations.simulated.settling import settle

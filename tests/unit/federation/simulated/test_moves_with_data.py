@@ -20,8 +20,8 @@ from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, DATA_OPERATIONS
 from federation.controllers.member_sync import deletion_brake
 from federation.errors import FederateError
+from federation.failover.members.site import Site
 from federation.failover.moves.member_objects import is_left_behind
-from federation.failover.moves.site import Site
 from federation.failover.records.operation import Stage
 from federation.host.fleet import Fleet
 from federation.host.retained import choose_all, delete_retained, list_retained

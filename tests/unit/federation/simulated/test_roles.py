@@ -5,7 +5,7 @@ import pytest
 from cluster.api import resources
 from federation.api.refs import Ref, placement_key
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
-from federation.controllers.placement.effective_policy import REBALANCE
+from federation.caches.effective_policy import REBALANCE
 from tests.federations.simulated.placement import (
     Federation,
     deployment,

@@ -10,7 +10,7 @@ from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
-from federation.controllers.templates import Change, Templates
+from federation.caches.templates import Change, Templates
 from tests.federations.simulated.stack import background
 from tests.waiting import TIMEOUT, until
 

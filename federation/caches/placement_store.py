@@ -8,16 +8,17 @@ from collections.abc import Callable
 
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
+from cluster.client.metrics import Counter
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import AlreadyExists, Conflict, Invalid, NotFound
 from federation.api.refs import Ref, outliving_key, placement_key
 from federation.api.resources import CLUSTER_PLACEMENTS, PLACEMENTS
-from federation.controllers.placement.metrics import WRITTEN
-from federation.controllers.placement.reports import GONE, NO_REPORT, Report, reports_of
 from federation.placement.record import Record, record_of, spec_of
+from federation.placement.reports import GONE, NO_REPORT, Report, reports_of
 
+WRITTEN = Counter("federation_placements_written_total", "Writes of Placements' specs.", ("verb",))
 STALE_REPORT_SECONDS = 30.0
 """Seconds to ignore a Gone report that predates its tombstone. By then the member will have rechecked."""
 

@@ -1,8 +1,8 @@
-"""The namespace of a move in its source or target cluster. Every method raises ApiError, or the error of `connect`."""
+"""An application's namespace in one member. Every method raises ApiError, or the error of `connect`."""
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
 from cluster.api.quota import is_terminal
@@ -16,8 +16,8 @@ from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, is_ready, key_of, name_of
 from cluster.machinery.status_errors import NotFound
-from federation.api.refs import ref_of
-from federation.failover.moves.workloads import Workloads
+from federation.api.refs import Ref, ref_of
+from federation.failover.members.workloads import Workloads
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +44,11 @@ class Site:
         )
         dead = set() if is_well else await dead_nodes(self.client)
         return Workloads((workload for listed in lists for workload in listed), pods, dead)
+
+    async def delete_stuck_pods(self, running: Workloads, stopped: Collection[Ref]) -> None:
+        """Delete the Pods that a stopped StatefulSet leaves running, because it waits for one on a dead node."""
+        for pod in running.stuck(stopped):
+            await self.delete(pod)
 
     async def served(self) -> dict[tuple[str, str], Resource]:
         """Return the resources by apiVersion and kind."""

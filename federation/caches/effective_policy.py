@@ -11,10 +11,10 @@ from dataclasses import replace
 from cluster.api.acme.names import is_managed_secret
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
-from federation.controllers.placement.confined_secrets import confined, secrets_of, user_kinds
-from federation.controllers.placement.policy_index import PolicyIndex
-from federation.controllers.templates import Templates
+from federation.caches.policy_index import PolicyIndex
+from federation.caches.templates import Templates
 from federation.placement.affinity import Affinity
+from federation.placement.confined_secrets import confined, secrets_of, user_kinds
 from federation.placement.members import Member
 from federation.placement.policies import DEFAULT_POLICY, Failover, PropagationPolicy, propagation_policy_of
 from federation.placement.record import Record

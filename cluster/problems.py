@@ -13,21 +13,38 @@ class Severity(StrEnum):
     INFO = "info"
 
 
-class Problem(msgspec.Struct, frozen=True):
-    kind: str
-    subject: str
-    severity: Severity
+class Problem(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Notifications and statuses show these. Placements and DataOperations store the first four fields."""
+
+    reason: str
+    """One word in CamelCase, which programs can rely on. Another release may have written one that is unknown here."""
     message: str
     command: str = ""
     """Solves or explains it."""
+    until: str = ""
+    """When it ends by itself, in RFC 3339."""
+    subject: str = ""
+    """The host, cluster or object that has it. Empty if the problem is stored in that object, or concerns all."""
+    severity: Severity = Severity.WARNING
     delay: float = 0.0
     """Seconds that it must last to become an incident."""
     occurrence: str = ""
-    """Tells apart problems with the same kind and subject, such as two failovers of one application."""
+    """Tells apart problems with the same reason and subject, such as two failovers of one application."""
 
     @property
     def key(self) -> tuple[str, str, str]:
-        return self.kind, self.subject, self.occurrence
+        return self.reason, self.subject, self.occurrence
+
+
+def reported_fields(problem: Problem) -> dict[str, str]:
+    """Return the problem as webhooks and `federate status --json` report it, which call its reason `kind`."""
+    return {
+        "kind": problem.reason,
+        "subject": problem.subject,
+        "severity": problem.severity.value,
+        "message": problem.message,
+        "command": problem.command,
+    }
 
 
 class Findings(NamedTuple):

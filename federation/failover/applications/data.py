@@ -17,17 +17,14 @@ from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.machinery.objects import Key, Object, name_of
 from federation.api.refs import Ref, ref_of, ref_of_template
-from federation.controllers.assignments import PENDING
-from federation.controllers.kind_rule_index import KindRuleIndex
-from federation.controllers.placement.effective_policy import EffectivePolicies, rebalance_request
-from federation.controllers.placement.fleet import Fleet
-from federation.controllers.placement.operation_index import OperationIndex
-from federation.controllers.placement.policy_index import PolicyIndex
-from federation.controllers.placement.replica_reports import PlacedWorkload, why_not_fresh
-from federation.controllers.placement.reports import NO_REPORT, Report
-from federation.controllers.placement.store import PlacementStore
-from federation.controllers.placement.template_info import TemplateInfo
-from federation.controllers.templates import Change, Templates
+from federation.caches.effective_policy import EffectivePolicies, rebalance_request
+from federation.caches.fleet import Fleet
+from federation.caches.kind_rule_index import KindRuleIndex
+from federation.caches.operation_index import OperationIndex
+from federation.caches.placement_store import PlacementStore
+from federation.caches.policy_index import PolicyIndex
+from federation.caches.templates import Change, Templates
+from federation.failover.applications.workload_reports import ReportedWorkload, why_not_fresh
 from federation.failover.choice.deletions import keep_deleted_command
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.planning import (
@@ -39,6 +36,7 @@ from federation.failover.choice.planning import (
 )
 from federation.failover.choice.risks import with_risks
 from federation.failover.choice.situation import Checks, Situation
+from federation.failover.choice.stopping import stopped_clusters
 from federation.failover.choice.transitions import next_state
 from federation.failover.inventory.expected import essential_objects, essential_pods, uses_application
 from federation.failover.inventory.images import images_of
@@ -55,12 +53,15 @@ from federation.failover.inventory.patterns import (
 from federation.failover.inventory.source import is_named
 from federation.failover.records.current_copies import current_copies
 from federation.failover.records.state import DataState, Following
+from federation.placement.assignments import PENDING
 from federation.placement.dependencies import Reference
 from federation.placement.kind_rules import KindPaths, read_as
 from federation.placement.plans import Plan
 from federation.placement.policies import Failover, PropagationPolicy
 from federation.placement.record import Record, record_of
 from federation.placement.rendering.overrides import override
+from federation.placement.reports import NO_REPORT, Report
+from federation.placement.template_info import TemplateInfo
 from federation.placement.workloads import (
     QUOTA,
     StoppedByRule,
@@ -106,14 +107,16 @@ def _followed(data: Object | None) -> object:
     return [data.get(name) for name in _FOLLOWED], (data.get("backup") or {}).get("claims"), replicas
 
 
-def _with_copies_only(record: Record, reports: Mapping[str, Report]) -> Record:
-    """An assignment to a member whose writes are held, for example, has created no claim there."""
+def _with_created_only(record: Record, reports: Mapping[str, Report]) -> Record:
+    """Drop the assignments whose object does not exist yet, for example because nothing is written to its member."""
 
-    def has_copy(report: Report) -> bool:
+    def is_created(report: Report) -> bool:
         return report.state not in ("", PENDING) or report.generation > 0 or report.status is not None
 
-    copies = tuple(copy for copy in record.clusters if has_copy(reports.get(copy.cluster, NO_REPORT)))
-    return msgspec.structs.replace(record, clusters=copies)
+    created = tuple(
+        assignment for assignment in record.clusters if is_created(reports.get(assignment.cluster, NO_REPORT))
+    )
+    return msgspec.structs.replace(record, clusters=created)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -148,7 +151,7 @@ class ApplicationData:
             return
         ref = ref_of_template(placement)
         if follows := placement["spec"].get("follows"):
-            self.checked(Key(ref.namespace, follows["schedule"]))
+            self.replan(Key(ref.namespace, follows["schedule"]))
         elif before or after:
             if after:
                 self._checks.setdefault(Key(ref.namespace, ref.name), Checks())
@@ -161,7 +164,7 @@ class ApplicationData:
                 self.enqueue(ref_of(template))
         elif old is None or new is None or old["spec"] != new["spec"]:  # the object may use an application
             for schedule in [key for key in self._checks if key.namespace == ref.namespace]:
-                self.checked(schedule)
+                self.replan(schedule)
 
     def _template_changed(self, ref: Ref, change: Change) -> None:
         """A schedule decides where its Secret goes."""
@@ -177,7 +180,8 @@ class ApplicationData:
     def checks_of(self, schedule: Key) -> Checks:
         return self._checks.get(schedule) or Checks()
 
-    def checked(self, schedule: Key) -> None:
+    def replan(self, schedule: Key) -> None:
+        """Gather the application's situation again, and queue its BackupSchedule for the placement controller."""
         self._gathered.pop(schedule, None)
         if schedule in self._checks:
             self.enqueue(_ref(schedule))
@@ -310,7 +314,7 @@ class ApplicationData:
             return None
         schedule = _schedule_key(info)
         if before is not None and before.follows is None:
-            before = _with_copies_only(before, info.reports)
+            before = _with_created_only(before, info.reports)
         state, replication = self.state_of(schedule), info.policy.failover.replication
         is_replicated = replication is not None and replication.selects(info.template)
         return info.policy.fault or next_following(
@@ -322,30 +326,27 @@ class ApplicationData:
         before = info.before
         if before is None or before.follows is not None or not before.clusters or not may_have_data(info.template):
             return False
-        return not _with_copies_only(before, info.reports).clusters
+        return not _with_created_only(before, info.reports).clusters
 
-    def stopped_clusters(self, info: TemplateInfo, assigned: Iterable[str]) -> list[str]:
-        """Return where an operation on the data stops the workload. Replicas keep running, to get the last writes."""
-        if not info.policy.failover.backup_schedule or not _has_pods(info.template):
-            return []
-        state = self.state_of(_schedule_key(info))
-        if state is None or not state.stopped:
-            return []
-        replicas = {replica.cluster for replica in state.replicas if replica.is_running and state.cluster}
-        return [cluster for cluster in assigned if cluster not in replicas]
+    def stopped_clusters(self, info: TemplateInfo, assigned: Sequence[str]) -> tuple[str, ...]:
+        """Return the assigned clusters in which a user or an operation has stopped the workload."""
+        follows_data = info.policy.failover.backup_schedule and _has_pods(info.template)
+        data = self.state_of(_schedule_key(info)) if follows_data else None
+        operations = self.operations.in_namespace(info.ref.namespace)
+        return stopped_clusters(info.ref, info.template, assigned, operations, data)
 
     def plan_schedule(self, info: TemplateInfo) -> tuple[Plan, DataState | None, float | None]:
         """Return the schedule's plan, the state of its data, and the seconds until a recheck."""
-        before, held = (info.before.data, info.before.clusters) if info.before is not None else (None, ())
+        before, assigned_before = (info.before.data, info.before.clusters) if info.before is not None else (None, ())
         if info.policy.fault:
-            return Plan(held, fault=info.policy.fault), before, None
+            return Plan(assigned_before, fault=info.policy.fault), before, None
         situation, reasons = self._situation(info.template, info.policy, before)
         state = next_state(before, situation)
         if before is not None and state.origin != before.origin:
             situation = replace(situation, status={})
         state = with_risks(state, situation)
-        result = schedule_plan(state, held, reasons | dict.fromkeys(situation.candidates, "it is a standby"))
-        staying = tuple(copy for copy in result.assignments if copy.cluster not in self.fleet.leaving)
+        result = schedule_plan(state, assigned_before, reasons | dict.fromkeys(situation.candidates, "it is a standby"))
+        staying = tuple(assignment for assignment in result.assignments if assignment.cluster not in self.fleet.leaving)
         follows_reports = state.replicas or (state.measurements and state.measurements.down_since)
         is_settled = state.cluster in situation.healthy and not (follows_reports or state.dead_nodes or state.outage)
         return replace(result, assignments=staying), state, None if is_settled else RECHECK_SECONDS
@@ -370,7 +371,9 @@ class ApplicationData:
         replication = policy.failover.replication
         replicated = [template for template in followers if replication and replication.selects(template)]
         lagging = {
-            replica.cluster: why_not_fresh(self._placed(replicated), replica.cluster, replication.fresh, state.cluster)
+            replica.cluster: why_not_fresh(
+                self._reported(replicated), replica.cluster, replication.fresh, state.cluster
+            )
             if replica.cluster in healthy
             else "the cluster is not ready"
             for replica in state.replicas
@@ -398,7 +401,7 @@ class ApplicationData:
             is_isolated=self.fleet.isolated(),
             last_contact=self._last_contact(state.cluster),
             with_claims=self._clusters_with(filter(_has_pods, with_data)) or self._clusters_with(with_data),
-            holders={
+            with_workloads={
                 name
                 for record in records
                 if record
@@ -407,8 +410,8 @@ class ApplicationData:
             claims=claims,
             declared=declared_by(followers, excluded, state.unused_claims),
             workloads=[
-                placed.readiness(template, state.cluster)
-                for template, placed in zip(serving, self._placed(serving), strict=True)
+                reported.readiness(template, state.cluster)
+                for template, reported in zip(serving, self._reported(serving), strict=True)
             ],
             strays=self._strays(key.namespace, followers, claims, state.cluster),
             images={str(owner_of(each)): images for each in serving if (images := images_of(each))},
@@ -434,11 +437,11 @@ class ApplicationData:
             self._gathered[key] = _Gathered(situation, self._basis(schedule), monotonic())
         return situation, reasons
 
-    def _placed(self, templates: Iterable[Object]) -> Iterator[PlacedWorkload]:
+    def _reported(self, templates: Iterable[Object]) -> Iterator[ReportedWorkload]:
         for template in templates:
             if (ref := ref_of(template)).kind != CLAIMS.kind:
                 reports = self.store.reports(stored) if (stored := self.store.get(ref)) is not None else {}
-                yield PlacedWorkload(ref, self._record(template), reports, self.rules.of(ref.group, ref.kind))
+                yield ReportedWorkload(ref, self._record(template), reports, self.rules.of(ref.group, ref.kind))
 
     def _strays(
         self, namespace: str, followers: Sequence[Object], claims: Collection[str], cluster: str
@@ -453,7 +456,11 @@ class ApplicationData:
             if (record := self._record(template)) is None or record.follows is not None or is_finished(template):
                 continue
             services = self.templates.list_kind("", "Service", namespace)
-            others = sorted(copy.cluster for copy in record.clusters if copy.cluster != cluster and copy.running != 0)
+            others = sorted(
+                assignment.cluster
+                for assignment in record.clusters
+                if assignment.cluster != cluster and assignment.running != 0
+            )
             if others and uses_application(template, followers, services, claims, config_map):
                 strays[str(owner_of(template))] = others
         return strays
@@ -462,7 +469,7 @@ class ApplicationData:
         clusters = set[str]()
         for template in templates:
             if (record := self._record(template)) and (stored := self.store.get(ref_of(template))):
-                clusters |= running_clusters(_with_copies_only(record, self.store.reports(stored)))
+                clusters |= running_clusters(_with_created_only(record, self.store.reports(stored)))
         return clusters
 
     def _status(self, cluster: str) -> Object:

@@ -1,4 +1,4 @@
-"""The lines about one application in `federate status`. Pure."""
+"""The text about one application in `federate status`. Pure."""
 
 import datetime as dt
 from collections.abc import Iterator
@@ -7,19 +7,19 @@ from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 from cluster.wording import pluralize
 from federation.failover.records.reasons import Reason
-from federation.failover.status.preparedness import preparedness_lines
+from federation.failover.status.preparedness import describe_preparedness
 from federation.failover.status.summary import operation_text
 
 _RECENT = dt.timedelta(days=1)
 
 
-def brief_lines(summary: Object, now: dt.datetime) -> Iterator[str]:
+def brief_status(summary: Object, now: dt.datetime) -> Iterator[str]:
     """Yield the main reason for the state with its command, and what a recent failover has lost."""
     holds, warnings, restore = summary["holds"], summary["warnings"], summary["lastRestore"]
     if summary["down"] and not (holds and holds[0]["reason"] in (Reason.APPLICATION_DOWN, Reason.STARTING)):
         yield f"the application is down: {summary['down']}"
     if holds:
-        yield hold_line(holds[0])
+        yield describe_hold(holds[0])
     elif operation := summary["operation"]:
         yield operation_text(**operation)
     elif prediction := summary["prediction"]:
@@ -33,8 +33,8 @@ def brief_lines(summary: Object, now: dt.datetime) -> Iterator[str]:
         yield f"{pluralize(more, 'more note')}: federate status --details"
 
 
-def hold_line(hold: Object) -> str:
-    """A wait that ends by itself says when."""
+def describe_hold(hold: Object) -> str:
+    """Describe a hold with its command. A wait that ends by itself says when."""
     if hold["until"]:
         verb = "the operation fails if that lasts until" if hold["reason"] == Reason.STARTING else "this wait ends at"
         sooner = f"; to continue now: {hold['command']}" if hold["command"] else ""
@@ -42,23 +42,23 @@ def hold_line(hold: Object) -> str:
     return str(hold["message"]) + (f"; to continue: {hold['command']}" if hold["command"] else "")
 
 
-def data_lines(summary: Object) -> list[str]:
+def detailed_status(summary: Object) -> list[str]:
     """Return all that explains a summary."""
-    lines = [f"the application is down: {summary['down']}"] if summary["down"] and summary["operation"] else []
-    lines += [operation_text(**summary["operation"])] if summary["operation"] else []
-    lines += map(hold_line, summary["holds"])
+    texts = [f"the application is down: {summary['down']}"] if summary["down"] and summary["operation"] else []
+    texts += [operation_text(**summary["operation"])] if summary["operation"] else []
+    texts += map(describe_hold, summary["holds"])
     for place in summary["places"]:
         unusable = f", but {place['obstacle']}" if place["obstacle"] else ""
-        lines.append(f"{'choice' if place == summary['prediction'] else 'otherwise'}: it {place['message']}{unusable}")
-    lines += (f"claim {each['name']} is on node {each['node']}" for each in summary["claims"] if each["node"])
-    lines += [summary["lastRestore"]["message"]] if summary["lastRestore"] else []
+        texts.append(f"{'choice' if place == summary['prediction'] else 'otherwise'}: it {place['message']}{unusable}")
+    texts += (f"claim {each['name']} is on node {each['node']}" for each in summary["claims"] if each["node"])
+    texts += [summary["lastRestore"]["message"]] if summary["lastRestore"] else []
     if (standby := summary.get("standby")) and standby["time"]:
-        lines.append(f"the warm standby in {standby['cluster']} has a copy from {standby['ageSeconds']} s ago")
+        texts.append(f"the warm standby in {standby['cluster']} has a copy from {standby['ageSeconds']} s ago")
     for kept in summary["unmergedWrites"]:
-        lines += kept["messages"]
+        texts += kept["messages"]
         if kept["until"]:
             names = " ".join(f"pvc/{claim}" for claim in kept["claims"])
             scope = f"-n {summary['namespace']} --cluster {kept['cluster']}"
-            lines.append(f"  to discard them: federate retained delete {names} {scope}")
-    lines += preparedness_lines(summary)
-    return [*lines, *(f"warning: {warning['message']}" for warning in summary["warnings"])]
+            texts.append(f"  to discard them: federate retained delete {names} {scope}")
+    texts += describe_preparedness(summary)
+    return [*texts, *(f"warning: {warning['message']}" for warning in summary["warnings"])]

@@ -1,13 +1,12 @@
 """The unfinished DataOperations, by the namespace of their application."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 
 from cluster.backups.kinds import SCHEDULES
 from cluster.client.informer import Informer
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
 from federation.failover.records.operation import Operation, Type, operation_of
-from federation.failover.records.orders import EVERYWHERE
 
 
 class OperationIndex:
@@ -49,15 +48,8 @@ class OperationIndex:
         )
         return sorted(ended, key=lambda operation: (operation.status.completion_time, operation.status.start_time))
 
-    def stopped_clusters(self, ref: Ref, assigned: Iterable[str]) -> set[str]:
-        names = {
-            cluster
-            for operation in self._unfinished.get(ref.namespace, {}).values()
-            for stop in operation.status.order.stopped
-            if (stop.group, stop.kind, stop.name) == (ref.group, ref.kind, ref.name)
-            for cluster in stop.clusters
-        }
-        return {name for name in assigned if name in names or EVERYWHERE in names}
+    def in_namespace(self, namespace: str) -> list[Operation]:
+        return list(self._unfinished.get(namespace, {}).values())
 
 
 def _named(operation: Operation) -> list[Ref]:

@@ -5,9 +5,10 @@ from collections.abc import Collection, Iterable
 from cluster.api.quota import is_terminal
 from cluster.backups.dead_nodes import node_of
 from cluster.backups.kinds import SESSION
-from cluster.backups.workloads import is_using, mounted_claims
+from cluster.backups.workloads import is_switched, is_using, mounted_claims, stop_switch
 from cluster.machinery.objects import Object, labels_of
 from federation.api.refs import Ref, ref_of
+from federation.failover.choice.stopping import is_stopped
 
 
 class Workloads:
@@ -32,8 +33,7 @@ class Workloads:
     def why_running(self, refs: Collection[Ref]) -> str:
         """Return why the workloads do not count as stopped, or an empty string."""
         for workload in self.among(refs):
-            spec = workload["spec"]
-            if spec.get("replicas") or (workload["kind"] in ("Job", "CronJob") and not spec.get("suspend")):
+            if not (is_stopped(workload) or is_switched(workload, stop_switch(workload))):
                 return f"{ref_of(workload)} is not stopped"
         return next((f"{ref_of(pod)} still runs" for pod in self._alive() if ref_of(self.top(pod)) in refs), "")
 

@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
-from federation.controllers.placement.reports import Report
 from federation.placement.kind_rules import NO_RULE, KindRule
 from federation.placement.policies import PropagationPolicy
 from federation.placement.record import Record
+from federation.placement.reports import Report
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,15 +8,15 @@ from msgspec.structs import replace
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
-from federation.controllers.placement.reports import APPLIED, NO_REPORT, Report, is_ready, ready_replicas
 from federation.failover.choice.situation import Readiness
 from federation.failover.inventory.patterns import claims_of, is_opaque
 from federation.placement.kind_rules import KindRule, RuleError, is_fresh
 from federation.placement.record import Record
+from federation.placement.reports import APPLIED, NO_REPORT, Report, is_ready, ready_replicas
 from federation.placement.workloads import is_divided, replicas_of
 
 
-class PlacedWorkload(NamedTuple):
+class ReportedWorkload(NamedTuple):
     ref: Ref
     record: Record | None
     reports: Mapping[str, Report]
@@ -25,7 +25,9 @@ class PlacedWorkload(NamedTuple):
     def readiness(self, template: Object, cluster: str) -> Readiness:
         """A change that is not applied yet leaves the Pods as they are, so only the workload's status counts."""
         report = self.reports.get(cluster, NO_REPORT)
-        assigned = (copy for copy in (self.record.clusters if self.record else ()) if copy.cluster == cluster)
+        assigned = (
+            assignment for assignment in (self.record.clusters if self.record else ()) if assignment.cluster == cluster
+        )
         assignment, status = next(assigned, None), report.status or {}
         wanted = replicas_of(template) if is_divided(template) else 1
         if self.ref.kind == "DaemonSet":
@@ -53,25 +55,30 @@ class PlacedWorkload(NamedTuple):
         """With the expression `fresh`, that decides instead of the kind's own health."""
         title, report = f"{self.ref.kind} {self.ref.name}", self.reports.get(cluster, NO_REPORT)
         assignment = next(
-            (copy for copy in (self.record.clusters if self.record else ()) if copy.cluster == cluster), None
+            (
+                assignment
+                for assignment in (self.record.clusters if self.record else ())
+                if assignment.cluster == cluster
+            ),
+            None,
         )
         if assignment is None or report.state != APPLIED:
             return f"{title} is not applied{': ' * bool(report.message)}{report.message}"
         if not fresh:
             return "" if is_ready(self.ref, assignment, report, self.rule) else f"{title} is not ready"
         try:
-            holds = is_fresh(
+            is_true = is_fresh(
                 fresh, self.ref.kind, self.ref.name, report.status, self.reports.get(primary, NO_REPORT).status
             )
         except RuleError as error:
             return f"the rule cannot be evaluated for {title}: {error}"
-        return "" if holds else f"the rule is false for {title}"
+        return "" if is_true else f"the rule is false for {title}"
 
 
 def _count(status: Object, field: str, default: int = 0) -> int:
     return value if isinstance(value := status.get(field), int) else default
 
 
-def why_not_fresh(workloads: Iterable[PlacedWorkload], cluster: str, fresh: str, primary: str) -> str:
+def why_not_fresh(workloads: Iterable[ReportedWorkload], cluster: str, fresh: str, primary: str) -> str:
     reasons = [workload.why_not_ready(cluster, fresh, primary) for workload in workloads]
     return next(filter(None, reasons), "") if reasons else "failover.data.replication selects no workload"
