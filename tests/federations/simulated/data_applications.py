@@ -1,9 +1,9 @@
 """The manifests of applications with several workloads. The workload `db` has the claim that scenarios look at."""
 
 import base64
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
-from cluster.api.resources import DEPLOYMENTS, SECRETS, Resource
+from cluster.api.resources import DEPLOYMENTS, SECRETS, SERVICES, Resource
 from cluster.api.storage.local_volumes import HOSTNAME
 from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import Object, copy_object, name_of
@@ -12,7 +12,10 @@ from tests.fakes.member.controllers import JOBS, STATEFUL_SETS
 from tests.federations.simulated.data_copies import CLASS, DEFAULT_CLASS
 from tests.federations.simulated.data_history import CREDENTIALS, POLICY, SCHEDULE
 from tests.federations.simulated.data_machines import PRIMARY_SITE
-from tests.federations.simulated.data_workloads import CRON_JOBS, DATABASES
+from tests.federations.simulated.data_network import ZONE
+from tests.federations.simulated.data_quorum import MEMBERS
+from tests.federations.simulated.data_routes import HTTP_PORT, INGRESSES
+from tests.federations.simulated.data_workloads import BUDGETS, CRON_JOBS, DATABASES
 
 Manifest = tuple[Resource, Object]
 _SELECTED = (SCHEDULES, SECRETS, CLAIMS, STATEFUL_SETS, DEPLOYMENTS, JOBS, CRON_JOBS)
@@ -50,6 +53,39 @@ def stateful_set(
     return STATEFUL_SETS, manifest
 
 
+def quorum(name: str, members: int = 3) -> Manifest:
+    """Return a database whose members need different nodes, and acknowledge writes while a majority runs."""
+    kind, manifest = stateful_set(name, members, apart=[name])
+    manifest["spec"]["template"]["spec"]["containers"][0]["env"] = [{"name": MEMBERS, "value": str(members)}]
+    return kind, manifest
+
+
+def budget(name: str, **spec: int | str) -> Manifest:
+    """Return a PodDisruptionBudget for the workload, with `minAvailable` or `maxUnavailable`."""
+    return BUDGETS, {"metadata": {"name": name}, "spec": {"selector": {"matchLabels": {"app": name}}, **spec}}
+
+
+def service(name: str, published_port: int = 0) -> Manifest:
+    """Return a Service for the workload. With a port, it is a LoadBalancer, and so has a published name."""
+    spec = {"selector": {"app": name}, "ports": [{"port": published_port or HTTP_PORT}]}
+    return SERVICES, {"metadata": {"name": name}, "spec": spec | ({"type": "LoadBalancer"} if published_port else {})}
+
+
+def ingress(workloads: Mapping[str, str]) -> list[Manifest]:
+    """Return an Ingress that leads from each path to a workload, and the Services for that."""
+    paths = [
+        {"path": path, "pathType": "Prefix", "backend": {"service": {"name": name, "port": {"number": HTTP_PORT}}}}
+        for path, name in workloads.items()
+    ]
+    spec = {"rules": [{"host": f"shop.{ZONE}", "http": {"paths": paths}}]}
+    return [*map(service, dict.fromkeys(workloads.values())), (INGRESSES, {"metadata": {"name": "shop"}, "spec": spec})]
+
+
+def is_published(objects: Iterable[Manifest]) -> bool:
+    """Return whether one of the objects gets a name in the federation's zone."""
+    return any(kind == INGRESSES or obj.get("spec", {}).get("type") == "LoadBalancer" for kind, obj in objects)
+
+
 def deployment(name: str, replicas: int = 1, **pod: Sequence[str]) -> Manifest:
     """`claims` names those that its Pods mount."""
     return DEPLOYMENTS, _replicated(name, replicas, **pod)
@@ -85,7 +121,7 @@ def _replication(name: str) -> tuple[Object, Manifest]:
 
 
 def with_instant_copies(manifest: Manifest) -> Manifest:
-    kind, spec = manifest[0], (copy := copy_object(manifest[1]))["spec"]
+    kind, spec = manifest[0], (copy := copy_object(manifest[1])).get("spec", {})
     claims = [template["spec"] for template in spec.get("volumeClaimTemplates", ())]
     for each in {CLAIMS: [spec], DATABASES: [spec.get("storage")]}.get(kind, claims):
         each["storageClassName"] = name_of(CLASS)

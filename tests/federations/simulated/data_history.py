@@ -9,6 +9,7 @@ import base64
 import contextlib
 import random
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from ipaddress import ip_network
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from cluster.machinery.objects import Object, copy_object
 from federation.api.refs import Ref, placement_key
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES, placement_name
 from federation.caches.effective_policy import REBALANCE
+from federation.dns.probes.targets import NETWORKS
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.requests import DATA_IN
 from federation.failover.status.summary import data_summary
@@ -31,7 +33,7 @@ from federation.migration.recovery.run import adopt, overwrite
 from federation.migration.recovery.survey import survey
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_copies import CLASS, DEFAULT_CLASS, Kubelets, simulated_kubelets
-from tests.federations.simulated.data_network import simulated_network
+from tests.federations.simulated.data_network import ADDRESSES, ZONE, simulated_network
 from tests.federations.simulated.data_nodes import POOL
 from tests.federations.simulated.data_restic import Storage, simulated_restic
 from tests.federations.simulated.data_sites import (
@@ -335,6 +337,7 @@ async def starting_application(
     names: Sequence[str] = NAMES,
     is_checked: bool = True,
     has_probes: bool = False,
+    has_names: bool = False,
     pulls: bool = True,
     warm: bool = False,
     nodes: Mapping[str, int] = {},
@@ -346,6 +349,7 @@ async def starting_application(
 
     Args:
         is_checked: whether the history checks the writes to CLAIM.
+        has_names: whether the federation has a DNS zone, and so probes the Ingresses and LoadBalancers by itself.
         nodes: for a site, the number of its nodes SITE-1, SITE-2 and so on. Otherwise its one node has its name, and
             exists from the start in `east`, and in `west` if `warm`.
         every_claim: whether Pods write to all of their claims, and not only to CLAIM.
@@ -358,7 +362,7 @@ async def starting_application(
         stack.exits.enter_context(without_sockets(stack.members.values()))
         clients = {name: await exits.enter_async_context(ApiClient(stack.members[name].config)) for name in names}
         history = DataHistory(stack, random.Random(seed), clients, bucket)
-        stack.exits.enter_context(simulated_network(bucket, history.sites, has_probes=has_probes))
+        stack.exits.enter_context(simulated_network(bucket, history.sites, has_probes=has_probes, has_names=has_names))
         stack.exits.enter_context(history.commands.mortal_controller())
         for site in history.sites.values():
             await exits.enter_async_context(site.running())
@@ -381,7 +385,10 @@ async def starting_application(
         for name in names[:2] if pulls else names:
             await join(stack.api, name, stack.members[name].config)
         await stack.api.patch(CLUSTERS, "west", {"spec": {"nodePools": [POOL]}})
-        await stack.start_manager("--multicluster-services=false")
+        for number, name in enumerate(names if has_names else (), 1):
+            stack.members[name].behaves.load_balancer = str(ip_network(ADDRESSES)[number])
+            await stack.api.patch(CLUSTERS, name, {"metadata": {"annotations": {NETWORKS: ADDRESSES}}})
+        await stack.start_manager("--multicluster-services=false", *[f"--dns-zone={ZONE}"] * has_names)
         await exits.enter_async_context(history.watching)
         await history.watch_placement()
         await exits.enter_async_context(background(history.run_sites() if is_checked else history.tick_sites()))

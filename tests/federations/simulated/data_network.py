@@ -12,10 +12,21 @@ from federation.failover.fencing import answers
 from tests.federations.simulated.data_restic import Storage, is_among
 from tests.federations.simulated.data_sites import Site, current_place
 
+ZONE, ADDRESSES = "apps.test", "127.77.0.0/24"
+"""The federation's DNS zone, and the network of the sites' load balancers."""
+
 
 @contextlib.contextmanager
-def simulated_network(storage: Storage, sites: Mapping[str, Site], *, has_probes: bool) -> Iterator[None]:
-    """With `has_probes`, the application has an address in each site, as it does with an Ingress. None is dialed."""
+def simulated_network(
+    storage: Storage, sites: Mapping[str, Site], *, has_probes: bool, has_names: bool = False
+) -> Iterator[None]:
+    """
+    Answer the requests to the bucket and the probes. No address is dialed.
+
+    Args:
+        has_probes: the application has one address in each site, which answers as `Site.answers` says.
+        has_names: the federation's own DNS records list the probes, and each gets the answer of `Site.request`.
+    """
     objects, writes = storage.objects, itertools.count()
 
     async def request(method: str, url: str, _ca: str, body: bytes = b"", *, stamped: bool = False) -> bytes | None:
@@ -34,11 +45,15 @@ def simulated_network(storage: Storage, sites: Mapping[str, Site], *, has_probes
         return [Probe(cluster=own._cluster, address=own._cluster, port=80)] if has_probes else []
 
     async def attempt(probe: Probe) -> str:
-        return "" if sites[probe.cluster].answers() and sites[probe.cluster].is_connected else "timed out"
+        if not (site := sites[probe.cluster]).is_connected:
+            return "timed out"
+        if has_names:
+            return site.request(port=probe.port, path=probe.path)
+        return "" if site.answers() else "timed out"
 
     with (
         mock.patch.object(bucket, "request", request),
-        mock.patch.object(answers.Answers, "_listed", listed),
+        contextlib.nullcontext() if has_names else mock.patch.object(answers.Answers, "_listed", listed),
         mock.patch.object(answers, "attempt", attempt),
     ):
         yield

@@ -36,8 +36,9 @@ from tests.fakes.virtual_time import stamp
 from tests.federations.simulated.data_copies import CLASS
 from tests.federations.simulated.data_objects import StoreUser, conditions_with, is_deleted
 from tests.federations.simulated.data_restic import Storage
+from tests.federations.simulated.data_routes import INGRESSES
 from tests.federations.simulated.data_scheduling import choose_node
-from tests.federations.simulated.data_workloads import CRON_JOBS, DATABASES, OWNERS, Workloads
+from tests.federations.simulated.data_workloads import BUDGETS, CRON_JOBS, DATABASES, OWNERS, Workloads
 
 POOL = {"name": "spare", "maxNodes": 1, "labels": {"pool": "spare"}, "allocatable": {"cpu": "4", "memory": "8Gi"}}
 BOOT_SECONDS, EVICTION_SECONDS = 8, 300
@@ -45,7 +46,7 @@ GRACE_SECONDS = int(ManagerSettings().node_monitor_grace_period)
 """After this long without a heartbeat, a node's Ready condition is Unknown."""
 UNREACHABLE, CORDONED = "node.kubernetes.io/unreachable", "node.kubernetes.io/unschedulable"
 _PROTECTION = "kubernetes.io/pvc-protection"
-_WATCHED = {kind.plural for kind in (PODS, CLAIMS, VOLUMES, NODES, *OWNERS)}
+_WATCHED = {kind.plural for kind in (PODS, CLAIMS, VOLUMES, NODES, BUDGETS, INGRESSES, *OWNERS)}
 
 
 class Nodes(StoreUser):
@@ -73,6 +74,9 @@ class Nodes(StoreUser):
         self._collect_garbage()
         self._protect_claims()
         self._bind_claims()
+        address = self._member.behaves.load_balancer
+        for ingress in self._member.objects(INGRESSES) if address else ():
+            self.change(INGRESSES, ingress, "status", loadBalancer={"ingress": [{"ip": address}]})
         for pod in self._member.objects(PODS):
             if not pod["spec"].get("nodeName") and not is_deleted(pod):
                 self._schedule(pod)

@@ -1,6 +1,7 @@
 """Scripted scenarios about an application with data, which begin once it could fail over."""
 
 import asyncio
+import contextlib
 import functools
 from types import SimpleNamespace
 from unittest import mock
@@ -8,7 +9,7 @@ from unittest import mock
 from cluster.backups.kinds import SCHEDULES
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key
-from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
+from federation.api.resources import DATA_OPERATIONS, PLACEMENTS, placement_name
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.status.summary import data_summary
 from federation.host.data import operate
@@ -16,8 +17,10 @@ from federation.host.fleet import Fleet
 from federation.host.retained import list_retained
 from tests.fakes import virtual_time
 from tests.federations.simulated import stack
-from tests.federations.simulated.data_history import HOME, running_application
-from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.federations.simulated.data_applications import is_published, with_instant_copies
+from tests.federations.simulated.data_history import NAMES, running_application, starting_application
+from tests.federations.simulated.data_protection import install, protect
+from tests.federations.simulated.data_sites import NAMESPACE
 from tests.federations.simulated.platform_history import START
 from tests.federations.simulated.repeatable import repeatable
 
@@ -28,7 +31,8 @@ class Application:
         self.east, self.west, self.north = (history.sites.get(name) for name in ("east", "west", "north"))
 
     async def status(self):
-        placement = await self.api.get(PLACEMENTS, HOME.name, namespace=NAMESPACE)
+        name = placement_name(SCHEDULES.group, SCHEDULES.kind, self.history.schedule)
+        placement = await self.api.get(PLACEMENTS, name, namespace=NAMESPACE)
         return data_summary(with_current_copy(placement, self.history.clusters()), utc_now())
 
     async def until(self, condition, seconds=240):
@@ -60,10 +64,13 @@ class Application:
 
     async def operate(self, kind, **spec):
         async with asyncio.timeout(600):
-            return await operate(self.tenant, Key(NAMESPACE, NAME), {"type": kind, **spec}, lambda _: None)
+            return await operate(
+                self.tenant, Key(NAMESPACE, self.history.schedule), {"type": kind, **spec}, lambda _: None
+            )
 
     async def annotate(self, key, value):
-        await self.tenant.patch(SCHEDULES, NAME, {"metadata": {"annotations": {key: value}}}, namespace=NAMESPACE)
+        patch = {"metadata": {"annotations": {key: value}}}
+        await self.tenant.patch(SCHEDULES, self.history.schedule, patch, namespace=NAMESPACE)
 
     async def retained(self, site):
         members = {site.name: SimpleNamespace(client=self.history.commands.members[site.name])}
@@ -72,14 +79,61 @@ class Application:
     def has_all_writes(self, site):
         return site.volume == tuple(range(len(self.history.writes)))
 
+    def writers(self):
+        """Return the names of the sites whose database accepts writes."""
+        return [name for name, site in self.history.sites.items() if site.has_database]
+
+    async def keeps_running(self, site, seconds):
+        """Require that only this site's database accepts writes, in each of the next seconds."""
+        for second in range(seconds):
+            assert self.writers() == [site.name], f"after {second} s, in {self.writers()}: {await self.status()}"
+            await asyncio.sleep(1)
+
+    async def uplink(self, site, *, up):
+        """Connect a site to both the federation and the bucket, or to neither."""
+        cut_off = self.history.bucket.cut_off_nodes
+        (cut_off.discard if up else cut_off.add)(site.name)
+        await site.change(link=up)
+
+
+@contextlib.asynccontextmanager
+async def protected_application(home, *objects, nodes=1, warm=True, has_probes=False, **options):
+    """
+    Install the objects in `east`, run the real `federate protect` with these Options, and yield the history.
+
+    Args:
+        objects: manifests from data_applications.py. Those of `ingress`, or a `service` with a port, give the
+            application a published name, which the federation probes by path or port. Otherwise it has none.
+        nodes: the number of the nodes east-1, east-2 and so on, and of those of `west`.
+        warm: whether the claims have instant copies, so that the command chooses a warm standby.
+        has_probes: gives the application one address without such objects. It answers while the database runs.
+    """
+    settings = {"names": NAMES[:2], "nodes": dict.fromkeys(NAMES[:2], nodes), "pulls": False, "is_checked": False}
+    settings |= {"warm": warm, "has_probes": has_probes, "has_names": is_published(objects)}
+    async with starting_application(home, manifests=(), **settings) as history:
+        await install(history, [with_instant_copies(each) if warm else each for each in objects])
+        await protect(history, **options)
+        await asyncio.sleep(35)  # the application answers a probe, and the lease has its final length
+        yield history
+
+
+def protected_scenario(*objects, **settings):
+    """Like `scenario`, for an application of `protected_application`."""
+    return _scenario(lambda home: protected_application(home, *objects, **settings), tunnel=True)
+
 
 def scenario(*, tunnel=True, **options):
+    """Make a test of a coroutine that takes an Application of `running_application`, and its first Protected status."""
+    return _scenario(lambda home: running_application(home, **options), tunnel=tunnel)
+
+
+def _scenario(starting, *, tunnel):
     async def no_tunnel(*_):
         await asyncio.Event().wait()
 
     def decorate(live):
         async def run(home):
-            async with running_application(home, **options) as history:
+            async with starting(home) as history:
                 application = Application(history)
                 await live(application, await application.protected())
 

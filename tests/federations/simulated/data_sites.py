@@ -1,5 +1,5 @@
 """
-A site: a fake member with the real backup controller, machines, and Pods that append numbers to real files.
+A site: a fake member with the real backup controller and stand-in, machines, and Pods that append numbers to files.
 
 Its power, its API server, its connection to the federation, its clock and each machine can fail separately.
 """
@@ -32,10 +32,14 @@ from tests.fakes.member.peculiarities import Peculiarities
 from tests.fakes.member.requests import NoSuchPath
 from tests.federations.simulated.data_machines import Machine, Process
 from tests.federations.simulated.data_nodes import Nodes
+from tests.federations.simulated.data_quorum import majority_among, size_of
 from tests.federations.simulated.data_restic import Storage
+from tests.federations.simulated.data_routes import HTTP_PORT, endpoints, service_at
 from tests.ports import free_port
 
 NAMESPACE, NAME, CLAIM, FILE = "shop", "db", "data-db-0", "numbers"
+QUORUM = "data-db"
+"""In place of a claim: the most recent file of the members of a quorum database."""
 FEDERATION = "federation"
 COPY_SECONDS = 40
 Volume = tuple[int, ...]
@@ -154,6 +158,7 @@ class Site:
         self.answers: Callable[[], bool] = lambda: self.has_database
         """Whether the application passes a probe."""
         self.clock_error = 0.0
+        self._has_quorum = False
         member.behaves.ready, member.behaves.ends_gracefully = False, self._ends_gracefully
         self._inside = returning_member(member.name, member.behaves)
         self._inside.api = member.api
@@ -176,11 +181,27 @@ class Site:
     @property
     def has_database(self) -> bool:
         """Whether it accepts writes."""
-        return any(CLAIM in process.folders and not process.is_frozen for process in self.processes())
+        single = (process for process in self.processes() if CLAIM in process.folders and not size_of(process))
+        return any(not process.is_frozen for process in single) or bool(majority_among(self.processes()))
 
     @property
     def volume(self) -> Volume:
-        return self.numbers(CLAIM)
+        """The writes that the database has."""
+        return self.numbers(QUORUM if self._has_quorum else CLAIM)
+
+    def request(self, port: int = HTTP_PORT, path: str = "/") -> str:
+        """Send a request to the site's load balancer, and return the error of a probe or an empty string."""
+        if not self.has_power or not any(machine.has_power for machine in self.machines.values()):
+            return "timed out"
+        if (service := service_at(self.member, NAMESPACE, port, path)) is None:
+            return "HTTP status 404" if port == HTTP_PORT else "connection refused"
+        ready, majority = endpoints(self.member, service), majority_among(self.processes())
+        for process in self.processes():
+            # A member without a majority still accepts connections.
+            is_able = not size_of(process) or majority or port != HTTP_PORT
+            if process.pod["metadata"]["uid"] in ready and not process.is_frozen and is_able:
+                return ""
+        return "HTTP status 503" if port == HTTP_PORT else "timed out"
 
     def processes(self) -> list[Process]:
         """Return those of the application."""
@@ -198,6 +219,10 @@ class Site:
         return host_of_volume(self.member.get(VOLUMES, self.claim(claim)["spec"]["volumeName"]))
 
     def numbers(self, name: str) -> Volume:
+        if name == QUORUM:
+            files = [numbers for claim, numbers in self.claims().items() if claim.rpartition("-")[0] == QUORUM]
+            serving = [numbers_on(*member.folders.values()) for member in majority_among(self.processes())]
+            return max(serving or files, key=lambda numbers: numbers[-1:], default=())
         claim = self.claim(name)
         return numbers_on(self.folder(claim)) if claim and claim["status"].get("phase") == "Bound" else ()
 
@@ -208,9 +233,9 @@ class Site:
     def volumes(self) -> list[Volume]:
         return [numbers_on(self._storage.volume(name_of(volume))) for volume in self.member.objects(VOLUMES)]
 
-    def copies(self, claim: str = CLAIM) -> list[Volume]:
+    def copies(self, claim: str = CLAIM, schedule: str = NAME) -> list[Volume]:
         """Return the instant copies of the warm standby's claim."""
-        record = self.member.get(SECRETS, standby_name(NAME), NAMESPACE)
+        record = self.member.get(SECRETS, standby_name(schedule), NAMESPACE)
         volume = record and decode_copy(base64.b64decode(record["data"]["record"]), "the record").volumes.get(claim)
         return [numbers_in(files.get(FILE, b"")) for _, files in self._storage.instant_copies[volume].values()]
 
@@ -218,8 +243,11 @@ class Site:
         """Run for a second."""
         if not self.has_power:
             return
+        if members := majority_among(self.processes()):
+            self._write_together([folder for member in members for folder in member.folders.values()])
         for process in self.processes():
-            if process.is_frozen:
+            self._has_quorum |= bool(size_of(process))
+            if process.is_frozen or size_of(process):
                 continue
             if process.primary not in ("", self.name):
                 self._replicate(process, self.peers[process.primary])
@@ -242,6 +270,17 @@ class Site:
                 self._writes.append(write := Write(len(self._writes), self.name, time.time(), claim))
                 with (folder / FILE).open("a") as file:
                     file.write(f"{write.number}\n")
+
+    def _write_together(self, folders: list[Path]) -> None:
+        """The members of a quorum database catch up with the one that has the latest write, and add the next."""
+        contents = {folder: _content(folder) for folder in folders if folder.exists()}
+        latest = max(contents.values(), key=lambda content: numbers_in(content[-20:])[-1:], default=b"")
+        if len(contents) == len(folders) and not self.is_idle:
+            self._writes.append(write := Write(len(self._writes), self.name, time.time(), QUORUM))
+            latest += b"%d\n" % write.number
+        for folder, content in contents.items():
+            if content != latest:
+                (folder / FILE).write_bytes(latest)
 
     def _replicate(self, process: Process, primary: "Site") -> None:
         """A replica is ready while it has all writes. It needs COPY_SECONDS to begin again."""

@@ -8,7 +8,9 @@ import orjson
 from cluster.api.quota import is_terminal
 from cluster.api.resources import DEPLOYMENTS, PODS, REPLICA_SETS, Resource, named
 from cluster.backups.kinds import CLAIMS
-from cluster.clock import unix_time
+from cluster.clock import unix_time, utc_now
+from cluster.controller_manager.policy.disruption import BUDGETS, budget_status, needs_scale
+from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, annotations_of, copy_object, key_of, labels_of, name_of
 from cluster.machinery.timestamps import parse_time
 from tests.fakes.fake_member import FakeMember
@@ -82,6 +84,17 @@ class Workloads(StoreUser):
             for workload in self._member.objects(kind):
                 if not is_deleted(workload) and (status := controller(workload)):
                     self.change(kind, workload, "status", **status)
+        for budget in self._member.objects(BUDGETS):
+            self.change(BUDGETS, budget, "status", **self._budget(budget))
+
+    def _budget(self, budget: Object) -> Object:
+        namespace, selector = budget["metadata"]["namespace"], selector_of(budget["spec"]["selector"])
+        pods = [pod for pod in self._member.objects(PODS, namespace) if selector.matches(labels_of(pod))]
+        uids = {owner["uid"] for pod in pods for owner in pod["metadata"].get("ownerReferences") or ()}
+        owners = [obj for kind in OWNERS for obj in self._member.objects(kind, namespace)]
+        specs = [owner["spec"] for owner in owners if owner["metadata"]["uid"] in uids]
+        wanted = sum(spec.get("replicas", spec.get("instances", 0)) for spec in specs)
+        return budget_status(budget, pods, wanted if needs_scale(budget) else len(pods), utc_now())
 
     def _owned(self, kind: Resource, owner: Object) -> list[Object]:
         uid = owner["metadata"]["uid"].encode()
