@@ -1,5 +1,6 @@
 """A machine of a site: the processes of its Pods, and a kubelet that enforces fences with the real code."""
 
+import asyncio
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -45,6 +46,9 @@ class Machine(StoreUser):
         self.name, self._storage = name, storage
         self.has_power = self.is_connected = True
         """`is_connected` is about the route to its API server."""
+        self._has_kubelet = self.has_runtime = True
+        """Without a runtime, the processes continue, but none starts or ends, and the kubelet's calls to it hang."""
+        self._kubelet_changed = asyncio.Event()
         self.processes: dict[str, Process] = {}
         """By the UID of the Pod."""
         self._pods: dict[str, Object] = {}
@@ -54,6 +58,18 @@ class Machine(StoreUser):
         self._finished: set[str] = set()
         self._fences: NodeFences | None = None
         self._boots = 0
+
+    @property
+    def has_kubelet(self) -> bool:
+        """Without a kubelet, the processes continue, but the node sends no reports and no heartbeats."""
+        return self._has_kubelet
+
+    @has_kubelet.setter
+    def has_kubelet(self, is_running: bool) -> None:
+        self._has_kubelet = is_running
+        self._kubelet_changed.set()
+        silent = self._storage.silent_nodes
+        (silent.discard if is_running and self.has_power and self.is_connected else silent.add)(self.name)
 
     def switch_off(self) -> None:
         self.processes, self._pods, self._listed, self._boots = {}, {}, None, self._boots + 1
@@ -65,6 +81,10 @@ class Machine(StoreUser):
 
     def tick(self, *, has_api: bool) -> list[Process]:
         """Run for a second, and return the processes that have started."""
+        if not self.has_kubelet:
+            self._storage.silent_nodes.add(self.name)
+        if not (self.has_kubelet and self.has_runtime):
+            return []
         if has_api and (listed := self._store.objects(PODS)) is not self._listed:
             self._listed = listed
             self._read_pods()
@@ -124,10 +144,26 @@ class Machine(StoreUser):
             self.change(PODS, pod, "status", phase=phase, conditions=conditions, containerStatuses=statuses)
 
     async def enforce_fences(self, client: ApiClient) -> None:
+        """Run the machine's programs until cancelled."""
+        while True:
+            self._kubelet_changed.clear()
+            async with asyncio.TaskGroup() as tasks:
+                kubelet = tasks.create_task(self._run_kubelet(client)) if self.has_kubelet else None
+                await self._kubelet_changed.wait()
+                if kubelet:
+                    kubelet.cancel()
+
+    async def _wait_for_runtime(self) -> None:
+        while not self.has_runtime:  # noqa: ASYNC110
+            await asyncio.sleep(1)
+
+    async def _run_kubelet(self, client: ApiClient) -> None:
         async def running() -> set[str]:
+            await self._wait_for_runtime()
             return set(self.processes)
 
         async def stop(uids: set[str]) -> None:
+            await self._wait_for_runtime()
             self.processes = {uid: process for uid, process in self.processes.items() if uid not in uids}
 
         async def freeze(uids: set[str], frozen: bool) -> None:
