@@ -9,11 +9,11 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from http import HTTPStatus
 
+from cluster.backups.presigning import presigned
 from cluster.backups.repository import Bucket
 from cluster.bucket_versions.settings import PARTS, days_kept, why_unversioned
 from cluster.clock import utc_now
 from cluster.fencing.bucket import BucketError, Response, content_md5, send
-from cluster.fencing.witness import presigned
 from cluster.wording import pluralize
 
 _MAX_DOCUMENT = 2**18

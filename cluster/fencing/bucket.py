@@ -57,7 +57,7 @@ def content_md5(body: bytes) -> str:
 
 
 def is_permitted(address: str) -> bool:
-    """A tenant chooses the URL. Raises ValueError for a name."""
+    """Return whether a bucket, which a tenant chooses, may have this address. Raises ValueError for a name."""
     return may_contact(str(ipaddress.ip_address(address)))
 
 
@@ -103,7 +103,7 @@ async def request(method: str, url: str, ca: str, body: bytes = b"", *, stamped:
     """
     Return the start of the object, or None if there is none. A write returns its version, if any. Raises BucketError.
 
-    `stamped` appends the server's record of the write, so that a copy of an earlier object differs from that object.
+    `stamped` appends the server's record of the write, so that an object differs from an earlier one with its content.
     """
     response = await send(method, url, ca, body)
     if response.status == HTTPStatus.NOT_FOUND and method != "PUT" and response.code != "NoSuchBucket":

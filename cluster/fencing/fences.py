@@ -7,9 +7,11 @@ See federation/decisions/0036-fencing-and-maintenance.md.
 import logging
 from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
+from typing import Annotated
 
 import msgspec
 
+from cluster.earlier_releases import for_releases_until
 from cluster.fencing.timers import Timers, timers_of
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Key, Object, annotations_of, labels_of
@@ -22,7 +24,7 @@ ENFORCED = "hanse.io/fences"
 """Node annotation: for each term that the kubelet enforces, why it cannot renew in the bucket, or an empty string."""
 ANSWERS = "hanse.io/fence-answers"
 """Node annotation: for each term, the challenge since which the node has renewed its lease. Hanse 0.3.0 has none."""
-SHORT_LEASES = "hanse.io/short-leases"
+SHORT_LEASES = for_releases_until("0.3.0")("hanse.io/short-leases")
 """Node annotation that is "true" if the kubelet enforces short leases. Hanse 0.3.0 gives each term a standard one."""
 _KEY = "fences"
 
@@ -62,7 +64,7 @@ class Fence(msgspec.Struct, frozen=True, rename="camel", kw_only=True):
     """A random text, with which the stand-in asks the nodes whether they still have the lease."""
     nodes: tuple[str, ...] = ()
     """The beginnings of the UIDs of the Nodes that could read the URLs of this term."""
-    has_old_nodes: bool | None = None
+    has_old_nodes: Annotated[bool | None, for_releases_until("0.3.0")] = None
     """Nodes of Hanse 0.3.0 need a URL that accepts any size. None until the nodes have reported."""
 
     @property
@@ -86,7 +88,7 @@ class Fence(msgspec.Struct, frozen=True, rename="camel", kw_only=True):
 
 
 def fences_in(config_map: Object | None) -> dict[Key, Fence]:
-    """Raises ValueError if the ConfigMap is damaged."""
+    """Return the fences by their BackupSchedules. Raises ValueError if the ConfigMap is damaged."""
     try:
         fences = msgspec.json.decode(((config_map or {}).get("data") or {}).get(_KEY, "[]"), type=list[Fence])
         for selector in {selector for fence in fences for selector in fence.selectors}:
@@ -107,6 +109,7 @@ def enforced_by(node: Object) -> Mapping[str, str]:
     return _by_term(node, ENFORCED)
 
 
+@for_releases_until("0.3.0")
 def has_short_leases(node: Object) -> bool:
     return annotations_of(node).get(SHORT_LEASES) == "true"
 

@@ -16,17 +16,17 @@ class Lease(msgspec.Struct):
     seen: dict[int, float] = {}
     """For recent values of `renewals`, the start of the last request that returned the value."""
 
-    def is_held(self, now: float) -> bool:
+    def is_valid(self, now: float) -> bool:
         return self.deadline is not None and now < self.deadline
 
     def needs_bucket(self, now: float) -> bool:
         timers = self.fence.timers
         is_confirmed = self.confirmed is not None and now < self.confirmed + timers.bucket_after
-        return self.is_held(now) and not is_confirmed and not self.is_held(now + timers.lease - timers.renewal)
+        return self.is_valid(now) and not is_confirmed and not self.is_valid(now + timers.lease - timers.renewal)
 
-    def read(self, fence: Fence, requested: float) -> None:
+    def record_read(self, fence: Fence, requested: float) -> None:
         """
-        Take the result of a consistent read that began at `requested`.
+        Extend the lease with the result of a consistent read that began at `requested`.
 
         The next renewal may have been on its way for any time. The one after it cannot have been decided before the
         next was stored, so it proves that the federation still agreed after this read began.
@@ -41,13 +41,13 @@ class Lease(msgspec.Struct):
             self.extend(self.confirmed)
         self.seen[fence.renewals] = requested
 
-    def renewed_in_bucket(self, began: float, now: float) -> None:
+    def record_bucket_renewal(self, began: float, now: float) -> None:
         """
-        Take a write of the lease object by anyone after `began`, after which the node found no revocation.
+        Extend the lease with a write of its object by anyone after `began`, after which the node found no revocation.
 
         It cannot revive an expired lease: the federation may have seen the object unchanged, and failed over.
         """
-        if self.is_held(now):
+        if self.is_valid(now):
             self.extend(began)
 
     def extend(self, confirmed: float) -> None:

@@ -37,20 +37,20 @@ class Announcement(msgspec.Struct, frozen=True):
 
 
 def announcements_in(config_map: Object) -> dict[str, Announcement]:
-    """Return the valid announcements by their holders."""
+    """Return the valid announcements by their announcers."""
     valid = {}
-    for holder, text in sorted((config_map.get("data") or {}).items()):
+    for announcer, text in sorted((config_map.get("data") or {}).items()):
         try:
-            valid[holder] = msgspec.json.decode(text, type=Announcement)
+            valid[announcer] = msgspec.json.decode(text, type=Announcement)
         except msgspec.DecodeError as error:
-            log.debug("ignoring the announcement %s: %s", holder, error)
+            log.debug("ignoring the announcement %s: %s", announcer, error)
     return valid
 
 
-async def announce(client: ApiClient, holder: str, reason: str, seconds: int = SECONDS) -> str:
-    """Replace the holder's announcement. Return its ID, or an empty string without a federation. Raises ApiError."""
+async def announce(client: ApiClient, announcer: str, reason: str, seconds: int = SECONDS) -> str:
+    """Replace the announcer's announcement. Return its ID, or an empty string without a federation. Raises ApiError."""
     announcement = Announcement(secrets.token_hex(6), reason[:300], seconds)
-    change = {"data": {holder: msgspec.json.encode(announcement).decode()}}
+    change = {"data": {announcer: msgspec.json.encode(announcement).decode()}}
     try:
         await client.patch(resources.CONFIG_MAPS, NAME, change, namespace=NAMESPACE)
     except NotFound:
@@ -66,11 +66,11 @@ async def wait_received(client: ApiClient, announcement: str) -> None:
         await asyncio.sleep(POLL_SECONDS)
 
 
-async def end(client: ApiClient, holder: str) -> None:
-    """Shorten the holder's announcement, if it has one. Raises ApiError."""
-    present = announcements_in(await _read(client) or {}).get(holder)
+async def end(client: ApiClient, announcer: str) -> None:
+    """Shorten the announcer's announcement, if it has one. Raises ApiError."""
+    present = announcements_in(await _read(client) or {}).get(announcer)
     if present is not None and present.seconds > RECOVERY_SECONDS:
-        await announce(client, holder, present.reason, RECOVERY_SECONDS)
+        await announce(client, announcer, present.reason, RECOVERY_SECONDS)
 
 
 async def _read(client: ApiClient) -> Object | None:

@@ -95,7 +95,7 @@ class NodeFences:
             if not lease.fence.covers(pod):
                 continue
             self._remember(lease, lease.pods | {pod["metadata"]["uid"]})
-            if not lease.is_held(self._clock()):
+            if not lease.is_valid(self._clock()):
                 return (
                     f"the federation has not confirmed that this cluster has the current data of BackupSchedule "
                     f"{lease.fence.name} (ConfigMap {NAMESPACE}/{NAME})"
@@ -120,7 +120,7 @@ class NodeFences:
         self._changed.set()
 
     async def _follow(self) -> None:
-        """A watch event may be arbitrarily late, so it only causes a read."""
+        """Read and report the fences repeatedly. A watch event may be arbitrarily late, so it only causes a read."""
         while True:
             self._changed.clear()
             pause: float | None = READ_SECONDS
@@ -160,7 +160,7 @@ class NodeFences:
                 lease.deadline = requested + fence.timers.lease if lease.pods & (running | self._admitted) else None
             if key not in before or _selection(fence) != _selection(lease.fence):
                 self._freeze_until[key] = self._clock() + FREEZE_SECONDS
-            lease.read(fence, requested)
+            lease.record_read(fence, requested)
         self._freeze_until = {key: self._freeze_until[key] for key in fences}
         self._challenged = {f.challenge: self._challenged.get(f.challenge, self._clock()) for f in fences.values()}
         if before or self._leases:
@@ -170,7 +170,7 @@ class NodeFences:
         self._is_readable.set()
 
     async def _running_pods(self) -> tuple[list[Object], set[str]]:
-        """A kubelet that has just been upgraded has running containers, but does not know their Pods yet."""
+        """Return the Pods, and the UIDs of those that run. A kubelet that has just started must ask for the Pods."""
         running = await self._running()
         if self.synced.is_set() or not running:
             return list(self._pods()), running
@@ -194,12 +194,12 @@ class NodeFences:
             self._reported = (self._clock(), annotations)
 
     def _answer(self, lease: Lease) -> str:
-        """The stand-in's lease begins with its challenge, so it must not outlast this one."""
+        """Return the challenge if the stand-in's lease, which begins with it, would not outlast this one."""
         challenge = lease.fence.challenge
-        return challenge if lease.is_held(self._challenged[challenge] + lease.fence.timers.lease) else ""
+        return challenge if lease.is_valid(self._challenged[challenge] + lease.fence.timers.lease) else ""
 
     async def _renew(self) -> None:
-        """A slow bucket must not delay the leases in other buckets."""
+        """Renew each lease in its own task, so that a slow bucket delays no other."""
         attempts: dict[str, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as tasks:
             while await self._has_leases.wait():
@@ -241,7 +241,7 @@ class NodeFences:
             await asyncio.sleep(min([TICK_SECONDS, *(seconds + 0.01 for seconds in ends if seconds > 0)]))
 
     async def _running_without_lease(self) -> dict[Key, set[str]]:
-        """Return the UIDs of the Pods that run although a lease is not held. It asks the runtime at most once."""
+        """Return the UIDs of the Pods that run although a lease is not valid. It asks the runtime at most once."""
         by_namespace: dict[str, list[Object]] = {}
         for pod in self._pods():
             by_namespace.setdefault(pod["metadata"]["namespace"], []).append(pod)
@@ -250,7 +250,7 @@ class NodeFences:
             pods = by_namespace.get(lease.fence.namespace, ())
             covered = {pod["metadata"]["uid"] for pod in pods if lease.fence.covers(pod)}
             self._remember(lease, lease.pods | covered)
-            if lease.pods and not (lease.is_held(self._clock()) and lease.pods == covered):
+            if lease.pods and not (lease.is_valid(self._clock()) and lease.pods == covered):
                 doubtful.append((lease, set(lease.pods), covered))
         if not doubtful:
             return {}
@@ -258,7 +258,7 @@ class NodeFences:
         known, now = running | self._uids(), self._clock()
         for lease, earlier, covered in doubtful:
             self._remember(lease, lease.pods - (earlier - covered - known))
-        return {lease.fence.key: earlier & running for lease, earlier, _ in doubtful if not lease.is_held(now)}
+        return {lease.fence.key: earlier & running for lease, earlier, _ in doubtful if not lease.is_valid(now)}
 
     async def _keep_frozen(self, uids: set[str]) -> bool:
         """Freeze the Pods again each time, because an instant copy thaws them. Return whether that worked."""
@@ -292,7 +292,7 @@ class NodeFences:
             self._save()
 
     def _save(self) -> None:
-        """The file need not survive a power loss, which ends the containers and the leases too."""
+        """Write the file. It need not survive a power loss, which ends the containers and the leases too."""
         self._is_unsaved = False
         try:
             content = msgspec.json.encode(_Saved(self._boot_id, list(self._leases.values()), self._frozen))

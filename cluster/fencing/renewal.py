@@ -1,7 +1,7 @@
 """
 Renews a lease in the bucket.
 
-The holders of a lease share their writes: one that sees the lease object change need not write it. So the number of
+The nodes with a lease share their writes: one that sees the lease object change need not write it. So the number of
 writes does not grow with the number of nodes. Cloudflare R2 accepts only one a second.
 """
 
@@ -11,6 +11,7 @@ import secrets
 from collections.abc import Callable
 from http import HTTPStatus
 
+from cluster.earlier_releases import for_releases_until
 from cluster.fencing import bucket
 from cluster.fencing.bucket import BucketError
 from cluster.fencing.fences import Witness
@@ -24,8 +25,13 @@ THROTTLED_SECONDS = 120.0
 """How long a bucket may ask for fewer requests before that counts as an error."""
 
 
+@for_releases_until("0.3.0")
+def _cannot_read_lease(witness: Witness) -> bool:
+    return not witness.get_lease
+
+
 class Renewal:
-    """The requests of one holder in one term. All intervals vary by chance, so that the holders drift apart."""
+    """The requests of one node in one term. All intervals vary by chance, so that the nodes drift apart."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -39,7 +45,7 @@ class Renewal:
 
     def is_due(self, lease: Lease) -> bool:
         now = self._clock()
-        return lease.is_held(now) and now >= (self._next_renewal if lease.needs_bucket(now) else self._next_trial)
+        return lease.is_valid(now) and now >= (self._next_renewal if lease.needs_bucket(now) else self._next_trial)
 
     async def renew(self, lease: Lease) -> None:
         """Extend the lease, or set `error`."""
@@ -64,14 +70,14 @@ class Renewal:
             self._next_write_trial = -math.inf
             await self.write(witness)
             written, self._next_write_trial = now, now + WRITE_TRIAL_SECONDS
-        if is_trial or not lease.is_held(written + timers.lease):
+        if is_trial or not lease.is_valid(written + timers.lease):
             await self.require_no_revocation(witness)
-            lease.renewed_in_bucket(written, self._clock())
+            lease.record_bucket_renewal(written, self._clock())
 
     async def _read(self, witness: Witness) -> float:
-        """Return a time after which any holder has written the lease object."""
-        if not witness.get_lease:
-            return -math.inf  # Hanse 0.3.0 has signed the URLs
+        """Return a time after which any node has written the lease object."""
+        if _cannot_read_lease(witness):
+            return -math.inf
         requested, content = self._clock(), await bucket.request("GET", witness.get_lease, witness.ca)
         before, self._seen = self._seen, (content, requested)
         return before[1] if before is not None and content not in (before[0], None) else -math.inf

@@ -1,7 +1,7 @@
 """
 Stands in for a federation that has stopped confirming the leases. It runs in the member's controller manager.
 
-It holds each lease as a node does, and confirms it after each renewal in the bucket. So a node can start a Pod without
+It renews each lease as a node does, and confirms it after each renewal in the bucket. So a node can start a Pod without
 having renewed the lease itself. It also signs the nodes' URLs again, with the keys that the Secret has now.
 """
 
@@ -51,14 +51,14 @@ class _Clock:
 
 
 class _Writer:
-    """Stores the changes of all holders together."""
+    """Stores the changes of all applications together."""
 
     def __init__(self, client: ApiClient) -> None:
         self._client, self._lock, self._next_write = client, asyncio.Lock(), -math.inf
         self._changes: dict[Key, tuple[Fence, Fence, Callable[[], None]]] = {}
 
     async def store(self, before: Fence, after: Fence, on_write: Callable[[], None]) -> None:
-        """Replace the fence unless it has changed. `on_write` is called first. Only one holder gets an error."""
+        """Replace the fence unless it has changed. `on_write` is called first. Only one caller gets an error."""
         self._changes[before.key] = before, after, on_write
         async with self._lock:
             if before.key not in self._changes:
@@ -82,7 +82,7 @@ class StandIn:
 
     def __init__(self, client: ApiClient) -> None:
         self._client, self._clock, self._writer = client, _Clock(), _Writer(client)
-        self._holders: dict[Key, tuple[_Holder, asyncio.Task[None]]] = {}
+        self._keepers: dict[Key, tuple[_LeaseKeeper, asyncio.Task[None]]] = {}
 
     async def run(self) -> None:
         """Run until cancelled. It makes no requests while the cluster has no fences."""
@@ -98,23 +98,23 @@ class StandIn:
                 except (ApiError, TimeoutError, ValueError) as error:
                     log.warning("cannot read the fences, retrying: %s", str(error) or "timed out")
                     exists.set()
-                if self._holders:
+                if self._keepers:
                     exists.set()
                 await asyncio.sleep(STANDARD.renewal)
 
     async def _read(self, tasks: asyncio.TaskGroup) -> None:
         requested = self._clock()
         fences = fences_in(await _stored(self._client))
-        for key in self._holders.keys() - fences.keys():
-            self._holders.pop(key)[1].cancel()
+        for key in self._keepers.keys() - fences.keys():
+            self._keepers.pop(key)[1].cancel()
         for key, fence in fences.items():
-            if key not in self._holders:
-                holder = _Holder(self._client, fence, self._clock, self._writer)
-                self._holders[key] = holder, tasks.create_task(holder.run())
-            self._holders[key][0].read(fence, requested)
+            if key not in self._keepers:
+                keeper = _LeaseKeeper(self._client, fence, self._clock, self._writer)
+                self._keepers[key] = keeper, tasks.create_task(keeper.run())
+            self._keepers[key][0].record_read(fence, requested)
 
 
-class _Holder:
+class _LeaseKeeper:
     """The stand-in for one application."""
 
     def __init__(self, client: ApiClient, fence: Fence, clock: _Clock, writer: _Writer) -> None:
@@ -125,18 +125,18 @@ class _Holder:
         self._challenge, self._challenged = "", -math.inf
         self._error = ""
 
-    def read(self, fence: Fence, requested: float) -> None:
+    def record_read(self, fence: Fence, requested: float) -> None:
         before = self._lease.fence
         if fence.renewals not in (before.renewals, self._written) or fence.pauses != before.pauses:
             self._heard = self._clock()
-        self._lease.read(fence, requested)
+        self._lease.record_read(fence, requested)
 
     async def run(self) -> None:
         while True:
             if (pause := self._heard + self._lease.fence.timers.silence - self._clock()) <= 0:
                 pause, error = ROUND_SECONDS, ""
                 try:
-                    await self._round()
+                    await self._renew_and_confirm()
                 except Conflict:
                     pause = 1.0
                 except (ApiError, BucketError, TimeoutError, ValueError) as failure:
@@ -146,12 +146,12 @@ class _Holder:
                 self._error = error
             await asyncio.sleep(max(pause, 0.1))
 
-    async def _round(self) -> None:
-        """A confirmation rests on a write that began after its predecessor was read, as `Lease.read` requires."""
+    async def _renew_and_confirm(self) -> None:
+        """Store a confirmation that rests on a write after its predecessor was read, as `Lease.record_read` needs."""
         began, key = self._clock(), self._lease.fence.key
         if (before := fences_in(await _stored(self._client)).get(key)) is None:
             return
-        self.read(before, began)
+        self.record_read(before, began)
         if self._clock() < self._heard + before.timers.silence:
             return
         after = before
@@ -160,13 +160,13 @@ class _Holder:
         except BucketError as error:
             log.warning("cannot sign the URLs of the fence of %s again: %s", key, error)
         try:
-            if not self._lease.is_held(self._clock()):
+            if not self._lease.is_valid(self._clock()):
                 after = await self._ask_nodes(after)
-            if self._lease.is_held(self._clock()):
+            if self._lease.is_valid(self._clock()):
                 await self._renewal.write(after.witness)
                 await self._renewal.require_no_revocation(after.witness)
-                self._lease.renewed_in_bucket(began, now := self._clock())
-                if self._lease.is_held(now):
+                self._lease.record_bucket_renewal(began, now := self._clock())
+                if self._lease.is_valid(now):
                     after = replace(after, renewals=before.renewals + 1, challenge="")
         except BucketError:
             await self._store(before, after)  # the nodes may still reach the bucket, and need the new URLs

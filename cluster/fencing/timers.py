@@ -20,7 +20,7 @@ class Timers(NamedTuple):
     bucket_read: float
     """The time between two reads of the lease object after that."""
     bucket_write: float
-    """The age of the last known write at which a holder writes."""
+    """The age of the last known write at which a node writes."""
     silence: float
     """How long the federation has not confirmed a lease when the stand-in begins."""
 

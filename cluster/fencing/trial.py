@@ -40,7 +40,7 @@ async def with_region(objects: TermObjects) -> TermObjects:
 
 
 async def try_as_federation(objects: TermObjects) -> None:
-    """A read must return the last write, and the server must record the repetition of a write."""
+    """Write trial objects, to check that a read returns the last write and that a repeated write shows."""
     content, stamps = secrets.token_hex(16).encode(), set()
     for _ in range(2):
         await request(objects, "PUT", TRIAL, content)

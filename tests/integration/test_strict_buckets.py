@@ -167,7 +167,7 @@ async def test_twenty_nodes_renew_concurrently(server):
         async def renew() -> None:
             lease, renewal = Lease(fence, deadline=began + 20), Renewal(monotonic)
             while lease.deadline == began + 20:
-                assert lease.is_held(monotonic())
+                assert lease.is_valid(monotonic())
                 await renewal.renew(lease)
                 await asyncio.sleep(1)
 

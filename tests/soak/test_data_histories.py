@@ -22,7 +22,7 @@ SAFEGUARDS = {
     ),
     "federation.host.retained._with_unmerged": (lambda objects, _: objects, "names no protected copy", PARTITION),
     "federation.failover.choice.transitions._with_unmerged": (lambda state, *_: state, "does not cover", PARTITION),
-    "cluster.fencing.lease.Lease.is_held": (lambda *_: True, "despite fencing", PARTITION),
+    "cluster.fencing.lease.Lease.is_valid": (lambda *_: True, "despite fencing", PARTITION),
     "federation.failover.operations.decider.Decider.gate": (
         lambda *_, **__: None,
         "while the application answered",

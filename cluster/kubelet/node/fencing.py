@@ -75,7 +75,7 @@ def node_fences(
 async def announce_shutdown(client: ApiClient, node_name: str) -> None:
     try:
         async with asyncio.timeout(ANNOUNCE_SECONDS):
-            announcement = await maintenance.announce(client, _holder(node_name), f"node {node_name} shuts down")
+            announcement = await maintenance.announce(client, _announcer(node_name), f"node {node_name} shuts down")
         if announcement:
             async with asyncio.timeout(RECEIPT_SECONDS):
                 await maintenance.wait_received(client, announcement)
@@ -85,11 +85,11 @@ async def announce_shutdown(client: ApiClient, node_name: str) -> None:
 
 async def announce_return(client: ApiClient, node_name: str) -> None:
     try:
-        await maintenance.end(client, _holder(node_name))
+        await maintenance.end(client, _announcer(node_name))
     except ApiError as error:
         level = logging.DEBUG if isinstance(error, Forbidden) else logging.WARNING
         log.log(level, "cannot end the announcement of a shutdown, so it lasts until it expires: %s", error)
 
 
-def _holder(node_name: str) -> str:
+def _announcer(node_name: str) -> str:
     return f"node.{node_name}"[:253]

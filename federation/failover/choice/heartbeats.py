@@ -43,8 +43,8 @@ class Heartbeats:
         self._nodes: dict[str, _Heartbeat] = {}
         self._read_at = 0.0
 
-    def saw(self, leases: Iterable[Object], now: float, time: dt.datetime) -> None:
-        """Take the result of a consistent read. A kubelet renews its Lease after a quarter of its duration."""
+    def record(self, leases: Iterable[Object], now: float, time: dt.datetime) -> None:
+        """Record the result of a consistent read. A kubelet renews its Lease after a quarter of its duration."""
         passed, self._read_at = now - self._read_at, now
         before, self._nodes = self._nodes, {}
         for lease in leases:

@@ -18,7 +18,7 @@ def followed_schedule(placement: Object) -> str:
 
 
 def fence_for(grant: Grant, schedule: Object, followers: Sequence[Object], state: DataState) -> Fence:
-    """The Pods of backups and restores are exempt: a cluster needs them to save its last writes."""
+    """Return the fence. The Pods of backups and restores are exempt: a cluster needs them to save its last writes."""
     claims = {*state.claims, *(name for template in followers for name in claims_of(template))}
     # An operator that is cut off from the federation can still add claims.
     claims.update(["*"] if state.has_only_own_claims else map(as_pattern, state.found_claims))

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 import msgspec
 from msgspec.structs import replace
 
+from cluster.earlier_releases import for_releases_until
 from cluster.fencing.fences import Fence, answers_of, enforced_by, has_short_leases
 from cluster.fencing.timers import SHORT
 from cluster.machinery.objects import Key, Object, is_ready, name_of
@@ -32,7 +33,7 @@ class Grant(Stored, frozen=True):
     withdrawn: str = ""
     """Identifies the withdrawal, during which the member's lease is not confirmed."""
     only_nodes: bool = False
-    """The withdrawal is for a node that may be dead. The member's stand-in must not renew the lease in its place."""
+    """The withdrawal is for a node that may be dead. The member's stand-in must not renew the lease instead."""
     probed: bool = False
     """The application has answered a probe, so that its silence means something."""
     retiring: tuple[str, ...] = ()
@@ -63,7 +64,7 @@ def grants_of(cluster: Object | None) -> dict[Key, Grant]:
 
 
 def reports_of(cluster: Object | None) -> dict[str, FenceReport]:
-    """A member's agent can write them. Invalid ones count as missing, which holds a failover."""
+    """Return the reports by term. A member's agent can write invalid ones, which count as missing."""
     try:
         reports = msgspec.convert(((cluster or {}).get("status") or {}).get("fences") or [], list[FenceReport])
     except msgspec.ValidationError as error:
@@ -87,22 +88,26 @@ class ClusterVersion:
 
 
 def term_prefix(schedule: Object) -> str:
-    """Another repository needs another term, because nodes that renew in the earlier one would go unnoticed."""
+    """Return how its terms begin. That depends on the repository, or renewals in an earlier one would go unnoticed."""
     digest = hashlib.sha256(schedule["spec"]["repository"]["url"].encode()).hexdigest()
     return f"{name_of(schedule)[:63]}-{digest[:6]}-"
 
 
 def with_nodes(fence: Fence, nodes: Sequence[Object]) -> Fence:
     """Record which nodes the cluster has had during the term, and whether any needs the URL of Hanse 0.3.0."""
+    uids = tuple(sorted({*fence.nodes, *map(_short_uid, nodes)}))
+    return replace(fence, nodes=uids, has_old_nodes=_has_old_nodes(fence, nodes))
+
+
+@for_releases_until("0.3.0")
+def _has_old_nodes(fence: Fence, nodes: Sequence[Object]) -> bool | None:
+    if fence.has_old_nodes is False:  # later, a stolen node could ask for that URL
+        return False
     ready = [node for node in nodes if is_ready(node)]
     reporting = [node for node in ready if fence.term in enforced_by(node)]
-    has_old_nodes = fence.has_old_nodes
-    if has_old_nodes is not False:  # later, a stolen node could ask for that URL
-        if any(fence.term not in answers_of(node) for node in reporting):
-            has_old_nodes = True
-        elif reporting and len(reporting) == len(ready):
-            has_old_nodes = False
-    return replace(fence, nodes=tuple(sorted({*fence.nodes, *map(_short_uid, nodes)})), has_old_nodes=has_old_nodes)
+    if any(fence.term not in answers_of(node) for node in reporting):
+        return True
+    return False if reporting and len(reporting) == len(ready) else fence.has_old_nodes
 
 
 def _short_uid(node: Object) -> str:
@@ -110,7 +115,7 @@ def _short_uid(node: Object) -> str:
 
 
 def report_on(fence: Fence, nodes: Sequence[Object], pods: Iterable[Object]) -> FenceReport:
-    """Every node that has one of the Pods, or could get one, must enforce the fence."""
+    """Report whether every node that has one of the Pods, or could get one, enforces the fence."""
     hosts, problems, errors = fence.hosts(pods), [], []
     for node in sorted(nodes, key=name_of):
         name, terms = name_of(node), enforced_by(node)
@@ -122,6 +127,6 @@ def report_on(fence: Fence, nodes: Sequence[Object], pods: Iterable[Object]) -> 
         elif terms[fence.term]:
             errors.append(f"node {name} cannot renew its lease: {terms[fence.term]}"[:MAX_MESSAGE])
     is_outdated = not {*map(_short_uid, nodes)}.issuperset(fence.nodes)
-    holders = (node for node in nodes if is_ready(node) or name_of(node) in hosts)
-    is_short = fence.timers is SHORT and not problems and all(map(has_short_leases, holders))
+    relevant = (node for node in nodes if is_ready(node) or name_of(node) in hosts)
+    is_short = fence.timers is SHORT and not problems and all(map(has_short_leases, relevant))
     return FenceReport(fence.term, next(iter(problems), ""), next(iter(errors), ""), is_outdated, is_short)

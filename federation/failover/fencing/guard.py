@@ -86,7 +86,7 @@ class ApplicationGuard:
         has_problem = self._bucket_error or self._report.warning or self._report.problem
         return self._is_short and not (has_problem or why_data_stays(self._member.cluster, utc_now()))
 
-    def next_grant(self, schedule: Object, member: ClusterVersion | None, lease: Timers | None) -> Grant:
+    def update_grant(self, schedule: Object, member: ClusterVersion | None, lease: Timers | None) -> Grant:
         """Return what the Cluster's status must say, and wake the loops. `lease` is None without fencing."""
         self._member, replacement = member or self._member, self._replacement()
         if lease is None or (self._has_left and not self._grant.term):
@@ -107,7 +107,7 @@ class ApplicationGuard:
         return self._grant
 
     def _decide(self, schedule: Object, lease: Timers, *, is_doubted: bool) -> None:
-        """A withdrawal is forgotten before the lease is granted again."""
+        """Update the withdrawal and the term. A withdrawal is forgotten before the lease is granted again."""
         is_enforced, term, prefix = not self._report.problem, self._grant.term, term_prefix(schedule)
         self._short_since = min(self._short_since, monotonic()) if self._is_short else math.inf
         wait = SHORT.wait if self._is_short else STANDARD.wait
@@ -184,7 +184,7 @@ class ApplicationGuard:
         return self._retirements.setdefault(term, Withdrawal(term, monotonic()))
 
     def _fenced_at(self, pending: list[Withdrawal]) -> str:
-        """Each time is converted once, so that the status does not change between polls."""
+        """Return when the last one expires. A time is converted once, so that the status is the same in each poll."""
         times = [withdrawal.expires for withdrawal in pending if withdrawal.expires is not None]
         if len(times) < len(pending):
             return ""
@@ -193,13 +193,13 @@ class ApplicationGuard:
         return self._expiry[1]
 
     async def run(self) -> None:
-        """The loops sleep until `next_grant` finds work for them."""
+        """Run until cancelled. The loops sleep until `update_grant` finds work for them."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._probe())
             while await self._needs_bucket.wait():
                 self._needs_bucket.clear()
                 if (withdrawal := self._withdrawal) is not None:
-                    await self._watch_lease(withdrawal)
+                    await self._watch_and_revoke_lease(withdrawal)
                 elif self._grant.term and monotonic() >= self._next_trial:
                     await self._try_bucket()
                 elif self._is_look_due():
@@ -214,7 +214,7 @@ class ApplicationGuard:
         return POLL_SECONDS if self._withdrawal or self._grant.retiring else 0
 
     def _is_probe_due(self) -> bool:
-        """A healthy cluster is probed only until the application has answered once."""
+        """Return whether to probe a healthy cluster, which is done only until the application has answered once."""
         return bool(self._grant.term) and not self._grant.probed and monotonic() >= self._next_probe
 
     async def _probe(self) -> None:
@@ -242,7 +242,7 @@ class ApplicationGuard:
         return self._is_short and (now >= self._next_look or self._last_look < late <= now)
 
     async def _look_at_lease(self) -> None:
-        """The nodes' tests of the bucket change the object, most likely soon after they have got the fence."""
+        """Read the lease object. The nodes' tests of the bucket change it, usually soon after they get the fence."""
         term, self._last_look = self._grant.term, monotonic()
         self._next_look = self._last_look + RETRIAL_SECONDS
         try:
@@ -256,7 +256,7 @@ class ApplicationGuard:
             self._lease = content, monotonic()
 
     async def _try_bucket(self) -> None:
-        """A canceled failover can leave a revocation in the bucket. The nodes then need a new term to renew there."""
+        """Read and write in the bucket, and begin a new term if a canceled failover has left a revocation there."""
         term, began = self._grant.term, monotonic()
         try:
             if await self._bucket.is_revoked(term):
@@ -272,7 +272,7 @@ class ApplicationGuard:
         else:
             self._bucket_error, self._next_trial = "", began + TRIAL_SECONDS if term == self._grant.term else 0.0
 
-    async def _watch_lease(self, withdrawal: Withdrawal) -> None:
+    async def _watch_and_revoke_lease(self, withdrawal: Withdrawal) -> None:
         if (stored := self._member.grants.get(self._schedule)) and stored.withdrawn == withdrawal.id:
             if withdrawal.wait == SHORT.wait:
                 withdrawal.count_from(max(self._member.confirmed, self._short_since), self._lease)
@@ -282,7 +282,9 @@ class ApplicationGuard:
         if withdrawal.is_expired and (withdrawal.is_revoked or not replacement.is_decided):
             return
         revokes = must_revoke(replacement, self.evidence(), is_reachable=is_known, is_probed=self._grant.probed)
-        await self._bucket.observe(self._grant.term, withdrawal, revokes=revokes, is_final=replacement.is_decided)
+        await self._bucket.read_lease_and_revoke(
+            self._grant.term, withdrawal, revokes=revokes, is_final=replacement.is_decided
+        )
 
     async def _retire_terms(self) -> None:
         """Revoke the earlier terms once all ready nodes have the current one, or the cluster must stop anyway."""
@@ -290,7 +292,7 @@ class ApplicationGuard:
         if self._report.problem and not (is_stopped or self._has_left):
             return
         for term in self._grant.retiring:
-            await self._bucket.observe(term, self._retirement(term), revokes=True, is_final=False)
+            await self._bucket.read_lease_and_revoke(term, self._retirement(term), revokes=True, is_final=False)
             if self._retirement(term).is_expired:
                 self._grant = replace(self._grant, retiring=tuple(t for t in self._grant.retiring if t != term))
                 del self._retirements[term]

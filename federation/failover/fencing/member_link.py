@@ -71,7 +71,7 @@ class MemberLink:
     async def _repeat(
         self, work: Callable[[], Awaitable[float | None]], is_needed: asyncio.Event, seconds: float = ROUND_SECONDS
     ) -> None:
-        """`work` returns the seconds until the next round, or None if there is nothing left to do."""
+        """Call `work` while it is needed. It returns the seconds until the next round, or None if nothing is left."""
         while await is_needed.wait():
             is_needed.clear()
             began = monotonic()
@@ -109,14 +109,16 @@ class MemberLink:
     # Fences.
 
     async def _confirm(self) -> float | None:
-        """The order of the requests is the proof on which the nodes rely: see `cluster.fencing.lease.Lease.read`."""
+        """Write the fences to the member. The nodes rely on the order of the requests: see `Lease.record_read`."""
         stored = await self._get(fences.NAME)
         try:
             before = fences_in(stored)
         except ValueError as error:
             log.warning("cluster %s: %s", self._name, error)
             before = {}
-        cluster = await self._read_grants(is_recorded=any(fence.timers is SHORT for fence in before.values()))
+        cluster = await self._record_and_read_grants(
+            is_recorded=any(fence.timers is SHORT for fence in before.values())
+        )
         grants, after = grants_of(cluster), dict[Key, Fence]()
         if is_described := monotonic() >= self._described + DESCRIBE_SECONDS:
             self._described = monotonic()
@@ -138,8 +140,8 @@ class MemberLink:
         is_new = self._survey.is_signing or any(0 < fence.renewals < QUICK_RENEWALS for fence in after.values())
         return min(timers_of(term).renewal for term in terms) / (QUICK_RENEWALS if is_new else 1)
 
-    async def _read_grants(self, *, is_recorded: bool) -> Object:
-        """With a write, a later withdrawal shows when the last confirmation began."""
+    async def _record_and_read_grants(self, *, is_recorded: bool) -> Object:
+        """Return the Cluster. `is_recorded` writes to it, so that a withdrawal shows when a confirmation began."""
         if not is_recorded:
             return await self._federation.get(CLUSTERS, self._name)
         change = {"status": {CONFIRMATION: secrets.token_hex(8)}}
@@ -165,7 +167,7 @@ class MemberLink:
         return fence and replace(fence, renewals=old.renewals + 1 if old else 1)
 
     async def _report_fences(self) -> None:
-        """The next confirmation asks for it again if it is due."""
+        """Run a survey, and write its reports to the Cluster. The next confirmation asks again if that is due."""
         reports = await self._survey.run()
         await self._report(self._caches.cluster(self._name) or {}, "fences", [report.as_json() for report in reports])
 
@@ -183,8 +185,10 @@ class MemberLink:
             stored = await self._member.create(resources.CONFIG_MAPS, {"metadata": metadata})
         announced, now = maintenance.announcements_in(stored), monotonic()
         self._received = {entry.id: self._received.get(entry.id, now) for entry in announced.values()}
-        expired = {holder for holder, entry in announced.items() if now > self._received[entry.id] + entry.seconds}
-        current = [entry for holder, entry in announced.items() if holder not in expired]
+        expired = {
+            announcer for announcer, entry in announced.items() if now > self._received[entry.id] + entry.seconds
+        }
+        current = [entry for announcer, entry in announced.items() if announcer not in expired]
         longest = sorted(current, key=lambda entry: -self._received[entry.id] - entry.seconds)
         await self._report(cluster, "maintenance", msgspec.to_builtins(longest[: maintenance.MAX_ANNOUNCEMENTS]))
         received = " ".join(entry.id for entry in current)

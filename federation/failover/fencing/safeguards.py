@@ -53,11 +53,11 @@ class Safeguards:
         self._evidence: dict[Key, Evidence] = {}
         self._has_data = asyncio.Event()
         self._members: dict[str, ClusterVersion] = {}
-        caches.clusters.add_handler(self._saw, lambda _, new: self._saw(new), self._forget)
+        caches.clusters.add_handler(self._record_cluster, lambda _, new: self._record_cluster(new), self._forget)
         caches.placements.add_index(_INDEX, lambda placement: ["true"] if _data_cluster(placement) else [])
         caches.placements.add_handler(self._placed, lambda _, new: self._placed(new))
 
-    def _saw(self, cluster: Object) -> None:
+    def _record_cluster(self, cluster: Object) -> None:
         self._members[name_of(cluster)] = ClusterVersion(cluster, self._members.get(name_of(cluster)), monotonic())
 
     def _forget(self, cluster: Object) -> None:
@@ -84,14 +84,14 @@ class Safeguards:
         async with asyncio.TaskGroup() as tasks:
             while True:
                 self._has_data.clear()
-                grants = self._next_grants(tasks)
+                grants = self._update_guards(tasks)
                 stored = [await self._store(member, grants.get(name, {})) for name, member in [*self._members.items()]]
                 if not self._guards and all(stored):
                     await self._has_data.wait()
                 else:
                     await asyncio.sleep(POLL_SECONDS)
 
-    def _next_grants(self, tasks: asyncio.TaskGroup) -> dict[str, dict[Key, Grant]]:
+    def _update_guards(self, tasks: asyncio.TaskGroup) -> dict[str, dict[Key, Grant]]:
         grants: dict[str, dict[Key, Grant]] = {}
         guards, evidence = {}, {}
         for placement in self._caches.placements.by_index(_INDEX, "true"):
@@ -104,7 +104,7 @@ class Safeguards:
             else:
                 guard = ApplicationGuard(self._client, self._caches, key, cluster, partial(self._replacement, key))
                 guards[key] = guard, tasks.create_task(restart_on_error(f"fencing of {key}", guard.run))
-            grant = guard.next_grant(schedule, self._members.get(cluster), self._lease_of(key))
+            grant = guard.update_grant(schedule, self._members.get(cluster), self._lease_of(key))
             grants.setdefault(cluster, {})[key], evidence[key] = grant, guard.evidence()
         for _, task in self._guards.values():
             task.cancel()
@@ -114,7 +114,7 @@ class Safeguards:
         return grants
 
     async def _store(self, member: ClusterVersion, grants: dict[Key, Grant]) -> bool:
-        """Return whether the status is as it should be. A conditional write cannot overtake a later withdrawal."""
+        """Write the grants unless they are stored, and return whether they were. No write overtakes a later one."""
         if grants == member.grants:
             return True
         cluster = member.cluster

@@ -56,7 +56,7 @@ class FenceSurvey:
         self._terms, self._missing = {grant.term for grant in grants.values()}, {}
 
     def is_needed(self, fence: Fence) -> bool:
-        """A fence without a grant stays, and is never confirmed, until the former copy of the application is gone."""
+        """Return whether a fence without a grant stays, unconfirmed, because the application's objects still do."""
         return fence.term not in self._unneeded
 
     def completed(self, new: Fence, old: Fence | None) -> Fence | None:
@@ -116,7 +116,7 @@ class FenceSurvey:
         return pods
 
     async def _report_on(self, fence: Fence, nodes: list[Object]) -> FenceReport:
-        """The Pods matter only on a node that is not ready."""
+        """Return the report. It lists the Pods only if a node is not ready."""
         if fence.term not in self._terms and (known := self._reports.get(fence.term)):
             return known
         return report_on(fence, nodes, [] if all(map(is_ready, nodes)) else await self._pods(fence))

@@ -23,7 +23,7 @@ class TermBucket:
         self.has_temporary_keys = False
 
     async def is_revoked(self, term: str) -> bool:
-        """Raises BucketError."""
+        """Read the revocation, and learn the region. Raises BucketError."""
         self.region = (await trial.with_region(self._objects(term, ""))).region
         return await self._request(term, "GET", REVOCATION) is not None
 
@@ -32,10 +32,10 @@ class TermBucket:
         return await self._request(term, "GET", LEASE)
 
     async def try_writes(self, term: str) -> None:
-        """Raises BucketError."""
+        """Write trial objects. Raises BucketError."""
         await trial.try_as_federation(self._objects(term, self.region))
 
-    async def observe(self, term: str, withdrawal: Withdrawal, *, revokes: bool, is_final: bool) -> None:
+    async def read_lease_and_revoke(self, term: str, withdrawal: Withdrawal, *, revokes: bool, is_final: bool) -> None:
         """
         Tell the withdrawal what the bucket has, and write the revocation if `revokes` is set.
 
@@ -43,14 +43,14 @@ class TermBucket:
         """
         try:
             requested, content = monotonic(), await self.lease(term)
-            withdrawal.saw(content, requested, monotonic())
+            withdrawal.record_lease(content, requested, monotonic())
             if (revokes or (is_final and withdrawal.is_expired)) and not withdrawal.is_revoked:
                 await self._request(term, "PUT", REVOCATION, b"revoked\n")
                 withdrawal.is_revoked = True
                 log.info("revoked the term %s of %s", term, self._schedule)
             if withdrawal.is_revoked:
                 requested, revocation = monotonic(), await self._request(term, "GET", REVOCATION)
-                withdrawal.saw_revocation(revocation, requested, monotonic())
+                withdrawal.record_revocation(revocation, requested, monotonic())
             elif content is None:
                 await self._request(term, "PUT", LEASE, b"unused\n")
         except BucketError as error:

@@ -40,9 +40,9 @@ class Withdrawal:
         """Whether the lease has expired, and no node has written to the bucket since before the withdrawal."""
         return self.is_expired and self._earlier is not None and self._lease == self._earlier
 
-    def saw(self, content: bytes | None, requested: float, answered: float) -> None:
+    def record_lease(self, content: bytes | None, requested: float, answered: float) -> None:
         """
-        A node must write the object before its lease ends, so one that is unchanged for longer has no holder.
+        Record the lease object. A node must write it before its lease ends, so a longer pause ends every lease.
 
         Others can write to the bucket too. So the content includes the server's record of the write, and a missing
         object proves nothing.
@@ -53,8 +53,8 @@ class Withdrawal:
             self.is_renewed &= requested - self._lease[1] < self.wait / 2
             self.is_expired |= requested - max(self._lease[1], self._confirmed) >= self.wait
 
-    def saw_revocation(self, content: bytes | None, requested: float, answered: float) -> None:
-        """A revocation that was deleted for a moment has not stopped the nodes, so it must be the same object."""
+    def record_revocation(self, content: bytes | None, requested: float, answered: float) -> None:
+        """Record the revocation. One that was deleted for a moment has not stopped the nodes, so it must not change."""
         if content is None:
             self.is_revoked, self._revocation = False, None
         elif self._revocation is None or self._revocation[0] != content:

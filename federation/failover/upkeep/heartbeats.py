@@ -59,4 +59,4 @@ class HeartbeatWatch:
         except FAILURES as error:
             log.debug("cannot read the Leases of the nodes of %s: %s", cluster, describe_failure(error))
         else:
-            self._clusters[cluster].saw(leases, monotonic(), utc_now())
+            self._clusters[cluster].record(leases, monotonic(), utc_now())

@@ -7,12 +7,12 @@ from dataclasses import dataclass, field
 
 from cluster.api.resources import SECRETS
 from cluster.backups.errors import BackupError
+from cluster.backups.presigning import presigned
 from cluster.backups.repository import CA, PASSWORD, Bucket, parse_location
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.fencing import bucket as s3
 from cluster.fencing.bucket import BucketError
-from cluster.fencing.witness import presigned
 from cluster.machinery.objects import Object
 from cluster.notifications import receivers
 from federation.api.kinds import SYSTEM_NAMESPACE

@@ -19,13 +19,14 @@ import msgspec
 from cluster import settings
 from cluster.backups.catalog import open_repository
 from cluster.backups.errors import BackupError
+from cluster.backups.presigning import presigned
 from cluster.backups.repository import Bucket, Repository
 from cluster.backups.repository_trial import try_repository
 from cluster.bucket_versions.protection import check_protection
 from cluster.clock import utc_now
 from cluster.fencing import bucket as requests, trial
 from cluster.fencing.bucket import BucketError
-from cluster.fencing.witness import LEASE, TRIAL, TermObjects, presigned
+from cluster.fencing.witness import LEASE, TRIAL, TermObjects
 from cluster.machinery.status_errors import ApiError
 from cluster.snapshots.s3 import SCHEME, S3Access
 from cluster.wording import printable

@@ -266,7 +266,7 @@ def test_a_node_is_dead_after_a_whole_lease_of_silence_that_the_federation_has_s
     for second in readings:
         renewals = {"silent": "0", "alive": str(second // 10)}
         leases = [{"metadata": {"name": name}, "spec": {"renewTime": time}} for name, time in renewals.items()]
-        heartbeats.saw(leases, second, began + dt.timedelta(seconds=second))
+        heartbeats.record(leases, second, began + dt.timedelta(seconds=second))
 
     silence = heartbeats.silence("origin", ["silent", "alive"])
     assert (silence.is_late, silence.dead) == (is_late, {"silent": "2027-01-15T08:00:10Z"} if is_dead else {})

@@ -31,35 +31,35 @@ def pod(*claims: str, namespace: str = "shop", node: str = "", **labels: str) ->
 
 def test_only_the_second_renewal_after_a_read_confirms_and_from_the_time_of_that_read():
     lease = Lease(fence())
-    lease.read(fence(7), 100)
-    lease.read(fence(7), 103)
-    lease.read(fence(8), 500)
-    assert not lease.is_held(500), "that write may have been on its way since before the withdrawal"
+    lease.record_read(fence(7), 100)
+    lease.record_read(fence(7), 103)
+    lease.record_read(fence(8), 500)
+    assert not lease.is_valid(500), "that write may have been on its way since before the withdrawal"
 
-    lease.read(fence(9), 503)
+    lease.record_read(fence(9), 503)
     assert lease.deadline == 103 + STANDARD.lease
-    lease.read(fence(10), 506)
+    lease.record_read(fence(10), 506)
     assert lease.deadline == 500 + STANDARD.lease
 
 
 def test_a_restored_store_that_counts_again_confirms_nothing():
     lease = Lease(fence())
     for now, renewals in enumerate((50, 3, 4)):
-        lease.read(fence(renewals), now)
+        lease.record_read(fence(renewals), now)
     assert lease.deadline is None
 
 
 def test_the_bucket_extends_a_lease_but_does_not_revive_one():
     lease = Lease(fence(), deadline=30, confirmed=0)
     assert [lease.needs_bucket(now) for now in (5, 15, 30)] == [False, True, False]
-    lease.renewed_in_bucket(began=20, now=25)
+    lease.record_bucket_renewal(began=20, now=25)
     assert (lease.deadline, lease.needs_bucket(22), lease.needs_bucket(23)) == (50, False, True)
-    lease.renewed_in_bucket(began=49, now=51)
+    lease.record_bucket_renewal(began=49, now=51)
     assert lease.deadline == 50
 
 
 @pytest.mark.parametrize("seed", range(200))
-def test_no_lease_is_held_once_the_withdrawal_has_expired(seed):
+def test_no_lease_is_valid_once_the_withdrawal_has_expired(seed):
     """Each step of a request takes any time, and the bucket refuses writes now and then. Another writer deletes and
     replays objects, and the server stamps each write."""
     chance, now, objects = random.Random(seed), 0.0, {}
@@ -76,7 +76,7 @@ def test_no_lease_is_held_once_the_withdrawal_has_expired(seed):
                 is_revoked = "revocation" in objects
                 yield
                 if not is_revoked:
-                    lease.renewed_in_bucket(began, now)
+                    lease.record_bucket_renewal(began, now)
 
     def federation():
         while True:
@@ -84,7 +84,7 @@ def test_no_lease_is_held_once_the_withdrawal_has_expired(seed):
             yield
             content = objects.get("lease")
             yield
-            withdrawal.saw(content, requested, now)
+            withdrawal.record_lease(content, requested, now)
             if revokes and not withdrawal.is_revoked and chance.random() < 0.1:
                 objects["revocation"] = chance.randbytes(8)
                 yield
@@ -94,7 +94,7 @@ def test_no_lease_is_held_once_the_withdrawal_has_expired(seed):
                 yield
                 content = objects.get("revocation")
                 yield
-                withdrawal.saw_revocation(content, requested, now)
+                withdrawal.record_revocation(content, requested, now)
 
     actors, weights = (node(), federation()), (1, 1)
     for _ in range(600):
@@ -103,7 +103,7 @@ def test_no_lease_is_held_once_the_withdrawal_has_expired(seed):
         next(chance.choices(actors, weights)[0])
         if seed % 2 and not withdrawal.is_expired:
             objects.pop("lease" if seed % 4 == 1 else "revocation", None)
-        assert not (withdrawal.is_expired and lease.is_held(now))
+        assert not (withdrawal.is_expired and lease.is_valid(now))
 
 
 @pytest.mark.parametrize("seed", range(200))
@@ -128,11 +128,11 @@ def test_a_short_lease_is_counted_from_the_last_confirmation_whatever_is_delayed
             yield
             renewals = member[0]
             yield
-            lease.read(replace(short, renewals=renewals), requested)
+            lease.record_read(replace(short, renewals=renewals), requested)
             if chance.random() < 0.05:
                 objects["lease"] = chance.randbytes(8)
                 yield
-                lease.renewed_in_bucket(requested, now)
+                lease.record_bucket_renewal(requested, now)
 
     def guard():
         seen, earlier = ClusterVersion({"status": dict(status)}, None, now), (objects["lease"], now)
@@ -147,7 +147,7 @@ def test_a_short_lease_is_counted_from_the_last_confirmation_whatever_is_delayed
             yield
             content = objects["lease"]
             yield
-            withdrawal.saw(content, requested, now)
+            withdrawal.record_lease(content, requested, now)
 
     actors, weights, has_expired = (sync(), sync(), node(), guard()), (1, 1, 1, 1), False
     for _ in range(1500):
@@ -155,12 +155,12 @@ def test_a_short_lease_is_counted_from_the_last_confirmation_whatever_is_delayed
         weights = (*(chance.randint(0, 1) for _ in range(3)), 1) if chance.random() < 0.02 else weights
         next(chance.choices(actors, weights)[0])
         has_expired |= withdrawal.is_expired
-        assert not (has_expired and lease.is_held(now - SHORT.margin))
+        assert not (has_expired and lease.is_valid(now - SHORT.margin))
 
 
 def test_a_short_term_ends_a_longer_lease_and_counts_only_if_every_node_knows_it():
     short, lease = replace(fence(), term="db-aaaaaa-s1"), Lease(fence(), deadline=STANDARD.lease)
-    lease.read(short, 1)
+    lease.record_read(short, 1)
     assert lease.deadline == 1 + SHORT.lease
 
     new, released = reporting("a", short.term), reporting("b", short.term)
@@ -183,16 +183,16 @@ def test_the_timers_follow_the_objective_only_on_request(data, expected):
 
 def test_a_withdrawal_expires_without_a_write_and_says_what_it_waits_for():
     withdrawal = Withdrawal("id", 0)
-    withdrawal.saw(b"a", 0, 1)
+    withdrawal.record_lease(b"a", 0, 1)
     assert withdrawal.expires == 1 + STANDARD.wait
-    withdrawal.saw(b"b", 20, 21)
+    withdrawal.record_lease(b"b", 20, 21)
     assert withdrawal.expires is None
     assert withdrawal.reasons("east", 21) == ("the nodes of east still renew their lease in the bucket", "")
-    withdrawal.saw(b"b", 20 + STANDARD.wait, 70)
+    withdrawal.record_lease(b"b", 20 + STANDARD.wait, 70)
     assert (withdrawal.expires, withdrawal.is_expired) == (21 + STANDARD.wait, False)
     withdrawal.error = "no answer"
     assert "cannot tell whether east has stopped" in withdrawal.reasons("east", 70)[1]
-    withdrawal.saw(b"b", 21 + STANDARD.wait, 71)
+    withdrawal.record_lease(b"b", 21 + STANDARD.wait, 71)
     assert withdrawal.reasons("east", 71) == ("", "")
 
 

@@ -345,8 +345,8 @@ def test_nothing_writes_once_the_federation_has_seen_the_lease_expire(tmp_path, 
             if second == 150 and seed % 2 == 0:
                 member.bucket.objects["revocation"] = b"revoked"
             member.running |= {node for node in "ab" if member.may_start(node)}
-            withdrawal.saw(member.bucket.objects.get("lease"), monotonic(), monotonic())
-            withdrawal.saw_revocation(member.bucket.objects.get("revocation"), monotonic(), monotonic())
+            withdrawal.record_lease(member.bucket.objects.get("lease"), monotonic(), monotonic())
+            withdrawal.record_revocation(member.bucket.objects.get("revocation"), monotonic(), monotonic())
             if withdrawal.is_expired:
                 member.bucket.objects.pop("revocation", None)
                 assert member.running <= member.frozen
