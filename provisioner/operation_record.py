@@ -12,6 +12,7 @@ from enum import StrEnum
 from typing import ClassVar, TypeVar
 
 from cluster.clock import utc_now
+from cluster.earlier_releases import for_releases_until
 from cluster.stored_formats import OPERATION_FILES, OPERATIONS, Content
 from inventory.field import from_json
 from provisioner.errors import ProvisionError
@@ -447,14 +448,19 @@ def write_operations(home: ClusterHome, record: OperationRecord) -> None:
     # Earlier versions would overlook the operations. The current format of the cluster record makes them stop.
     if record.operations and (cluster := home.read_record()) is not None:
         home.write_record(cluster)
-    if separate_files := [path for name in OPERATION_FILES if (path := home.path / name).exists()]:
-        _store(home, read_operations(home))  # first, so that no crash loses an operation or brings back an ended one
-        for path in separate_files:
-            path.unlink()
+    _replace_separate_files(home)
     if record.operations or record.runs is not None:
         _store(home, record)
     else:
         home.operations.unlink(missing_ok=True)
+
+
+@for_releases_until("0.1.0")
+def _replace_separate_files(home: ClusterHome) -> None:
+    if separate_files := [path for name in OPERATION_FILES if (path := home.path / name).exists()]:
+        _store(home, read_operations(home))  # first, so that no crash loses an operation or brings back an ended one
+        for path in separate_files:
+            path.unlink()
 
 
 def _parse(content: Content) -> OperationRecord:

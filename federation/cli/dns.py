@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from cluster.cli_support.options import dns_provider_options
+from cluster.earlier_releases import for_releases_until
 from federation.cli.frame import FEDERATION, JSON, print_json, report_errors
 from federation.dns.edits import values_of
 from federation.dns.providers.choose import EMBEDDED, PROVIDERS, ProviderOptions
@@ -21,6 +22,7 @@ def dns() -> None:
     """Inspect the federation's DNS records and delegate its zone."""
 
 
+@for_releases_until("0.2.0")
 @dns.command("plan", hidden=True)
 @FEDERATION
 @JSON

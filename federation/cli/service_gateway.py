@@ -5,11 +5,12 @@ import dataclasses
 
 import click
 
+from cluster.earlier_releases import for_releases_until
 from federation.cli.frame import FEDERATION, JSON, format_columns, print_json, report_errors
 from federation.errors import WrongInputError
 from federation.host import home as homes, service_gateways
 
-_ACTIONS = ("enable", "disable", "status")
+_ACTIONS = for_releases_until("0.3.0")(("enable", "disable", "status"))
 """The hidden aliases, which come before the members."""
 
 

@@ -15,6 +15,7 @@ from cluster.api.resources import Resource
 from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.pki.authority import PkiError
@@ -262,8 +263,11 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
     return report
 
 
+_KIND_NOT_SERVED = for_releases_until("0.1.0")(NotFound)
+
+
 async def _certificates(api: ApiClient) -> list[Object]:
-    with contextlib.suppress(NotFound):  # an earlier release lacks the kind
+    with contextlib.suppress(_KIND_NOT_SERVED):
         return list((await api.list(CERTIFICATES))["items"])
     return []
 

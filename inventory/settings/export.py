@@ -147,7 +147,7 @@ def _defaults_file(spec: ClusterSpec) -> HostFile:
     values = asdict(spec.defaults)
     for name in ("certificate_renewal", "cis_pod_security", "overlay_sources", "shutdown_grace_period"):
         if values[name] == getattr(defaults.OLDEST, name):
-            del values[name]  # the file of an older cluster stays as it is
+            del values[name]  # the file of a cluster from a release until 0.3.0 stays as it is
     return HostFile(defaults.ON_MASTERS, json.dumps(values, indent=1) + "\n")
 
 

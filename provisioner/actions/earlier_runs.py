@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Iterable
 from dataclasses import replace
 
+from cluster.earlier_releases import for_releases_until
 from provisioner.execution.actions import SNAPSHOT
 from provisioner.execution.ledger import read_entries
 from provisioner.operation_record import Move, OpenRun, Operation, OperationRecord, RunKind
@@ -16,6 +17,7 @@ from provisioner.report.runs import RecordedRun, runs_in
 from provisioner.state import ClusterHome
 
 
+@for_releases_until("0.2.0")
 def with_earlier_runs(home: ClusterHome, record: OperationRecord) -> OperationRecord:
     unfinished = _unfinished(runs_in(read_entries(home.ledger)))
     runs = {kind: _open_run(home, unfinished[kind]) for kind in RunKind if kind in unfinished}

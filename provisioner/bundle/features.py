@@ -2,12 +2,16 @@
 What the services of a release can do. A release lists its features in release.json.
 
 The phases and the frozen templates manage older releases. They ask for a feature, never for a release's age or
-version. A change to the templates needs no feature, because a release brings its own.
+version. So a feature is the mark of the code for releases that lack it: every release after 0.1.0 has the features up
+to BACKUPS, and every release after 0.2.0 those up to HOST_TUNING.
+
+A change to the templates needs no feature, because a release brings its own.
 """
 
 from collections.abc import Collection
 from enum import StrEnum
 
+from cluster.earlier_releases import for_releases_until
 from provisioner.bundle.versions import ReleaseVersions
 
 
@@ -63,6 +67,7 @@ def features_missing_from(declared: Collection[str] | None, versions: ReleaseVer
     return frozenset(ReleaseFeature).difference(_implied_by(versions) if declared is None else declared)
 
 
+@for_releases_until("0.1.0")
 def _implied_by(versions: ReleaseVersions) -> list[ReleaseFeature]:
     """These features arrived together with a component. A new feature does not belong here."""
     components = {

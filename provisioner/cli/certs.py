@@ -6,6 +6,7 @@ from typing import Any
 import click
 
 from cluster.clock import utc_now
+from cluster.earlier_releases import for_releases_until
 from cluster.wording import pluralize
 from provisioner.actions.certs.rotate import read_host_certificates, renew_certificates
 from provisioner.actions.certs.rotate_ca import AuthorityRotation
@@ -103,6 +104,7 @@ def _rotate_certificates(name: str, due: bool, dry_run: bool, digest: str, as_js
         )
 
 
+@for_releases_until("0.2.0")
 @certs.command(hidden=True)
 @NAME
 @click.option("--remove", is_flag=True, help="Remove the timer.")

@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from cluster.clock import utc_now
+from cluster.earlier_releases import for_releases_until
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
 from provisioner.actions.cluster.cloud import TRYING_FALLBACK
@@ -212,6 +213,7 @@ def _surviving_member(run: Run, survivor: str, without: tuple[str, ...]) -> Host
     return host
 
 
+@for_releases_until("0.2.0")
 @etcd.command("restore-on-new-hosts", hidden=True)
 @NAME
 @click.argument("snapshot", required=False)
@@ -287,6 +289,7 @@ def _restore_on_new_hosts(
         work.print_result("\n".join([message, *claims.lines()]), snapshot=str(file), **facts)
 
 
+@for_releases_until("0.2.0")
 @etcd.command(hidden=True)
 @NAME
 @JSON
@@ -337,6 +340,7 @@ def _repair(name: str, dry_run: bool, digest: str, as_json: bool) -> None:
             work.print_result(f"etcd of {work.home.kind} {name} is writable.")
 
 
+@for_releases_until("0.2.0")
 @etcd.command(hidden=True)
 @NAME
 @click.argument("host")

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from cluster.earlier_releases import for_releases_until
 from provisioner.cli.frame import JSON, print_json, reported, run_to_end
 from provisioner.errors import InventoryError
 from provisioner.runbooks import library
@@ -16,6 +17,7 @@ def runbook() -> None:
     """List, show and run troubleshooting runbooks."""
 
 
+@for_releases_until("0.2.0")
 @runbook.command("list", hidden=True)
 @JSON
 def list_runbooks(as_json: bool) -> None:

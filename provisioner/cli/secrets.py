@@ -2,6 +2,7 @@
 
 import click
 
+from cluster.earlier_releases import for_releases_until
 from cluster.wording import pluralize
 from provisioner.actions.secrets.rotate_key import read_key_usage, rotate_secret_key
 from provisioner.cli.frame import ASK_BECOME_PASS, JSON, working_on
@@ -19,6 +20,7 @@ def secrets() -> None:
     """Rotate the keys that encrypt Secrets at rest."""
 
 
+@for_releases_until("0.3.0")
 @secrets.command(hidden=True)
 @NAME
 @JSON

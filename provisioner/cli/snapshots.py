@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from cluster.earlier_releases import for_releases_until
 from cluster.snapshots.keep import snapshots_in
 from cluster.wording import are, pluralize
 from inventory.model import Role
@@ -110,6 +111,7 @@ def _snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool
         work.print_result(message, snapshot=str(taken.path), revision=taken.revision)
 
 
+@for_releases_until("0.3.0")
 @click.command(hidden=True)
 @NAME
 @VERIFY
@@ -148,6 +150,7 @@ def _list(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: bool)
             raise click.exceptions.Exit(1)
 
 
+@for_releases_until("0.2.0")
 @click.command(hidden=True)
 @NAME
 @KEEP
@@ -174,6 +177,7 @@ def _collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool)
             raise click.exceptions.Exit(1)
 
 
+@for_releases_until("0.2.0")
 @click.command(hidden=True)
 @NAME
 @JSON

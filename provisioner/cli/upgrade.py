@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from cluster.cli_support.upgrade_options import IGNORE_REMOVED_APIS, KUBERNETES
+from cluster.earlier_releases import for_releases_until
 from inventory.load import load_cluster
 from inventory.model import ComponentBuild
 from provisioner.actions.host_names import with_addresses
@@ -219,6 +220,7 @@ def import_(context: click.Context, file: Path | None, release: str | None, as_j
         _print_result(progress, as_json, text, release=imported.digest, **imported.versions._asdict())
 
 
+@for_releases_until("0.3.0")
 @bundle.command("remove", hidden=True)
 @click.argument("release")
 @JSON

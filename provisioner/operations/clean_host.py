@@ -162,7 +162,7 @@ def remove_network(address: str, *, is_node: bool) -> None:
     if not os.path.exists(proxy):
         return  # no service has run, or an earlier run has already removed the release
     environment = {**os.environ, "PATH": f"{RELEASE}/bin:{os.environ.get('PATH', '')}"}
-    if not os.path.exists(f"{RELEASE}/runtime"):  # older releases use the host's dynamic loader
+    if not os.path.exists(f"{RELEASE}/runtime"):  # releases until 0.1.0 use the host's dynamic loader
         environment["LD_LIBRARY_PATH"] = f"{RELEASE}/lib"
 
     def run(*argv: str) -> str:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from cluster.api.addon_objects import PRUNE_ANNOTATION, AddonKey, is_protected, key_of
 from cluster.backups.kinds import MANIFEST
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.manifests import MODE_LABEL, RECONCILE, ManifestError, read_manifests
 from cluster.machinery.objects import Object
 from inventory.model import ClusterSpec, Role
@@ -61,9 +62,12 @@ def pending_prunes(
     return lines
 
 
+_FILE_WITHOUT_OBJECTS = for_releases_until("0.1.0")(ManifestError)
+
+
 def _objects(files: Iterable[bytes]) -> dict[AddonKey, Object]:
     objects: dict[AddonKey, Object] = {}
     for text in files:
-        with contextlib.suppress(ManifestError):  # an older version stored files without objects
+        with contextlib.suppress(_FILE_WITHOUT_OBJECTS):
             objects |= {key_of(obj): obj for obj in read_manifests(text)}
     return objects

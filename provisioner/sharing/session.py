@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from cluster.clock import monotonic, utc_now
+from cluster.earlier_releases import for_releases_until
 from cluster.process.atomic_file import write_atomically
 from provisioner.errors import ProvisionError
 from provisioner.sharing import archive
@@ -179,10 +180,8 @@ def verified_files(
     home: ClusterHome, stored: Stored, key: archive.StateKey, source: str, known: int = 0
 ) -> archive.Files:
     """Decrypt a shared state, and check that it is this cluster's and not older than the revision `known`."""
-    state, own = archive.decrypt(stored.archive, key, source), home.path / archive.RECORD
-    # Earlier versions store no revision. They cannot have continued from a record that has a newer format.
-    is_outdated = own.exists() and _format_of(own.read_bytes()) > _format_of(state.files[archive.RECORD])
-    is_replayed = state.revision < known if state.revision else known and is_outdated
+    state = archive.decrypt(stored.archive, key, source)
+    is_replayed = state.revision < known if state.revision else known and _has_older_format(home, state.files)
     if is_replayed or (state.kind, state.name) != (home.kind, home.name):
         raise ProvisionError(
             f"the shared state {source} was replaced",
@@ -192,6 +191,14 @@ def verified_files(
     return state.files
 
 
+@for_releases_until("0.2.0")
+def _has_older_format(home: ClusterHome, files: archive.Files) -> bool:
+    """Detect a replayed state without a revision: its writer cannot have continued from a newer format."""
+    own = home.path / archive.RECORD
+    return own.exists() and _format_of(own.read_bytes()) > _format_of(files[archive.RECORD])
+
+
+@for_releases_until("0.2.0")
 def _format_of(record: bytes) -> int:
     return int(json.loads(record).get("format", 1))
 

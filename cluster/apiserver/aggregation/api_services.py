@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from cluster.api import resources
 from cluster.apiserver.registry.bootstrap_objects import AUTOMANAGED
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.timestamps import format_time
 
@@ -134,6 +135,7 @@ def next_changes(
     return changes
 
 
+@for_releases_until("0.1.0")
 def _is_placeholder(api_service: Object) -> bool:
     """Return whether this is the local APIService that older releases stored for a replaceable group."""
     return group_version(api_service)[0] in REPLACEABLE and not api_service["spec"].get("service")

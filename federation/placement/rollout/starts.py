@@ -2,6 +2,7 @@
 
 from msgspec.structs import replace
 
+from cluster.earlier_releases import for_releases_until
 from federation.placement.rollout.gates import at_stage
 from federation.placement.rollout.inputs import RolloutInputs
 from federation.placement.rollout.phases import FAILED_PHASES, Phase, Trigger
@@ -40,9 +41,13 @@ def with_failure_noted(rollout: Rollout, inputs: RolloutInputs) -> Rollout:
 
 
 def _is_same_attempt(rollout: Rollout, inputs: RolloutInputs) -> bool:
-    if not rollout.attempt:  # stored by an earlier release
-        return rollout.cause == inputs.relations.cause
-    return rollout.attempt == inputs.attempt
+    return rollout.attempt == inputs.attempt if rollout.attempt else _has_same_cause(rollout, inputs)
+
+
+@for_releases_until("0.1.0")
+def _has_same_cause(rollout: Rollout, inputs: RolloutInputs) -> bool:
+    """Compare a rollout that was stored without its attempt."""
+    return rollout.cause == inputs.relations.cause
 
 
 def _stays_failed(rollout: Rollout, inputs: RolloutInputs) -> bool:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from cluster.api import versions
+from cluster.earlier_releases import for_releases_until
 from cluster.pki import catalogue
 from cluster.settings import PKI_DIR
 from inventory.defaults import ON_MASTERS, Defaults
@@ -58,11 +59,7 @@ async def read_hosts(run: Run) -> dict[str, HostFiles]:
 
 
 def defaults_of(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) -> Defaults:
-    """
-    Return the defaults that a master stores. Raises HostUnfitError if they are unreadable. Pure.
-
-    Older versions stored none. What the inventory does not state then stays as the master runs it.
-    """
+    """Return the defaults that a master stores. Raises HostUnfitError if they are unreadable. Pure."""
     for master in spec.masters:
         if (stored := files_by_host[master.name].get(ON_MASTERS)) is not None:
             try:
@@ -74,7 +71,12 @@ def defaults_of(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) -> De
                     next_step="Use the version of Hanse that wrote the file, or delete the file if it is damaged.",
                     host=master.name,
                 ) from error
-    files = files_by_host[spec.masters[0].name]
+    return _running_defaults(spec, files_by_host[spec.masters[0].name])
+
+
+@for_releases_until("0.1.0")
+def _running_defaults(spec: ClusterSpec, files: HostFiles) -> Defaults:
+    """Return the defaults of a master that stores none. What the inventory does not state stays as it runs there."""
     is_hardened = SIGNING_KEY_COPY.encode() in files.get(_CONTROLLER_MANAGER, b"")
     # The version that made hardening a default also applies subdirectories.
     is_hardened_by_default = is_hardened and spec.hardening.profile is None

@@ -7,6 +7,7 @@ ones they do not, and a run with nothing to do would restart every service. The 
 
 import dataclasses
 
+from cluster.earlier_releases import for_releases_until
 from provisioner.actions.describe import describe_record
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.execution.ledger import read_entries
@@ -19,6 +20,7 @@ from provisioner.run import Run
 _INSTALLING_ALL_FILES = ("converge", "upgrade")
 
 
+@for_releases_until("0.1.0")
 def without_template_changes(run: Run, observed: Observed) -> Observed:
     """Return `observed` with the installed files counted as current, if that leaves nothing to do."""
     if ReleaseFeature.RUNTIME not in missing_features(run, observed.release) or not _inputs_are_installed(run):

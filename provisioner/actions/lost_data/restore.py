@@ -11,6 +11,7 @@ from cluster.backups.kinds import RESTORES, SCHEDULES
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, is_ready, key_of
 from cluster.machinery.status_errors import ApiError, BadRequest, NotFound
 from cluster.waiting import Wait
@@ -144,6 +145,7 @@ async def _create(client: ApiClient, restore: Object) -> None:
     await client.create(RESTORES, restore, params={"fieldValidation": "Strict"})
 
 
+@for_releases_until("0.2.0")
 async def _suspend_schedule(run: Run, client: ApiClient, restore: Object) -> str:
     """An older release would back up an empty replacement, and then delete the good backups."""
     namespace, name = key_of(restore).namespace, restore["spec"]["schedule"]

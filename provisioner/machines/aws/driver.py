@@ -282,7 +282,7 @@ class AwsDriver:
         unless_gone(f"remove {name}", attachments.get(kind, lambda: delete(self._session, kind, id_)))
 
     def _deregister(self, targets: str, address: str) -> None:
-        if address:  # older releases journaled all targets as one entry; they are deleted with their group
+        if address:  # releases until 0.1.0 journaled all targets as one entry; they are deleted with their group
             self._session.elb.deregister_targets(TargetGroupArn=targets, Targets=[{"Id": address}])
 
     # --- checks before creation ---

@@ -7,6 +7,7 @@ from dataclasses import replace
 import orjson
 from msgspec import structs
 
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from federation.controllers.placement.ordinal_moves import has_ordinal_ranges
 from federation.controllers.placement.rollouts.disruption_budgets import is_duplicated
@@ -90,6 +91,7 @@ class Update:
     def _cause(self, revision: str, overrides: str) -> str:
         return digest_of(revision, overrides, self._strategy.partition, self._requests.retry)
 
+    @for_releases_until("0.1.0")
     def _inherited_overrides(self) -> str:
         """An earlier release left these overrides out of the cause. Adding them would restart the stages."""
         if self._before is None or (old := self.old) is None or self._strategy.replaces_pods:
@@ -175,6 +177,7 @@ class Update:
         unassigned = max(0, total - sum(self._as_ordered(assignment).running or 0 for assignment in record.clusters))
         return self._strategy.workload(total, divided=True, unassigned=unassigned)
 
+    @for_releases_until("0.1.0")
     def _inherited(self) -> int | None:
         """An earlier release gave each cluster the whole partition. Translating it now would restart Pods."""
         generation = self._observer.record.generation
