@@ -6,13 +6,14 @@ from cluster.api.quota import is_terminal
 from cluster.api.resources import PODS, named
 from cluster.backups import kinds
 from cluster.backups.errors import BackupError
-from cluster.backups.history.contents import Contents, contents_of, contents_patch, copy_of, is_marked_lost, lost_patch
+from cluster.backups.history.contents import Contents, contents_of, contents_patch, copy_of
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.objects import cleaned
+from cluster.backups.rebinding import rebind, rebindable_volume
 from cluster.backups.selection import list_all
 from cluster.backups.waiting import wait_until
 from cluster.backups.workloads import mounted_claims
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
 from cluster.machinery.status_errors import Conflict, NotFound
@@ -53,9 +54,19 @@ async def volume_of(client: ApiClient, claim: Object) -> Object | None:
 
 async def set_aside(client: ApiClient, claim: Object, why: str, seconds: float, name: str = "") -> str:
     """Bind a claim's volume to a new retained claim, and delete the claim. Return the new name, if it had a volume."""
-    kept = await _rebind(client, claim, name or former_name(claim), why, seconds)
+    kept = await retain_volume(client, claim, why, seconds, name)
     await delete_claim(client, claim, seconds)
     return kept
+
+
+async def retain_volume(client: ApiClient, claim: Object, why: str, seconds: float, name: str = "") -> str:
+    """Bind a claim's volume to a new retained claim. Return that claim's name, or "" if there is no such volume."""
+    name = name or former_name(claim)
+    kept = await get_or_none(client, CLAIMS, name, claim["metadata"]["namespace"])
+    if await rebindable_volume(client, claim, kept) is None:
+        return ""
+    await rebind(client, claim, kept or await client.create(CLAIMS, retained_copy(claim, name, why)), seconds)
+    return name
 
 
 async def delete_claim(client: ApiClient, claim: Object, seconds: float) -> None:
@@ -66,7 +77,7 @@ async def delete_claim(client: ApiClient, claim: Object, seconds: float) -> None
     await _delete_finished_pods(client, claim)
 
     async def obstacle() -> str:
-        current = await _find(client, namespace, name_of(claim))
+        current = await get_or_none(client, CLAIMS, name_of(claim), namespace)
         return f"claim {name_of(claim)} is still being deleted" if current and current["metadata"]["uid"] == uid else ""
 
     await wait_until(obstacle, seconds)
@@ -80,43 +91,6 @@ async def _delete_finished_pods(client: ApiClient, claim: Object) -> None:
             with contextlib.suppress(NotFound, Conflict):
                 options = {"preconditions": {"uid": pod["metadata"]["uid"]}}
                 await client.delete(PODS, name_of(pod), namespace=namespace, options=options)
-
-
-async def _find(client: ApiClient, namespace: str, name: str) -> Object | None:
-    with contextlib.suppress(NotFound):
-        return await client.get(CLAIMS, name, namespace=namespace)
-    return None
-
-
-async def _rebind(client: ApiClient, claim: Object, name: str, why: str, seconds: float) -> str:
-    """The volume always refers to a claim that exists, so it is never reclaimed."""
-    namespace = claim["metadata"]["namespace"]
-    renamed, volume = await _find(client, namespace, name), await volume_of(client, claim)
-    holder = (volume or {}).get("spec", {}).get("claimRef") or {}
-    # Anyone who can create a claim can name any volume in it.
-    uids = [obj["metadata"]["uid"] for obj in (claim, renamed) if obj]
-    if volume is None or holder.get("namespace") != namespace or holder.get("uid") not in uids:
-        return ""
-    renamed = renamed or await client.create(CLAIMS, retained_copy(claim, name, why))
-    if renamed["spec"].get("volumeName") != name_of(volume) or renamed["metadata"].get("deletionTimestamp"):
-        raise BackupError(f"claim {name_of(claim)} cannot be renamed, because another claim has the name {name}")
-    reference = {field: renamed["metadata"][field] for field in ("name", "uid", "resourceVersion")}
-    tests = [
-        {"op": "test", "path": f"/spec/claimRef/{field}", "value": holder[field]} for field in ("namespace", "uid")
-    ]
-    changes = [{"op": "add", "path": f"/spec/claimRef/{field}", "value": value} for field, value in reference.items()]
-    await client.patch(VOLUMES, name_of(volume), tests + changes, patch_type="json")
-    # This change also makes the volume controller look at the pending claim again.
-    await set_contents(client, renamed, contents_of(claim))
-    if is_marked_lost(claim):
-        await client.patch(CLAIMS, name, lost_patch(renamed, why), namespace=namespace)
-
-    async def obstacle() -> str:
-        phase = ((await _find(client, namespace, name) or {}).get("status") or {}).get("phase")
-        return "" if phase == "Bound" else f"claim {name} is not bound"
-
-    await wait_until(obstacle, seconds)
-    return name
 
 
 def retained_copy(claim: Object, name: str, why: str) -> Object:

@@ -34,7 +34,7 @@ _CLUSTER_ANNOTATIONS = (
     "pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/storage-provisioner",
     "deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation",
     "kubernetes.io/service-account.uid", kinds.SOURCE_UID, kinds.RESTORING, kinds.RESTORED, kinds.CONTENTS,
-    kinds.LOST, kinds.FEDERATION,
+    kinds.LOST, kinds.BINDING, kinds.FEDERATION,
 )  # fmt: skip
 _CLUSTER_LABELS = ("kubernetes.io/metadata.name", "kubernetes.io/legacy-token-", kinds.FEDERATION)
 """Prefixes. A federation would delete a labeled object that it did not place."""

@@ -15,6 +15,7 @@ import msgspec
 
 from cluster.backups.kinds import CONTENTS, LOST, MAY_BE_EMPTIED, RETAINED
 from cluster.backups.workloads import is_replica_claim
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 
 WHOLE = 2**53 - 1
@@ -132,6 +133,24 @@ def lost_patch(claim: Object, why: str) -> Object:
     """Return the merge patch that says that a claim's files are gone."""
     uid = claim["metadata"]["uid"]
     return {"metadata": {"uid": uid, "annotations": {LOST: f"{uid}: {why}"}}}
+
+
+def inherited_patch(claim: Object, old: Object) -> Object:
+    """Return the merge patch that says of a claim's files what `old`, which had the same volume, says of them."""
+    patch = contents_patch(claim, contents_of(old))
+    if is_marked_lost(old):
+        why = annotations_of(old)[LOST].partition(":")[2].strip()
+        patch["metadata"]["annotations"] |= lost_patch(claim, why)["metadata"]["annotations"]
+    return patch
+
+
+@for_releases_until("0.4.0")
+def lacks_marks_of(claim: Object, old: Object) -> bool:
+    """Return whether a claim got the volume of `old` from a release that was interrupted before it wrote the marks."""
+    identity = contents_of(claim).id
+    if identity == contents_of(old).id:
+        return is_marked_lost(old) and not is_marked_lost(claim)
+    return identity == _holder(claim)
 
 
 def is_marked_lost(claim: Object) -> bool:

@@ -6,10 +6,11 @@ from typing import NamedTuple
 
 from cluster.api.resources import PODS, SECRETS
 from cluster.api.storage.claims import is_bound_to
-from cluster.backups.claims import VOLUMES, former_name, retained_copy, set_contents, volume_of
-from cluster.backups.history.contents import contents_of, is_marked_lost, lost_patch
+from cluster.backups.claims import VOLUMES, former_name, retained_copy, volume_of
+from cluster.backups.errors import BackupError
 from cluster.backups.kinds import CLAIMS, FEDERATION
 from cluster.backups.objects import cleaned
+from cluster.backups.rebinding import advance_rebinding, rebindable_volume
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import STANDBY
 from cluster.backups.workloads import mounted_claims
@@ -28,7 +29,7 @@ class Rebound(NamedTuple):
 
 
 async def end_pods_of(member: ApiClient, claims: Iterable[Object]) -> None:
-    """A deleted claim lasts as long as its Pods do, and cannot be brought back before it is gone."""
+    """Delete the Pods of deleted claims. Such a claim lasts as long as they do, and cannot be brought back before."""
     for claim in claims:
         namespace, name = key_of(claim)
         live = await get_or_none(member, CLAIMS, name, namespace)
@@ -50,38 +51,34 @@ async def restore_secrets(member: ApiClient, secrets: Iterable[Object], names: C
 
 
 async def rebind(member: ApiClient, old: Object) -> Rebound:
-    """Advance one claim. No other claim is replaced, and the volume is not reclaimed before it is bound."""
+    """
+    Take the next step in binding a deleted claim's volume to a new claim. Call it until the result `is_bound`.
+
+    No other claim is replaced, and the volume gets its own reclaim policy again only once it is bound.
+    """
     namespace, name = key_of(old)
     if (volume := await volume_of(member, old)) is None:
         return Rebound(is_bound=True, note=f"the volume of claim {name} no longer exists")
-    holder = volume["spec"].get("claimRef") or {}
-    if holder.get("uid") == old["metadata"]["uid"]:
-        if (claim := await _new_claim(member, old)) is None:
-            return Rebound(is_bound=False)
-        await set_contents(member, claim, contents_of(old))
-        reference = {field: claim["metadata"][field] for field in ("name", "uid", "resourceVersion")}
-        version = {"resourceVersion": volume["metadata"]["resourceVersion"]}
-        await member.patch(VOLUMES, name_of(volume), {"metadata": version, "spec": {"claimRef": reference}})
-        return Rebound(is_bound=False)
-    claim = await get_or_none(member, CLAIMS, holder["name"], namespace) if holder.get("name") else None
-    if claim is None or not is_bound_to(volume, claim):
+    named = (volume["spec"].get("claimRef") or {}).get("name")
+    claim = await get_or_none(member, CLAIMS, named, namespace) if named else None
+    if await rebindable_volume(member, old, claim) is None:
         return Rebound(is_bound=True, note=f"volume {name_of(volume)} no longer belongs to claim {name}")
-    if (claim.get("status") or {}).get("phase") != "Bound" or (volume.get("status") or {}).get("phase") == "Released":
-        # The volume controller looks at a pending claim again when it changes.
-        patch = {"metadata": {"annotations": {f"{FEDERATION}volume-version": volume["metadata"]["resourceVersion"]}}}
-        await member.patch(CLAIMS, name_of(claim), patch, namespace=namespace)
-        return Rebound(is_bound=False)
+    if is_bound_to(volume, old):
+        claim = await _provide_claim(member, old)
+    try:
+        if claim is None or not await advance_rebinding(member, old, claim):
+            return Rebound(is_bound=False)
+    except BackupError as error:
+        return Rebound(is_bound=False, note=error.why)
     if RECLAIM_POLICY in annotations_of(volume):
-        if is_marked_lost(old):
-            await member.patch(CLAIMS, name_of(claim), lost_patch(claim, "before its deletion"), namespace=namespace)
         await member.patch(VOLUMES, name_of(volume), release_patch(volume))
     if name_of(claim) == name:
         return Rebound(is_bound=True)
     return Rebound(True, f"another claim has the name {name}, so its files are in the retained claim {name_of(claim)}")
 
 
-async def _new_claim(member: ApiClient, old: Object) -> Object | None:
-    """Return the claim that is to get the volume, or None while the old one or another is being deleted."""
+async def _provide_claim(member: ApiClient, old: Object) -> Object | None:
+    """Find or create the claim that is to get the volume. Return None while the old one or another is being deleted."""
     (namespace, name), volume = key_of(old), old["spec"]["volumeName"]
     if (live := await get_or_none(member, CLAIMS, name, namespace)) is None:
         return await member.create(CLAIMS, _manifest(old))
@@ -99,7 +96,7 @@ async def _new_claim(member: ApiClient, old: Object) -> Object | None:
 
 
 def _manifest(old: Object) -> Object:
-    """A template adopts a claim that is marked as retained."""
+    """Return the claim to create. It is marked as retained if it was federated, so that its template adopts it."""
     claim = cleaned(old, old["metadata"]["namespace"])
     claim["spec"]["volumeName"] = old["spec"]["volumeName"]
     if is_managed(old) or is_retained(old):

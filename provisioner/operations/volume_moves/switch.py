@@ -9,17 +9,22 @@ import contextlib
 import msgspec
 
 from cluster.api.storage.claims import class_of_claim
-from cluster.backups.claims import VOLUMES, delete_claim, former_name, record_copy, retained_copy, set_contents
+from cluster.backups.claims import (
+    VOLUMES,
+    delete_claim,
+    record_copy,
+    retain_volume,
+)
 from cluster.backups.errors import BackupError
-from cluster.backups.history.contents import contents_of
 from cluster.backups.kinds import CLAIMS, CONTENTS
 from cluster.backups.moving import REPLACES
+from cluster.backups.rebinding import rebind
 from cluster.backups.standby.record import STANDBY
 from cluster.backups.standby.storage import StandbyStorage
 from cluster.backups.waiting import wait_until
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
-from cluster.machinery.status_errors import AlreadyExists, Forbidden, NotFound
+from cluster.machinery.status_errors import Forbidden, NotFound
 from provisioner.operations.volume_moves.record import MovedClaim, VolumeMove
 from provisioner.operations.volume_moves.temporary import delete_temporary, new_spec
 
@@ -58,8 +63,7 @@ async def switch(client: ApiClient, move: VolumeMove, moved: MovedClaim) -> None
         advice = f"Delete it. The files are in claim {move.temporary_name(name)}."
         raise BackupError(f"another client has created claim {name} during the move", advice)
     if temporary is not None:
-        await set_contents(client, claim, contents_of(temporary))
-        await _bind(client, volume, claim)
+        await rebind(client, temporary, claim, _SECONDS)
         if managers := [
             entry for entry in original["metadata"].get("managedFields") or () if not entry.get("subresource")
         ]:
@@ -82,17 +86,6 @@ async def _create(client: ApiClient, manifest: Object) -> Object:
 
     await wait_until(obstacle, _SECONDS)
     return created
-
-
-async def _bind(client: ApiClient, volume: str, claim: Object) -> None:
-    reference = {field: claim["metadata"][field] for field in ("namespace", "name", "uid")}
-    await client.patch(VOLUMES, volume, {"spec": {"claimRef": {**reference, "resourceVersion": None}}})
-
-    async def obstacle() -> str:
-        current = await client.get(CLAIMS, reference["name"], namespace=reference["namespace"])
-        return "" if (current.get("status") or {}).get("phase") == "Bound" else f"claim {name_of(claim)} is not bound"
-
-    await wait_until(obstacle, _SECONDS)
 
 
 async def set_policy(client: ApiClient, volume: str, policy: str) -> None:
@@ -123,16 +116,6 @@ async def dispose(client: ApiClient, move: VolumeMove, moved: MovedClaim) -> boo
 
 async def keep_old_files(client: ApiClient, move: VolumeMove, moved: MovedClaim, why: str) -> str:
     """Bind the old volume to a retained claim, and return its name, or "" if the volume is already gone."""
-    original, volume = move.originals[moved.name], await get_or_none(client, VOLUMES, moved.volume)
-    name, spec = former_name(original), (volume or {}).get("spec", {})
-    if spec.get("persistentVolumeReclaimPolicy") != "Retain" and (spec.get("claimRef") or {}).get("name") != name:
-        return ""
-    with contextlib.suppress(AlreadyExists):
-        await client.create(CLAIMS, retained_copy(original, name, why))
-    kept = await client.get(CLAIMS, name, namespace=move.namespace)
-    if kept["spec"].get("volumeName") != moved.volume:
-        raise BackupError(f"the old files of claim {moved.name} need the name of claim {name}")
-    await set_contents(client, kept, contents_of(original))
-    await _bind(client, moved.volume, kept)
-    await set_policy(client, moved.volume, moved.reclaim_policy)
+    if name := await retain_volume(client, move.originals[moved.name], why, _SECONDS):
+        await set_policy(client, moved.volume, moved.reclaim_policy)
     return name

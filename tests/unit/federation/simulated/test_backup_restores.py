@@ -16,7 +16,8 @@ from cluster.backups.claims import VOLUMES, set_aside
 from cluster.backups.drills.isolation import preview_name
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import contents_of, is_lost, is_retained, lost_patch
-from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.backups.kinds import BINDING, CLAIMS, SCHEDULES
+from cluster.backups.rebinding import advance_rebinding, rebind
 from cluster.backups.restore import RestoreRequest, restore_application
 from cluster.backups.schedules import problem_of
 from cluster.backups.session import open_session
@@ -171,6 +172,25 @@ async def test_claim_that_names_a_foreign_volume_does_not_release_it(tmp_path):
         east.member.api.store.put(PODS, await east.create(PODS, "job", spec=spec) | {"status": {"phase": "Succeeded"}})
         kept = await set_aside(east.client, victim, "it is stale", 30)
         assert (east.claims(), contents_of(east.claim(kept)).id) == ({kept: (1,)}, contents_of(victim).id)
+
+
+async def test_a_volume_goes_only_from_its_claim_to_one_that_names_it_and_takes_its_marks_along(tmp_path):
+    async with backup_sites(tmp_path, "east") as (_, east):
+        for name in ("old", "other"):
+            await east.add_claim(name, "1")
+        old = await east.client.patch(CLAIMS, "old", lost_patch(east.claim("old"), "no disk"), namespace=NAMESPACE)
+        new, late = [await east.create(CLAIMS, name, spec=old["spec"]) for name in ("new", "late")]
+        with pytest.raises(BackupError, match="another claim has that name"):
+            await rebind(east.client, old, east.claim("other"), 30)
+
+        assert not await advance_rebinding(east.client, old, new)
+        assert (contents_of(east.claim("new")).id, is_lost(east.claim("new"))) == (contents_of(old).id, True)
+        await rebind(east.client, old, new, 30)
+        assert BINDING not in east.claim("new")["metadata"]["annotations"]
+
+        with pytest.raises(BackupError, match="no longer belongs to claim old"):
+            await rebind(east.client, old, late, 30)
+        assert (await east.client.get(VOLUMES, old["spec"]["volumeName"]))["spec"]["claimRef"]["name"] == "new"
 
 
 @pytest.mark.parametrize("is_replaced", [False, True])
