@@ -1,6 +1,6 @@
 """Choose how claims are copied. The answer follows from the claims, so no operation has to record it."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from cluster.backups.copying.copier import Copier
 from cluster.backups.copying.ends import End
@@ -28,3 +28,9 @@ async def choose_copier(
         copier = InstantCopier(source.copies, target.copies, claims, prefix, with_history=with_history)
     await copier.prepare()
     return copier, why
+
+
+async def clean_up(end: End, claims: Collection[str], prefix: str) -> None:
+    """Delete what any copier has left at one end, since no record says which was chosen. Raises as `choose_copier`."""
+    for kind in (ResticCopier, InstantCopier):
+        await kind.clean_up(end, claims, prefix)

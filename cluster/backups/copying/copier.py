@@ -3,10 +3,11 @@
 import asyncio
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import TypeVar
 
+from cluster.backups.copying.ends import End
 from cluster.backups.errors import BackupError
 from cluster.clock import monotonic
 from cluster.machinery.status_errors import ServiceUnavailable, Timeout, TooManyRequests
@@ -63,6 +64,11 @@ class Copier(ABC):
     @abstractmethod
     async def complete(self) -> None:
         """Give the target's claims the files of the last pass, so that a workload can mount them."""
+
+    @staticmethod
+    @abstractmethod
+    async def clean_up(end: End, claims: Collection[str], prefix: str) -> None:
+        """Delete what such copiers have left at one end, also in another process. The other end may be lost."""
 
     async def copy_while_running(self, report: Report) -> None:
         """Repeat the copy for as long as that leaves less for the last one."""

@@ -1,14 +1,17 @@
 """Copies claims as differences between instant copies, without a Pod or a repository."""
 
+import contextlib
 import secrets
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from cluster.backups.copying.copier import Copied, Copier
+from cluster.backups.copying.ends import End
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.instant.copies import InstantCopies, Taken
 from cluster.backups.instant.relay import Relay
 from cluster.backups.waiting import for_each, wait_until
 from cluster.clock import monotonic
+from cluster.machinery.status_errors import NotFound
 
 STANDBY_PREFIX, MOVE_PREFIX = "standby-", "move-"
 """The names of a federation's instant copies begin with one of these."""
@@ -96,3 +99,10 @@ class InstantCopier(Copier):
             return ""
 
         await wait_until(obstacle, _UNMOUNT_SECONDS)
+
+    @staticmethod
+    async def clean_up(end: End, claims: Collection[str], prefix: str) -> None:
+        for claim in claims:
+            with contextlib.suppress(NotFound):  # a deleted claim takes its copies along
+                if not await end.copies.why_unavailable([claim]):
+                    await end.copies.prune([claim], prefix)

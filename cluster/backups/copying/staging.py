@@ -1,5 +1,6 @@
 """A temporary restic repository on this machine. It is only a cache, so its password is a file next to it."""
 
+import contextlib
 import secrets
 import shutil
 from pathlib import Path
@@ -18,6 +19,12 @@ def temporary_repository(folder: Path) -> Repository:
         folder.mkdir(mode=0o700, exist_ok=True)
         write_atomically(password, secrets.token_urlsafe(32).encode())
     return Repository(Directory(folder / "repository"), password.read_text())
+
+
+def delete_temporary_repository(folder: Path) -> None:
+    """Raises OSError."""
+    with contextlib.suppress(FileNotFoundError):
+        shutil.rmtree(folder)
 
 
 def has_room(folder: Path) -> bool:

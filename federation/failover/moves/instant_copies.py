@@ -1,4 +1,4 @@
-"""Begins a move with the instant copies that its target already has, and deletes the copies that the move leaves."""
+"""Begins a move with the instant copies that its target already has."""
 
 from collections.abc import Sequence
 
@@ -9,11 +9,9 @@ from cluster.backups.standby.scheduling import why_cannot_start
 from cluster.backups.standby.seeds import Seed, find_seeds, select_node
 from cluster.backups.waiting import for_each
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import ApiError
 from federation.failover.members.site import Site
 from federation.failover.moves.claims import has_volume
 from federation.failover.moves.state import MoveState
-from federation.membership.member_clients import MemberError
 
 
 def prefix_of(state: MoveState) -> str:
@@ -57,18 +55,3 @@ async def share_seeds(state: MoveState) -> None:
                 await state.report(f"All files of claim {name} are sent: {error.why}.")
             else:
                 await state.report(f"Claim {name} begins with a copy from claim {seed.claim}.")
-
-
-async def remove(state: MoveState, *, has_moved: bool) -> None:
-    """A copy holds disk space. Only a warm standby has a use for the last one, and then deletes it."""
-    copied, applications = state.record.claims.copied, map(state.context.data, state.record.templates.schedules)
-    if not copied or (has_moved and any(data and data.standby for data in applications)):
-        return
-    for site in (state.source, state.target):
-        try:
-            if await state.is_reachable(site):
-                claims = (await site.claims()).keys() & copied
-                if not await _copies(site).why_unavailable(claims):
-                    await _copies(site).prune(claims, prefix_of(state))
-        except (BackupError, ApiError, MemberError) as error:
-            await state.report(f"Warning: instant copies remain in the volumes in {site.name}: {error}.")

@@ -56,7 +56,7 @@ async def plan(state: MoveState) -> Outcome:
     await context.lock_data(planned.record.templates.schedules)
     await context.save(move=planned.record.encode(), source=request.source, target=request.target)
     if state.settings.repository:
-        await Staging(state).repository()
+        await Staging(state).open_repository()
     return DONE
 
 

@@ -1,12 +1,11 @@
 """The restic repository through which a move copies claims that have no instant copies."""
 
 import contextlib
-import shutil
 import socket
 from pathlib import Path
 
 from cluster.api.resources import SECRETS
-from cluster.backups.copying.staging import has_room, temporary_repository
+from cluster.backups.copying.staging import delete_temporary_repository, has_room, temporary_repository
 from cluster.backups.repository import Bucket, Directory, Repository, declared_password, declared_repository
 from cluster.backups.waiting import wait_until
 from cluster.machinery.objects import labels_of
@@ -26,12 +25,13 @@ class Staging:
         self._federation, self._namespace = state.context.federation, state.context.operation.key.namespace
 
     def _folder(self) -> Path:
-        """Holds the temporary repository and its password, unless the user has provided a repository."""
+        """Return the folder of the temporary repository, which is used unless the user has provided one."""
         if (directory := self._state.context.environment.directory) is None:
             raise Refused("the controller manager has no --move-directory for a temporary repository: use --repository")
         return directory / f"{self._state.request.namespace}-{self._state.record.id}"
 
-    async def repository(self) -> Repository:
+    async def open_repository(self) -> Repository:
+        """Return the move's repository. A temporary one is created, and its host is recorded."""
         if (declared := self._settings.repository) is None:
             folder, host = self._folder(), socket.gethostname()
             if self._state.record.host not in ("", host) and not self._state.record.returned:
@@ -57,7 +57,7 @@ class Staging:
         return repository.of(f"move-{self._state.record.id}")
 
     async def location(self) -> str:
-        location = (await self.repository()).location
+        location = (await self.open_repository()).location
         return str(location) if isinstance(location, Bucket) else f"{location} on {socket.gethostname()}"
 
     async def require_room(self) -> None:
@@ -72,8 +72,7 @@ class Staging:
         if state.record.host not in ("", socket.gethostname()):
             await state.report(f"Warning: the repository {self._folder()} on {state.record.host} is left. Delete it.")
         if state.context.environment.directory is not None:
-            with contextlib.suppress(FileNotFoundError):
-                shutil.rmtree(self._folder())
+            delete_temporary_repository(self._folder())
 
     async def delete_credentials(self) -> None:
         if declared := self._settings.repository:

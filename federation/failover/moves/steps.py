@@ -10,9 +10,10 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from typing import TypeVar
 
-from cluster.backups.copying.choice import choose_copier
+from cluster.backups.copying.choice import choose_copier, clean_up
 from cluster.backups.copying.copier import Copier, watched
 from cluster.backups.copying.ends import End
+from cluster.backups.copying.restic import ResticCopier
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.expected_pods import expected_pods
 from cluster.backups.placing import placed_groups
@@ -175,7 +176,7 @@ class _Move:
         """The copy Pods outlast a step, so that starting them is not part of the downtime."""
         if site.name not in self._ends:
             groups, image = self._record.claims.groups, self._state.settings.image
-            self._ends[site.name] = End(site.client, site.namespace, groups, self.staging.repository, image)
+            self._ends[site.name] = End(site.client, site.namespace, groups, self.staging.open_repository, image)
         return self._ends[site.name]
 
     async def _lock(self, site: Site) -> Session:
@@ -407,9 +408,22 @@ class _Move:
         if await self._state.is_reachable(source):
             await claims.retain_claims(source, record)
         await self.staging.remove()
-        await instant_copies.remove(self._state, has_moved=True)
+        # A warm standby begins with the last copy, and then deletes it.
+        if not any(data and data.standby for data in map(self._context.data, record.templates.schedules)):
+            for site in (source, self._target):
+                await self._clean_up(site)
         if record.claims.moved:
             await report(f"The old data is retained in {source.name}: see `federate retained list`.")
+
+    async def _clean_up(self, site: Site) -> None:
+        """Delete what the copies have left. An error is only reported, because a failover may wait for this move."""
+        if self._record.claims.groups and await self._state.is_reachable(site):
+            try:
+                await clean_up(self._end_in(site), self._record.claims.copied, instant_copies.prefix_of(self._state))
+            except FAILURES as error:
+                await self._state.report(
+                    f"Warning: copy Pods or instant copies may remain in {site.name}: {describe(error)}."
+                )
 
     async def _leave_source(self) -> None:
         """Something that does not take the lock, such as an operator or a person, may have started the source."""
@@ -448,17 +462,19 @@ class _Move:
         await self._lock(source)
         await wait_until_unused(source.client, source.namespace, self._record.claims.copied, 0)
         await claims.require_same_source(source, self._record)
-        writer = await self._end_in(source).mount(writable=True)
+        # Only a repository keeps the replaced files for a person, and the new ones if the target is then lost.
+        names = {name: name for name in self._record.claims.copied}
+        copier = ResticCopier(self._end_in(target), self._end_in(source), names, is_exclusive=True)
+        await copier.prepare()
         if not self._record.returned:
-            await self._watched(writer.back_up(["before-rollback"], live=False), source)
+            await self._watched(copier.save_target("before-rollback"), source)
             await self._state.update(kept_in=await self.staging.location())
         if not is_abandoned:  # also when it is repeated, because another leader has another temporary repository
             await self._require_readable(target)
-            reader = await self._end_in(target).mount(writable=False)
-            snapshots = await self._watched(reader.back_up(live=False), target)
+            snapshots = await self._watched(copier.take(live=False), target)
             await wait_until_unused(target.client, target.namespace, snapshots, 0)
             await self._state.update(returned=snapshots)
-        await self._watched(writer.restore(self._record.returned), source)
+        await self._watched(copier.send(self._record.returned), source)
         if not is_abandoned:
             await claims.record_copies(target, source, self._record)
 
@@ -474,7 +490,6 @@ class _Move:
             else:
                 await report(f"Warning: {target.name} is lost. If it returns, delete its copy of the application.")
         await self._federated.release()
-        await instant_copies.remove(self._state, has_moved=False)
         if not self._record.returned:
             await self.staging.remove()
             return
@@ -490,16 +505,13 @@ class _Move:
         workloads = (await source.workloads()).among(own) if own else []
         # A labeled workload shows that the record is outdated: its move has finished.
         await start_workloads(source.client, [obj for obj in workloads if not member_objects.is_left_behind(obj)])
-        try:
-            await self._end_in(source).clear()
-        except FAILURES as error:  # if the source has just been lost, its failover waits for this rollback
-            await self._state.report(f"Warning: copy Pods may remain in {source.name}: {describe(error)}.")
-        else:
+        await self._clean_up(source)
+        if own or await self._state.is_reachable(source):
             await self._state.report(f"The application was started in {source.name}.")
 
     async def _clean_target(self) -> None:
         record, target = self._record, self._target
-        await self._end_in(target).clear()
+        await self._clean_up(target)
         if record.has_handed_over:
             remaining = await member_objects.read_existing(self._source, record.request)
             created = set(map(ref_of, member_objects.moving(remaining, record.request)))

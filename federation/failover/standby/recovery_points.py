@@ -6,9 +6,9 @@ from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 
+from cluster.backups.copying.instant import STANDBY_PREFIX, InstantCopier
 from cluster.backups.errors import BackupError
 from cluster.backups.instant.copies import Unavailable
-from cluster.backups.instant.relay import Relay
 from cluster.backups.standby.provision import Wanted, provide
 from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.standby.series import difference, with_point
@@ -77,10 +77,12 @@ async def stage(
         diverged=point.claims.keys() & staying.keys(),
         image=image,
     )
-    claims, relay = await provide(target, wanted, may_move=False), Relay(standby.copies, target.copies)
-    await for_each(claims, lambda name: relay.send(name_of(holders[name]), name_of(claims[name]), point.copy_of(name)))
+    claims, sent = await provide(target, wanted, may_move=False), 0
+    for copy in sorted(set(map(point.copy_of, claims))):
+        pairs = {name_of(holders[name]): name_of(claims[name]) for name in claims if point.copy_of(name) == copy}
+        sent += await InstantCopier(standby.copies, target.copies, pairs, STANDBY_PREFIX).send(copy)
     volumes = {name: claim["spec"]["volumeName"] for name, claim in claims.items()}
-    return msgspec.structs.replace(point, volumes=volumes, sent_bytes=relay.sent)
+    return msgspec.structs.replace(point, volumes=volumes, sent_bytes=sent)
 
 
 def _resized(claim: Object, holder: Object) -> Object:

@@ -2,7 +2,6 @@
 
 import contextlib
 import secrets
-import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -13,10 +12,10 @@ from cluster.api.resources import LEASES, NAMESPACES
 from cluster.api.storage.annotations import PROVISIONED_BY
 from cluster.api.storage.claims import is_bound_to
 from cluster.backups.claims import VOLUMES, set_aside, volume_of
-from cluster.backups.copying.choice import choose_copier
+from cluster.backups.copying.choice import choose_copier, clean_up
 from cluster.backups.copying.copier import Copier, watched
 from cluster.backups.copying.ends import End
-from cluster.backups.copying.staging import has_room, temporary_repository
+from cluster.backups.copying.staging import delete_temporary_repository, has_room, temporary_repository
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import is_lost
 from cluster.backups.kinds import CLAIMS
@@ -275,8 +274,7 @@ class Mover:
         if self._stopped_at is not None and move.ready_pods and not why:
             self._report(f"the Pods of {move.subject} are ready, {monotonic() - self._stopped_at:.1f} s after the stop")
         self._reach("started")
-        for name in await self._originals():
-            await self._delete_copies(name)  # if the new node has failed by now, this keeps the old volume
+        await clean_up(self._source, move.names, PREFIX)  # if the new node has failed by now, this keeps the old volume
         for moved in move.claims:
             if await switch.dispose(client, move, moved):
                 self._report(f"PersistentVolume {moved.volume} keeps the old files, because its policy is Retain")
@@ -289,17 +287,11 @@ class Mover:
         deleted = (moved.volume for moved in self.move.claims if moved.reclaim_policy == "Delete")
         return any([await get_or_none(self._client, VOLUMES, name) for name in deleted])
 
-    async def _delete_copies(self, claim: str) -> None:
-        """An instant copy holds disk space. Those that an earlier move could not delete go too."""
-        if not await self._source.copies.why_unavailable([claim]):
-            await self._source.copies.prune([claim], PREFIX)
-
     async def _end(self, *others: str) -> None:
         for name in (*await self._originals(), *others):
             try:
-                await self._delete_copies(name)
+                await clean_up(self._source, [name], PREFIX)  # also what an earlier move could not delete
             except (ApiError, BackupError) as error:
                 self._report(f"warning: an instant copy remains in claim {name}, and takes up space: {error}")
-        with contextlib.suppress(FileNotFoundError):
-            shutil.rmtree(self._folder)
+        delete_temporary_repository(self._folder)
         await delete_move(self._client, self.move)
