@@ -16,6 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
+from cluster.process.open_files import raise_limit
 from tests.allowed_skips import NEEDS_ROOT
 from tests.event_loop import LeakCheckingLoop
 from tests.long_runs import differs_in_long_run
@@ -43,6 +44,10 @@ def _new_aws_session() -> None:
     """boto3's default session keeps the first credentials that it finds, which would be those of another test file."""
     if boto3 := sys.modules.get("boto3"):
         boto3.DEFAULT_SESSION = None
+
+
+def pytest_sessionstart() -> None:
+    raise_limit()  # a simulated federation has more connections than the 1,024 open files of an ordinary login
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
