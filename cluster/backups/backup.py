@@ -50,6 +50,7 @@ from cluster.backups.volumes import Pass, Volumes
 from cluster.backups.workloads import is_scaled_away, is_using, pod_of, replica_claims, wanted_replicas
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import Forbidden
@@ -297,11 +298,14 @@ class _Copy:
         groups = only(replace(self._application, objects=objects).groups, snapshots)
         return msgspec.structs.replace(record, objects=objects, groups=groups, snapshots=snapshots)
 
+    @for_releases_until("0.2.0")
+    def _stands_alone(self, backup: Backup) -> bool:
+        """Return whether a federation has named the origin without a generation, so that it continues no other."""
+        return bool(self._request.origin) and not backup.generation
+
     async def _parent(self, backup: Backup) -> Backup | None:
         parent = last_good(list(self.catalog.backups), backup.schedule, backup.origin, backup.generation)
-        # An origin that is named without a generation, as by a federation of Hanse 0.2.0, stands alone.
-        stands_alone = self._request.origin and not backup.generation
-        if not backup.schedule or parent is None or (stands_alone and parent.origin != backup.origin):
+        if not backup.schedule or parent is None or (self._stands_alone(backup) and parent.origin != backup.origin):
             return None
         if parent.sequence or not parent.claims:
             return parent

@@ -34,6 +34,7 @@ from cluster.backups.session import open_session
 from cluster.backups.validation import fault_in_backup, fault_in_objects, fault_in_summary
 from cluster.backups.volumes import ClaimSnapshot, SnapshotId, Volumes
 from cluster.client.rest import ApiClient
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.shares.limits import RESTORED_CLAIMS
@@ -57,7 +58,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
 
     def encode(self) -> bytes:
         content = stored_formats.with_version_header(stored_formats.APPLICATION_BACKUP, msgspec.to_builtins(self))
-        return msgspec.json.encode(content | {"format": 1})  # Hanse 0.3.0 restores it correctly without `pods`
+        return msgspec.json.encode(content | for_releases_until("0.3.0")({"format": 1}))  # `pods` is optional
 
 
 class Snapshot(msgspec.Struct, frozen=True):
@@ -153,11 +154,18 @@ def _backup_of(snapshot: Snapshot, claims: list[str]) -> Backup:
     return backup
 
 
+@for_releases_until("0.2.0")
 def _consistency_tags(backup: Backup) -> list[str]:
-    """An older release cannot list a repository that has a level that it does not know."""
+    """Return the tags of the level. An older release cannot list a repository with one that it does not know."""
     if backup.consistency is Consistency.INSTANT:
         return [f"consistency={Consistency.LIVE}", "instant"]
     return [f"consistency={backup.consistency}"]
+
+
+@for_releases_until("0.3.0")
+def _needs_hiding(backup: Backup) -> bool:
+    """Return whether an older release must restore the backup only by name, and not take its files for current ones."""
+    return bool(backup.earlier) or not backup.is_good
 
 
 def _history_tags(backup: Backup) -> list[str]:
@@ -165,8 +173,7 @@ def _history_tags(backup: Backup) -> list[str]:
         backup.contents and base64.urlsafe_b64encode(zlib.compress(msgspec.json.encode(backup.contents))).decode()
     )
     values = {
-        # Older releases restore such a backup only by name, and so never take earlier files for current ones.
-        "replaced": (bool(backup.earlier) or not backup.is_good) and "true",
+        "replaced": (backup.replaced or _needs_hiding(backup)) and "true",
         "unrelated": backup.unrelated and "true",
         "superseded": backup.superseded and "true",
         "until": backup.until and backup.until.isoformat(),

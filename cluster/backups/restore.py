@@ -61,6 +61,7 @@ from cluster.backups.stopping import pods_using, resume_workloads, stopped_workl
 from cluster.backups.volumes import Volumes
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import Forbidden, NotFound
 from cluster.machinery.timestamps import format_time
@@ -216,9 +217,12 @@ async def restore_volumes(client: ApiClient, request: RestoreRequest, found: Fou
 
 def was_set_aside_by(claim: Object, restore_id: str) -> bool:
     annotations = annotations_of(claim)
-    if SET_ASIDE_BY not in annotations:  # Hanse 0.3.0 wrote only this sentence
-        return annotations.get(RETAINED_REASON, "").endswith(f"the restore {restore_id}")
-    return annotations[SET_ASIDE_BY] == restore_id
+    return annotations[SET_ASIDE_BY] == restore_id if SET_ASIDE_BY in annotations else _reason_names(claim, restore_id)
+
+
+@for_releases_until("0.3.0")
+def _reason_names(claim: Object, restore_id: str) -> bool:
+    return annotations_of(claim).get(RETAINED_REASON, "").endswith(f"the restore {restore_id}")
 
 
 def _warn_of_earlier(backup: Backup, claims: Collection[str], report: Report) -> None:

@@ -16,6 +16,7 @@ from cluster.backups.objects import GENERATED_KINDS, HELM_NAME, HELM_NAMESPACE, 
 from cluster.backups.workloads import can_stop, pod_of, replica_claims
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.labels import Selector
 from cluster.machinery.manifests import MODE_LABEL
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
@@ -169,13 +170,19 @@ async def selected(
     return await asyncio.to_thread(select, listed, selector, also)
 
 
+@for_releases_until("0.3.0")
+def _unable_to_run_again(obj: Object) -> Object:
+    """Return a finished Job without Pods, because an older member would restore it without its status."""
+    return without_pods(obj) if is_finished_job(obj) else obj
+
+
 def select(
     listed: Sequence[Object], selector: Selector, also: Callable[[Object], bool] = lambda _: False
 ) -> list[Object]:
     """Return the objects to copy. A workload is selected by its own labels or by those of its Pods."""
     selecting = {name_of(obj) for obj in listed if kind_of(obj) == "Service" and obj["spec"].get("selector")}
     candidates = [
-        without_pods(obj) if is_finished_job(obj) else obj  # an earlier release would restore it without its status
+        _unable_to_run_again(obj)
         for obj in listed
         if not is_generated(obj)
         and not (kind_of(obj) == "Endpoints" and name_of(obj) in selecting)

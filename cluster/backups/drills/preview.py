@@ -21,6 +21,7 @@ from cluster.backups.errors import BackupError
 from cluster.backups.repository import Repository
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
@@ -86,9 +87,9 @@ async def _start(client: ApiClient, recovery: Recovery, temporary: Object, keep:
     async def why_ended() -> str:
         with contextlib.suppress(ApiError):  # the recovery's own requests report an unavailable cluster
             if not await _exists(client, temporary):
-                return (
-                    f"namespace {name} was deleted while the preview started. Either another preview has replaced it, "
-                    "or the cluster runs Hanse 0.3.0 or earlier, which keeps no previews and needs an upgrade"
+                why = f"namespace {name} was deleted while the preview started. Either another preview has replaced it"
+                return why + for_releases_until("0.3.0")(
+                    ", or the cluster runs Hanse 0.3.0 or earlier, which keeps no previews and needs an upgrade"
                 )
         return ""
 

@@ -18,6 +18,7 @@ from cluster.backups.history.contents import (
 )
 from cluster.backups.history.lines import Backup
 from cluster.backups.kinds import CONTENTS, RESTORED, RESTORING
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, name_of
 
 
@@ -124,8 +125,9 @@ def _continues(contents: Contents, parent: Backup, known: Collection[str]) -> bo
     return False
 
 
+@for_releases_until("0.2.0")
 def _was_restored(claim: Object, backup: Backup) -> bool:
-    """Hanse 0.2.0 and earlier mark a restored claim only with the backup's name."""
+    """Return whether a claim was restored from this backup by a release that recorded only its name."""
     annotations = annotations_of(claim)
     return CONTENTS not in annotations and annotations.get(RESTORED, "").rpartition("/")[2] == backup.name
 

@@ -15,6 +15,7 @@ from typing import Annotated
 import msgspec
 
 from cluster.backups.history.contents import UNKNOWN, Contents
+from cluster.earlier_releases import for_releases_until
 
 Time = Annotated[dt.datetime, msgspec.Meta(tz=True)]
 _NEVER = dt.datetime.min.replace(tzinfo=dt.UTC)
@@ -52,7 +53,7 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
     bytes: int = 0
     sequence: int = 0
     """0 in a backup of Hanse 0.2.0 or earlier, which also has none of the following fields."""
-    follows: Time | None = None
+    follows: Annotated[Time | None, for_releases_until("0.2.0")] = None
     """The time of the latest backup without a sequence number that the repository had."""
     generation: int = 0
     superseded: bool = False
@@ -120,13 +121,18 @@ def numbered(backup: Backup, backups: Sequence[Backup], after: int = 0) -> Backu
     return msgspec.structs.replace(backup, sequence=sequence, follows=follows, superseded=superseded)
 
 
+@for_releases_until("0.2.0")
+def _has_generation(backup: Backup) -> bool:
+    """Return whether the backup records its generation. One that does not may belong to a later period."""
+    return backup.sequence > 0
+
+
 def restorable(backups: Sequence[Backup]) -> list[Backup]:
     """Return the good backups, except those that a cut-off origin wrote after a higher generation had begun."""
     found: list[Backup] = []
     highest: dict[str, int] = {}
     for entry in backups:
-        # An older release records no generation, so its later backups may belong to a later period.
-        is_behind = bool(entry.sequence) and entry.generation < highest.get(entry.schedule, 0)
+        is_behind = _has_generation(entry) and entry.generation < highest.get(entry.schedule, 0)
         if entry.is_good and not (entry.superseded or is_behind):
             found.append(entry)
             highest[entry.schedule] = max(entry.generation, highest.get(entry.schedule, 0))
@@ -144,9 +150,8 @@ def supersedes(later: Backup, earlier: Backup, backups: Sequence[Backup]) -> boo
     if later.schedule and later.schedule == earlier.schedule:
         if later.origin == earlier.origin:
             return is_after
-        # An older release records no generation, so its later backups may belong to a later period.
         if later.generation != earlier.generation:
-            return later.generation > earlier.generation and (is_after or earlier.sequence > 0)
+            return later.generation > earlier.generation and (is_after or _has_generation(earlier))
     if not is_after or later.selection not in ("", earlier.selection) or not set(earlier.claims) <= set(later.claims):
         return False
     pairs = [(later.contents_of(entry.claim), entry.id) for entry in earlier.contents]

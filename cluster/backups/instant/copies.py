@@ -28,6 +28,7 @@ from cluster.backups.kinds import CLAIMS
 from cluster.backups.waiting import for_each
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import is_ready, name_of
 from cluster.machinery.status_errors import ApiError, Forbidden, NotFound, ServiceUnavailable
 from cluster.machinery.url_paths import url_path
@@ -91,6 +92,10 @@ class _Volume:
 
 class Unavailable(BackupError):
     """A claim cannot have instant copies."""
+
+
+OLD_KUBELET = for_releases_until("0.3.0")(Unavailable)
+"""What a survey, or a request to make a copy expendable, raises if the kubelet does not know it."""
 
 
 class Unreachable(BackupError):
@@ -193,7 +198,7 @@ class InstantCopies:
 
         try:
             survey = await exchanges.ask((self._client, volume.node), entry := f"{volume.name}/{name}", request)
-        except Unavailable:  # it runs Hanse 0.3.0
+        except OLD_KUBELET:
             return None
         return entry in survey.present, entry in survey.unchanged
 

@@ -37,17 +37,17 @@ class Wanted:
     copies: Mapping[str, Sequence[str]]
     """The instant copies that they have. A new claim begins with one of them if it can."""
     pods: Sequence[Object]
-    holders: Mapping[str, Object]
+    standby_claims: Mapping[str, Object]
     """The standby's claims that have a copy which is still needed, also of claims that are not copied now."""
     diverged: Collection[str]
-    """The claims that lack writes of that copy, so that the next one needs a new holder."""
+    """The claims that lack writes of that copy, so that the next one needs a new claim."""
     image: str
 
 
 async def provide(storage: StandbyStorage, wanted: Wanted, *, may_move: bool) -> dict[str, Object]:
-    """Return a bound claim for each wanted one. With `may_move`, a holder on an unsuitable node gets a successor."""
+    """Return a bound claim for each wanted one. With `may_move`, a claim on an unsuitable node gets a successor."""
     provision = _Provision(storage, wanted)
-    staying = {name: claim for name, claim in wanted.holders.items() if name not in wanted.diverged}
+    staying = {name: claim for name, claim in wanted.standby_claims.items() if name not in wanted.diverged}
     if may_move or wanted.claims.keys() - staying.keys():
         staying |= await provision.create(staying, may_move=may_move)
     for name, claim in wanted.claims.items():
@@ -61,12 +61,12 @@ class _Provision:
     def __init__(self, storage: StandbyStorage, wanted: Wanted) -> None:
         self._storage, self._wanted = storage, wanted
         self._client, self._namespace = storage.client, storage.namespace
-        taken = set(map(name_of, wanted.holders.values()))
+        taken = set(map(name_of, wanted.standby_claims.values()))
         self._names = {name: next(each for each in standby_names(name) if each not in taken) for name in wanted.claims}
-        """The name of each claim's next holder."""
+        """The name of each claim's next standby claim."""
 
     async def create(self, staying: Mapping[str, Object], *, may_move: bool) -> dict[str, Object]:
-        """Return the new holders. An earlier attempt may have created them."""
+        """Return the new claims. An earlier attempt may have created them."""
         wanted, present = self._wanted, await self._storage.claims()
         new = wanted.claims.keys() - staying.keys()
         manifests = {name: self._manifest(name) for name in (wanted.claims if may_move else new)}

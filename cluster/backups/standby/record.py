@@ -16,6 +16,7 @@ from cluster.backups.history.contents import Contents, contents_of
 from cluster.backups.history.lines import Time
 from cluster.backups.kinds import CLAIMS, EXCLUDE, GROUP
 from cluster.backups.validation import fault_in_summary
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_micro_time
@@ -101,8 +102,12 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
     def encode(self) -> bytes:
         content = msgspec.to_builtins(self, enc_hook=format_micro_time)  # for the datetime class of virtual time
         content = stored_formats.with_version_header(stored_formats.STANDBY_COPY, content)
-        # A member that runs Hanse 0.3.0 reads the record for its drills.
-        return msgspec.json.encode(content if self.earlier or self.renamed else content | {"format": 1})
+        return msgspec.json.encode(content | self._oldest_format())
+
+    @for_releases_until("0.3.0")
+    def _oldest_format(self) -> dict[str, int]:
+        """Return the header with which an older member can read the record for its drills, if it can."""
+        return {} if self.earlier or self.renamed else {"format": 1}
 
     def copy_of(self, claim: str) -> str:
         """Return the name of the instant copy that has a claim's files."""

@@ -18,7 +18,7 @@ from cluster.api.storage.claims import is_bound_to
 from cluster.backups.backup import Report
 from cluster.backups.claims import former_name, set_aside, set_contents, volume_of
 from cluster.backups.errors import BackupError
-from cluster.backups.history.contents import contents_of, copy_of, is_lost
+from cluster.backups.history.contents import Contents, contents_of, copy_of, is_lost
 from cluster.backups.instant.copies import InstantCopies
 from cluster.backups.instant.exchanges import Exchanges
 from cluster.backups.kinds import CLAIMS, RETAINED, RETAINED_REASON, RETAINED_SINCE
@@ -43,6 +43,7 @@ from cluster.backups.standby.seeds import SELECTED_NODE
 from cluster.backups.stopping import wait_until_unused
 from cluster.backups.waiting import for_each, wait_until
 from cluster.client.rest import ApiClient
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, is_ready, key_of, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 from cluster.machinery.timestamps import format_time
@@ -119,9 +120,11 @@ class StandbyStorage:
 
     async def existing(self, points: Sequence[StandbyCopy]) -> list[StandbyCopy]:
         """Return those of these recovery points that the standby's claims still have."""
-        holders = {claim["spec"].get("volumeName"): name for name, claim in (await self.claims()).items()}
-        volumes = sorted({volume for point in points for volume in point.volumes.values()} & holders.keys())
-        names = dict(zip(volumes, await for_each(map(holders.__getitem__, volumes), self.copies.names), strict=True))
+        standby_claims = {claim["spec"].get("volumeName"): name for name, claim in (await self.claims()).items()}
+        volumes = sorted({volume for point in points for volume in point.volumes.values()} & standby_claims.keys())
+        names = dict(
+            zip(volumes, await for_each(map(standby_claims.__getitem__, volumes), self.copies.names), strict=True)
+        )
         return [
             point
             for point in points
@@ -150,16 +153,16 @@ class StandbyStorage:
             metadata = standby_metadata(standby_name(self.schedule), self.namespace, self.schedule)
             await self.client.create(SECRETS, {"metadata": metadata, "data": data})
 
-    async def holders(self, copy: StandbyCopy) -> dict[str, Object]:
+    async def claims_with(self, copy: StandbyCopy) -> dict[str, Object]:
         """Return the claims that have the copy's volumes, by the name of the application's claim."""
-        return (await self._holders(copy.volumes))[0]
+        return (await self._claims_with(copy.volumes))[0]
 
-    async def holders_of(self, parts: Mapping[str, StandbyCopy]) -> dict[str, Object]:
+    async def own_claims_with(self, parts: Mapping[str, StandbyCopy]) -> dict[str, Object]:
         """Return the standby's own claims that have these copies of single claims."""
-        holders, _ = await self._holders({name: part.volumes[name] for name, part in parts.items()})
-        return {name: claim for name, claim in holders.items() if self._is_own(claim)}
+        standby_claims, _ = await self._claims_with({name: part.volumes[name] for name, part in parts.items()})
+        return {name: claim for name, claim in standby_claims.items() if self._is_own(claim)}
 
-    async def _holders(self, volumes: Mapping[str, str]) -> tuple[dict[str, Object], Storage]:
+    async def _claims_with(self, volumes: Mapping[str, str]) -> tuple[dict[str, Object], Storage]:
         by_volume, bound = {}, []
         for claim in await list_all(self.client, CLAIMS, self.namespace):
             name = claim["spec"].get("volumeName")
@@ -171,15 +174,15 @@ class StandbyStorage:
         return {name: by_volume[each] for name, each in volumes.items() if each in by_volume}, Storage(volumes=bound)
 
     async def examine(self, copy: StandbyCopy) -> Fitness:
-        (holders, storage), site = await self._holders(copy.volumes), await self.site()
-        nodes, silence = possible_nodes(site, storage, holders), ""
+        (standby_claims, storage), site = await self._claims_with(copy.volumes), await self.site()
+        nodes, silence = possible_nodes(site, storage, standby_claims), ""
         ready = {name_of(node) for node in site.nodes if is_ready(node)}
         for name in copy.claims:
             is_gone = not nodes.get(name)
             try:
                 if not is_gone and nodes[name][0] in ready:
                     async with asyncio.timeout(_KUBELET_SECONDS):
-                        is_gone = not await self.copies.has(name_of(holders[name]), copy.copy_of(name))
+                        is_gone = not await self.copies.has(name_of(standby_claims[name]), copy.copy_of(name))
             except (BackupError, TimeoutError) as error:
                 silence = str(error) or f"node {nodes[name][0]}, which has the copy of claim {name}, does not respond"
             if is_gone:
@@ -192,13 +195,13 @@ class StandbyStorage:
 
     async def still_has(self, copy: StandbyCopy) -> bool:
         """Return whether the kubelets confirm that they have the copy. Otherwise `examine` says why not."""
-        holders = await self.holders(copy)
+        standby_claims = await self.claims_with(copy)
         with contextlib.suppress(BackupError, TimeoutError):
             async with asyncio.timeout(_KUBELET_SECONDS):
                 present = await for_each(
-                    holders, lambda name: self.copies.has(name_of(holders[name]), copy.copy_of(name))
+                    standby_claims, lambda name: self.copies.has(name_of(standby_claims[name]), copy.copy_of(name))
                 )
-                return all(present) and holders.keys() == copy.claims.keys()
+                return all(present) and standby_claims.keys() == copy.claims.keys()
         return False
 
     async def why_unusable(self, copy: StandbyCopy) -> str:
@@ -234,9 +237,11 @@ class StandbyStorage:
         """Make the copy the application's claims, which then continue the backup `sequence`. `old` are set aside."""
         client, namespace = self.client, self.namespace
         await wait_until_unused(client, namespace, [*copy.claims, *map(name_of, old)], 0, will_set_aside=True)
-        holders = await self.holders(copy)
+        standby_claims = await self.claims_with(copy)
         for name in copy.claims:
-            if name not in holders or copy.copy_of(name) not in await self.copies.names(name_of(holders[name])):
+            if name not in standby_claims or copy.copy_of(name) not in await self.copies.names(
+                name_of(standby_claims[name])
+            ):
                 raise BackupError(f"the copy of claim {name} no longer exists")
 
         async def make_room(claim: Object) -> None:
@@ -245,12 +250,12 @@ class StandbyStorage:
 
         async def promote_claim(name: str) -> None:
             continued = copy.sequence_of(name) if name in copy.earlier else sequence
-            if self._is_own(claim := holders[name]):
+            if self._is_own(claim := standby_claims[name]):
                 await self._rename(copy, name, claim, continued, "a failover has not finished", name)
             elif name_of(claim) != name:
                 raise BackupError(f"the copy of claim {name} was set aside as {name_of(claim)}")
-            elif not contents_of(claim).ancestors:  # the renaming was interrupted
-                await set_contents(client, claim, copy_of(copy.contents[name], continued))
+            else:
+                await self._complete_marks(claim, copy_of(copy.contents[name], continued))
             metadata = copy.claims[name]["metadata"]
             labels = {**metadata.get("labels", {}), RETAINED: None}
             annotations = {**metadata.get("annotations", {}), RETAINED_REASON: None, RETAINED_SINCE: None}
@@ -263,9 +268,15 @@ class StandbyStorage:
         for secret in copy.secrets:
             await restore_secret(client, namespace, secret, report, replace=True)
 
+    @for_releases_until("0.4.0")
+    async def _complete_marks(self, claim: Object, contents: Contents) -> None:
+        """Record the contents of a claim whose renaming was interrupted after it got its volume."""
+        if not contents_of(claim).ancestors:
+            await set_contents(self.client, claim, contents)
+
     async def retire(self, copy: StandbyCopy) -> None:
         """Keep the files of the copy in retained claims, which nothing updates."""
-        for name, claim in (await self.holders(copy)).items():
+        for name, claim in (await self.claims_with(copy)).items():
             if self._is_own(claim) and copy.copy_of(name) in await self.copies.names(name_of(claim)):
                 why = f"it has a warm standby's copy from {format_time(copy.time_of(name))}"
                 kept = former_name({"metadata": {**claim["metadata"], "name": name}})
@@ -301,24 +312,28 @@ async def _clone(storage: StandbyStorage, into: str, point: str) -> StandbyCopy 
         return None
     if why := await storage.why_unusable(copy):
         raise BackupError(f"the application cannot start from the standby's copy: {why}")
-    holders, volumes = await storage.holders_of(dict.fromkeys(copy.claims, copy)), copy.volumes
-    if holders.keys() != copy.claims.keys():
+    standby_claims, volumes = await storage.own_claims_with(dict.fromkeys(copy.claims, copy)), copy.volumes
+    if standby_claims.keys() != copy.claims.keys():
         raise BackupError("the record of the standby's copy names a volume that is not the standby's")
     manifests = copy.claims
-    await for_each(holders, lambda name: _create_beside(storage, holders[name], cleaned(manifests[name], into)))
+    await for_each(
+        standby_claims, lambda name: _create_beside(storage, standby_claims[name], cleaned(manifests[name], into))
+    )
     if (copy := await read()) is None:
         return None
     if copy.volumes != volumes:
         raise BackupError("the standby's claims have changed during the drill")
-    for name, holder in holders.items():
-        await storage.copies.share(name_of(holder), copy.copy_of(name), name, into)
-    for name in holders:
+    for name, standby_claim in standby_claims.items():
+        await storage.copies.share(name_of(standby_claim), copy.copy_of(name), name, into)
+    for name in standby_claims:
         await InstantCopies(storage.client, into).activate(name, copy.copy_of(name), replace=True)
     return copy
 
 
-async def _create_beside(storage: StandbyStorage, holder: Object, manifest: Object) -> None:
-    manifest["metadata"].setdefault("annotations", {})[SELECTED_NODE] = await storage.copies.node_of(name_of(holder))
+async def _create_beside(storage: StandbyStorage, standby_claim: Object, manifest: Object) -> None:
+    manifest["metadata"].setdefault("annotations", {})[SELECTED_NODE] = await storage.copies.node_of(
+        name_of(standby_claim)
+    )
     with contextlib.suppress(AlreadyExists):
         await storage.client.create(CLAIMS, manifest)
     await wait_until_bound(storage.client, *key_of(manifest))

@@ -5,6 +5,7 @@ import stat
 from pathlib import Path
 
 from cluster.api import quota
+from cluster.earlier_releases import for_releases_until
 from cluster.kubelet.pods.accessors import all_containers
 from cluster.kubelet.resources.requests_and_limits import parse_amount
 from cluster.kubelet.runtime.interface import HostMount
@@ -53,8 +54,7 @@ def make_empty_dir(path: Path, ready: Path, pod: Object, source: Object, group: 
     if not path.exists():
         ready.unlink(missing_ok=True)
         path.mkdir(parents=True)
-    # If there are files, an older kubelet used the disk, and a mount would hide them.
-    if medium and not os.path.ismount(path) and not any(path.iterdir()):
+    if medium and not os.path.ismount(path) and not _has_files_on_disk(path):
         ready.unlink(missing_ok=True)
         _mount(path, pod, source, allocatable)
     if ready.exists():
@@ -74,3 +74,9 @@ def _mount(path: Path, pod: Object, source: Object, allocatable: int) -> None:
         mount_host(HostMount("hugetlbfs", "nodev", (f"pagesize={huge_page_size(pod, medium)}",)), path)
     else:
         raise VolumeError(f'unknown storage medium "{medium}"')
+
+
+@for_releases_until("0.1.0")
+def _has_files_on_disk(path: Path) -> bool:
+    """Return whether an older kubelet has used the disk instead of the medium. A mount would hide those files."""
+    return any(path.iterdir())

@@ -33,7 +33,7 @@ async def set_stale_claims_aside(target: Site, record: MoveRecord, seconds: floa
 
 
 async def create_claims(source: Site, target: Site, record: MoveRecord) -> None:
-    """The new claims are marked as retained, so that the federation reuses them for its templates."""
+    """Create the target's claims. They are marked as retained, so that the federation reuses them for templates."""
     claims, storage_classes = await _moved(source, record), record.request.storage_classes
     if not record.request.privileged:
         await require_new_volumes(target.client, claims, target.namespace, storage_classes)
@@ -63,11 +63,10 @@ async def record_copies(source: Site, target: Site, record: MoveRecord) -> None:
 
 
 async def require_copies(target: Site, record: MoveRecord) -> None:
-    """A StatefulSet creates a deleted claim again, empty. Neither the application nor a rollback may use that one."""
+    """Raise Refused if a copied claim was deleted. A StatefulSet creates it again, empty, and nothing may use that."""
     copies = await target.claims()
     for name in record.claims.copied:
         is_present = name in copies and not copies[name]["metadata"].get("deletionTimestamp")
-        # A move that an earlier release began may have marked nothing.
         if not is_present or not (record.journal_stage or annotations_of(copies[name]).get(UNFINISHED) == record.id):
             raise Refused(
                 f"claim {name} in {target.name} was deleted during the move. "
@@ -84,7 +83,7 @@ async def require_incomplete(target: Site, record: MoveRecord) -> None:
 
 
 async def require_same_source(source: Site, record: MoveRecord) -> None:
-    """A claim that was created again is empty, or has other data."""
+    """Raise Refused if a claim was created again, because it is then empty or has other data."""
     claims = await source.claims()
     for name, uid in record.claims.uids.items():
         if name not in claims or claims[name]["metadata"]["uid"] != uid:

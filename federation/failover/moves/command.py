@@ -14,6 +14,7 @@ from cluster.backups.repository import CA, Repository
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -91,10 +92,7 @@ class Command:
             self.report(f"Resuming the move at the stage {stage or Stage.PLANNING}.")
             await self._store_credentials(operation)
         elif record := await journal.read(self.federation, request.namespace):
-            if dry_run or record.request != replace(request, privileged=False) or record.journal_stage in _ROLLING_BACK:
-                raise _other_move(record.request, record.journal_stage, is_operation=False)
-            self.report(f"Resuming the move at the stage {record.journal_stage}.")
-            operation = await self._create(request, replace(self.settings, resumes=record.id))
+            operation = await self._take_over(record, dry_run=dry_run)
         else:
             source, target = (Site(name, request.namespace, self.connect) for name in (request.source, request.target))
             plan = await plan_move(self.federation, request, source, target)
@@ -148,6 +146,15 @@ class Command:
             advice = _next_step(request, stage, is_operation=is_operation)
             raise FederateError("the move was not rolled back", why=str(error), next_step=advice) from error
 
+    @for_releases_until("0.2.0")
+    async def _take_over(self, record: MoveRecord, *, dry_run: bool) -> Operation:
+        is_same = record.request == replace(self.request, privileged=False)
+        if dry_run or not is_same or record.journal_stage in _ROLLING_BACK:
+            raise _other_move(record.request, record.journal_stage, is_operation=False)
+        self.report(f"Resuming the move at the stage {record.journal_stage}.")
+        return await self._create(self.request, replace(self.settings, resumes=record.id))
+
+    @for_releases_until("0.2.0")
     async def _take_over_to_undo(self, cancel: str) -> Operation:
         if (record := await journal.read(self.federation, self.request.namespace)) is None:
             raise WrongInputError(
@@ -184,7 +191,7 @@ class Command:
         return operation
 
     async def _store_credentials(self, operation: Operation) -> None:
-        """Repeating the command replaces keys that have expired."""
+        """Write the repository's keys to a Secret. Repeating the command replaces keys that have expired."""
         declared, repository = settings_of(operation).repository, self.repository
         if repository is None or declared != RepositoryRef(str(repository.location), operation.key.name):
             return

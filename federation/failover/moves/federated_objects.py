@@ -87,7 +87,7 @@ class FederatedObjects:
 
     async def hand_back(self) -> None:
         """Start the source. The target stays stopped until the operation ends."""
-        # Pin first. Without a pin, a workload would stay in the target, and other copies would be orphaned there.
+        # Pin first. Without a pin, a workload would stay in the target, and other objects would be orphaned there.
         changed = self._move.policies if self._record.has_handed_over else self._move.others
         await self._put(Move(self._source, self._source, ()), changed, both=True)
         if self._record.has_handed_over:

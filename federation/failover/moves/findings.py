@@ -133,7 +133,7 @@ def check_identity(findings: Findings, objects: MemberObjects, authority: str) -
 
 
 def check_classes(findings: Findings, objects: Sequence[Object], classes: Sequence[Object], target: str) -> None:
-    """`objects` have the form in which the target gets them."""
+    """Check that the target has the classes that `objects` name, in the form in which it gets them."""
     available = {(obj["kind"], name_of(obj)) for obj in (*classes, *objects)}
     has_default = default_class(obj for obj in classes if obj["kind"] == "StorageClass") is not None
     for obj in objects:
@@ -164,7 +164,7 @@ def _classes_of(obj: Object) -> Iterator[tuple[str, str | None]]:
 
 
 def check_nodes(findings: Findings, objects: Sequence[Object], nodes: Sequence[Object], target: str) -> None:
-    """This is only a warning, because a node pool may grow."""
+    """Warn if the target's nodes do not suit the Pods. That does not block, because a node pool may grow."""
     for obj in objects:
         if pod := pod_of(obj):
             wanted, name = (pod["spec"].get("nodeSelector") or {}).items(), pod["spec"].get("nodeName")

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from cluster.api.resources import CONFIG_MAPS, Resource
 from cluster.backups.kinds import SCHEDULES
 from cluster.client.rest import ApiClient
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.status_errors import NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.refs import Ref
@@ -18,6 +19,7 @@ from federation.failover.moves.record import MoveRecord, decode_record
 from federation.failover.records.requests import MOVING, STOPPED_IN
 
 
+@for_releases_until("0.2.0")
 async def read(federation: ApiClient, namespace: str) -> MoveRecord | None:
     try:
         stored = await federation.get(CONFIG_MAPS, f"move-{namespace}", namespace=SYSTEM_NAMESPACE)
@@ -26,8 +28,9 @@ async def read(federation: ApiClient, namespace: str) -> MoveRecord | None:
     return decode_record((stored.get("data") or {}).get("record", ""), f"ConfigMap {SYSTEM_NAMESPACE}/move-{namespace}")
 
 
+@for_releases_until("0.2.0")
 async def delete(federation: ApiClient, record: MoveRecord) -> None:
-    """A command that still runs stops at its next write of the ConfigMap."""
+    """Delete the ConfigMap and the marks of the schedules. A command that still runs stops at its next write."""
     namespace = record.request.namespace
     with contextlib.suppress(NotFound):
         await federation.delete(CONFIG_MAPS, f"move-{namespace}", namespace=SYSTEM_NAMESPACE)
@@ -35,12 +38,14 @@ async def delete(federation: ApiClient, record: MoveRecord) -> None:
         await _annotate(federation, SCHEDULES, namespace, name, {MOVING: None})
 
 
+@for_releases_until("0.2.0")
 async def stop_in(federation: ApiClient, workloads: Iterable[Ref], cluster: str | None) -> None:
-    """Keep using the annotation. If an order replaced it, the workload could run for a moment in between."""
+    """Stop workloads with the annotation. If an order replaced it, they could run for a moment in between."""
     for ref in workloads:
         await _annotate(federation, WORKLOAD_KINDS[ref.group, ref.kind], ref.namespace, ref.name, {STOPPED_IN: cluster})
 
 
+@for_releases_until("0.2.0")
 async def _annotate(
     federation: ApiClient, kind: Resource, namespace: str, name: str, annotations: dict[str, str | None]
 ) -> None:

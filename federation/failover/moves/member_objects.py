@@ -149,7 +149,7 @@ async def create_prerequisites(target: Site, namespace: Object, objects: MemberO
 
 
 async def create_all(target: Site, objects: MemberObjects, record: MoveRecord) -> None:
-    """Webhooks come last, because they reject requests until their Pods are ready."""
+    """Create the objects in the target. Webhooks come last, because they reject requests until their Pods are ready."""
     request = record.request
     is_limited = objects.all and not request.privileged and record.privileged is not None
     async with namespace_administrator(target.client, target.namespace) if is_limited else nullcontext() as author:

@@ -98,7 +98,7 @@ async def plan_move(federation: ApiClient, request: Request, source: Site, targe
 
 
 async def _between_backups(source: Site) -> Workloads:
-    """A backup that stops the application hides its replicas and its readiness."""
+    """Return the workloads once no backup has stopped them, which would hide their replicas and their readiness."""
     wait, stopped = Wait(_BACKUP_SECONDS), set[Ref]()
     while True:
         running = await source.workloads()

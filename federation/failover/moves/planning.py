@@ -6,6 +6,7 @@ from pathlib import PurePath
 from msgspec.structs import replace
 
 from cluster.backups.stopping import WORKLOADS
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import key_of
 from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -22,32 +23,16 @@ from federation.migration.progress import read_placement
 from federation.migration.promote import Refused
 from federation.placement.policies import propagation_policy_of
 
-_HAND_OVER_SECONDS = 30.0
-_UNDONE_BY = {Stage.STARTING: Stage.RETURNING, Stage.RETURNING: Stage.RETURNING}
+_HAND_OVER_SECONDS = for_releases_until("0.2.0")(30.0)
+_UNDONE_BY = for_releases_until("0.2.0")({Stage.STARTING: Stage.RETURNING, Stage.RETURNING: Stage.RETURNING})
 
 
 async def plan(state: MoveState) -> Outcome:
-    """Raises Refused, Refusal, BackupError or ApiError."""
+    """Plan the move, lock its data and save the record. Raises Refused, Refusal, BackupError or ApiError."""
     context, request = state.context, state.request
     _check_spec(state)
-    earlier = await journal.read(context.federation, request.namespace)
-    if state.settings.resumes:
-        if not (earlier and earlier.journal_stage) or earlier.id != state.settings.resumes:
-            raise Refused(f"namespace {request.namespace} has no unfinished move {state.settings.resumes}")
-        if earlier.request != replace(request, privileged=False):
-            raise Refused(f"the unfinished move has other arguments: {earlier.request.command}")
-        stage = earlier.journal_stage
-        if state.settings.rollback:
-            require_undoable(stage, request.target)
-            stage = _UNDONE_BY.get(stage, Stage.UNDOING)
-        if not earlier.has_ended:
-            await _end_hand_over(state, earlier.templates.schedules)
-            await context.lock_data(earlier.templates.schedules, checks_origins=False)
-        record = replace(earlier, request=request)
-        await context.save(move=record.encode(), stage=stage, source=request.source, target=request.target)
+    if await _take_over_journal(state):
         return Outcome(Event.RESUMED)
-    if earlier:
-        raise Refused(f"namespace {request.namespace} has an unfinished move: {earlier.request.command}")
     planned = await plan_move(context.federation, request, state.source, state.target)
     if planned.findings.blockers:
         raise Refused("; ".join(planned.findings.blockers))
@@ -60,22 +45,50 @@ async def plan(state: MoveState) -> Outcome:
     return DONE
 
 
-async def _end_hand_over(state: MoveState, schedules: Collection[str]) -> None:
-    """The earlier release's switch became a Declare. Once it has switched, it waits for Pods that may never start."""
-
-    async def is_handing_over() -> bool:
-        for data in filter(None, map(state.context.data, schedules)):
-            if data.operation is not None and data.operation.type == Type.DECLARE:
-                if not data.is_busy:
-                    await state.context.cancel(data.operation)
-                return True
+@for_releases_until("0.2.0")
+async def _take_over_journal(state: MoveState) -> bool:
+    """Save the record and the stage of the move that `spec.move.resumes` names. Return whether it names one."""
+    context, request = state.context, state.request
+    earlier = await journal.read(context.federation, request.namespace)
+    if not state.settings.resumes:
+        if earlier:
+            raise Refused(f"namespace {request.namespace} has an unfinished move: {earlier.request.command}")
         return False
+    if not (earlier and earlier.journal_stage) or earlier.id != state.settings.resumes:
+        raise Refused(f"namespace {request.namespace} has no unfinished move {state.settings.resumes}")
+    if earlier.request != replace(request, privileged=False):
+        raise Refused(f"the unfinished move has other arguments: {earlier.request.command}")
+    stage = earlier.journal_stage
+    if state.settings.rollback:
+        require_undoable(stage, request.target)
+        stage = _UNDONE_BY.get(stage, Stage.UNDOING)
+    if not earlier.has_ended:
+        await Wait(_HAND_OVER_SECONDS).last_obstacle(
+            lambda: _cancel_pending_declare(state, earlier.templates.schedules)
+        )
+        await context.lock_data(earlier.templates.schedules, checks_origins=False)
+    record = replace(earlier, request=request)
+    await context.save(move=record.encode(), stage=stage, source=request.source, target=request.target)
+    return True
 
-    await Wait(_HAND_OVER_SECONDS).last_obstacle(is_handing_over)
+
+@for_releases_until("0.2.0")
+async def _cancel_pending_declare(state: MoveState, schedules: Collection[str]) -> bool:
+    """
+    Cancel the Declare that the journal's switch became, and return whether it still exists.
+
+    Once it has switched, it waits for Pods that may never start.
+    """
+    for data in filter(None, map(state.context.data, schedules)):
+        if data.operation is not None and data.operation.type == Type.DECLARE:
+            if not data.is_busy:
+                await state.context.cancel(data.operation)
+            return True
+    return False
 
 
 async def _require_own_policies(state: MoveState, record: MoveRecord) -> None:
-    """A tenant's move writes the policies of a tenant, which cannot replace a binding one."""
+    """Raise Refused if a binding policy applies. The policies that a tenant's move writes cannot replace one."""
     federation = state.context.federation
     for ref in refs_of(record.templates.policies):
         placed = (await read_placement(federation, ref)).record

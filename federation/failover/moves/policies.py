@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from cluster.api.resources import Resource
 from cluster.backups.stopping import WORKLOADS
 from cluster.client.rest import ApiClient
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import Ref, ref_of
@@ -26,7 +27,7 @@ from federation.migration.pinned_policies import (
     retarget_policy,
     title_of,
 )
-from federation.migration.progress import read_placement
+from federation.migration.progress import Placed, read_placement
 from federation.migration.promote import Refused
 from federation.migration.templates import keeps_data
 from federation.placement.members import member_of
@@ -111,7 +112,7 @@ class Mover:
         return Move(source, target, tuple(changes.values()))
 
     async def _check_stages(self, policy: Object, source: str, target: str) -> None:
-        """Raise Refused if the move would leave a stage without a copy, so that rollouts would skip it."""
+        """Raise Refused if the move would leave a stage without a cluster, so that rollouts would skip it."""
         stages = propagation_policy_of(policy).rollout
         if not stages or source not in clusters_of(policy):
             return
@@ -166,9 +167,7 @@ class Mover:
         refs = tuple(entry.ref for entry in placed if entry.record is not None)
         typed = {"apiVersion": PROPAGATION_POLICIES.api_version, "kind": PROPAGATION_POLICIES.kind, **policy}
         typed["metadata"] = {key: policy["metadata"][key] for key in ("name", "namespace", "labels")}
-        clusters = clusters_of(policy)
-        if target in clusters and source not in clusters and any(entry.holds(source) for entry in placed):
-            # An interrupted command of an earlier release has changed it, and a rollback must reach the source.
+        if _was_retargeted(policy, placed, source, target):  # a rollback must reach the source
             typed = retarget_policy(typed, target, source, both=False)
         # Both promotion and move keep workloads and other objects in separate policies.
         return PolicyChange(typed, typed, refs, any(map(is_workload, refs)))
@@ -181,13 +180,13 @@ class Mover:
         return await self.federation.get(resource, name, namespace=namespace)
 
     async def put(self, move: Move, policies: Sequence[PolicyChange], seconds: float, *, both: bool) -> list[str]:
-        """Point the policies to the target instead of the source, or to `both`. Return a line for each."""
+        """Point the policies to the target instead of the source, or to `both`. Describe each change."""
         lines = []
         for change in policies:
             wanted = retarget_policy(change.pinned, move.source, move.target, both=both)
             spec = wanted["spec"]
             failover = spec.get("failover") or {}
-            # Keep the old copy for the entire wait, plus time for a rollback.
+            # Keep the objects in the source for the entire wait, plus time for a rollback.
             grace = max(int(failover.get("gracePeriodSeconds") or 600), int(seconds) + 60)
             metadata = {name: wanted["metadata"][name] for name in ("name", "namespace", "labels")}
             body = {
@@ -232,3 +231,10 @@ def subject_of(policies: Sequence[PolicyChange]) -> str:
 
 def _key(policy: Object) -> str:
     return f"{policy['metadata']['namespace']}/{policy['metadata']['name']}"
+
+
+@for_releases_until("0.2.0")
+def _was_retargeted(policy: Object, placed: Sequence[Placed], source: str, target: str) -> bool:
+    """Return whether an interrupted command has already pointed the policy to the target."""
+    clusters = clusters_of(policy)
+    return target in clusters and source not in clusters and any(entry.holds(source) for entry in placed)

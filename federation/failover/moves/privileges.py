@@ -48,7 +48,7 @@ async def check(
 
 
 async def require_planned(target: Site, record: MoveRecord, objects: MemberObjects) -> None:
-    """The objects are read again after the stop, and the source could have added some."""
+    """Raise Refused if a privileged object is not in the plan. The source could have added one before its stop."""
 
     def is_planned(obj: Object) -> bool:
         return ref_of(obj) in record.objects if record.privileged is None else _description(obj) in record.privileged
@@ -90,7 +90,7 @@ async def _privileged(target: Site, request: Request, objects: Sequence[Object])
 
 
 async def _to_create(target: Site, objects: Sequence[Object]) -> list[Object]:
-    """What an earlier move has left is replaced."""
+    """Return the objects that the target lacks, or that an earlier move has left there."""
     missing = await missing_objects(target.client, objects, target.namespace)
     return [obj for obj in objects if obj in missing or is_left_behind(await target.find(obj) or obj)]
 
@@ -105,7 +105,7 @@ def _title(obj: Object) -> str:
 
 
 def _description(obj: Object) -> str:
-    """It changes with the rights of the object, but not when the move stops a workload."""
+    """Return a text that changes with the object's rights, but not when the move stops a workload."""
     pod = {key: value for key, value in ((pod_of(obj) or {}).get("spec") or {}).items() if key != "nodeSelector"}
     grants = msgspec.json.encode([pod, *(obj.get(field) for field in _GRANTS)], order="sorted")
     return f"{ref_of(obj)} {hashlib.sha256(grants).hexdigest()[:32]}"

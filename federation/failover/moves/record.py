@@ -1,12 +1,13 @@
 """The request of a Move, and the record of its plan and progress, which is in its `status.move`. Pure."""
 
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
 from cluster import stored_formats
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.volumes import ClaimSnapshot
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.names import dns_label, dns_subdomain
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
@@ -82,8 +83,8 @@ class Settings(Stored, frozen=True):
     image: str = ""
     timeout_seconds: int = 300
     """The limit of each wait. Copies have none."""
-    resumes: str = ""
-    rollback: str = ""
+    resumes: Annotated[str, for_releases_until("0.2.0")] = ""
+    rollback: Annotated[str, for_releases_until("0.2.0")] = ""
     """Like `spec.cancel`, which would end the operation before it has taken the move over."""
 
 
@@ -162,7 +163,7 @@ class MoveRecord(Stored, frozen=True):
     """The last lines of progress."""
     logged: int = 0
     """Counts all lines."""
-    journal_stage: Stage | None = None
+    journal_stage: Annotated[Stage | None, for_releases_until("0.2.0")] = None
     """The stage at which the operation took the move over from a ConfigMap. See journal.py."""
     has_ended: bool = False
     """The record has outlived its move. The data may have moved again since, so no stage may be repeated."""

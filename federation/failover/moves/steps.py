@@ -114,7 +114,7 @@ class _Move:
             raise Refusal(describe(error)) from error
 
     async def _run(self, step: Callable[[], Awaitable[None]], *, is_last: bool = False) -> Outcome:
-        """After a Refusal, the table rolls the move back, or repeats a step that is past that point."""
+        """Run a step. After a Refusal, the table rolls the move back, or repeats a step that is past that point."""
         await self._require_current_store()
         if self._is_first_step and self._record.journal_stage:
             await journal.delete(self._context.federation, self._record)
@@ -122,7 +122,7 @@ class _Move:
         try:
             if self._is_first_step and stage in _BEFORE_HANDOVER:
                 await wait_until(self._why_unreachable, self._seconds)
-            if self._is_first_step and await self._is_outdated():
+            if self._is_first_step and await self._has_outlived_its_move():
                 await self._state.update(has_ended=True)
             self._is_first_step = False
             if not self._record.has_ended:
@@ -140,7 +140,7 @@ class _Move:
             raise Refusal(describe(error)) from error
         return DONE
 
-    async def _is_outdated(self) -> bool:
+    async def _has_outlived_its_move(self) -> bool:
         """Return whether the claims show that the move has ended. Its record may be from a backup of the federation."""
         record = self._record
         if record.journal_stage or not (record.has_handed_over and record.claims.groups):
@@ -159,7 +159,7 @@ class _Move:
                 await claims.mark(site, self._record, claims.UNFINISHED, present=False)
 
     async def _why_unreachable(self) -> str:
-        """The host of the previous leader may have had a member's tunnel, and that is no reason to roll back."""
+        """Return which cluster does not answer. The previous leader's host may have had its tunnel."""
         for site in () if self._state.request.keeps_running else (self._source, self._target):
             try:
                 await site.find_namespace()
@@ -173,7 +173,7 @@ class _Move:
                 raise Delayed(f"nothing is written to {site.name}: {hold['message']}")
 
     def _end_in(self, site: Site) -> End:
-        """The copy Pods outlast a step, so that starting them is not part of the downtime."""
+        """Return one end of the copy. Its Pods outlast a step, so that starting them is not part of the downtime."""
         if site.name not in self._ends:
             groups, image = self._record.claims.groups, self._state.settings.image
             self._ends[site.name] = End(site.client, site.namespace, groups, self.staging.open_repository, image)
@@ -426,7 +426,7 @@ class _Move:
                 )
 
     async def _leave_source(self) -> None:
-        """Something that does not take the lock, such as an operator or a person, may have started the source."""
+        """Label the source's objects as left behind. Stop them again if an operator or a person has started them."""
         source, record = self._source, self._record
         await self._lock(source)
         if why := why_still_used(record, await source.workloads()):
@@ -515,8 +515,8 @@ class _Move:
         if record.has_handed_over:
             remaining = await member_objects.read_existing(self._source, record.request)
             created = set(map(ref_of, member_objects.moving(remaining, record.request)))
-            copies = [
+            objects = [
                 obj for obj in await member_objects.read_existing(target, record.request) if ref_of(obj) in created
             ]
-            await member_objects.leave_behind(target, copies, record.request)
+            await member_objects.leave_behind(target, objects, record.request)
         await claims.discard_copies(target, record, self._seconds)

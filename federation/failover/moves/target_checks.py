@@ -78,7 +78,7 @@ async def _try_creation(
 
 
 async def _try_pod(findings: Findings, target: Site, obj: Object) -> None:
-    """Pod Security admits a workload and rejects its Pods. Other errors result from the incomplete Pod."""
+    """Check a workload's Pod in a dry run, because Pod Security rejects only Pods. Ignore its other errors."""
     if (template := pod_of(obj)) is None:
         return
     spec = {key: value for key, value in template["spec"].items() if not key.startswith("serviceAccount")}

@@ -83,7 +83,7 @@ class TemplatePlanner:
         return Templates(policies, tuple(schedules), moving, tuple(stopped), origins)
 
     def check_operated_claims(self, staying: Collection[str]) -> None:
-        """A move finds only the claims of built-in workloads, so an operator would start with empty ones."""
+        """Block the move if an operator's claims would stay. A move finds only the claims of built-in workloads."""
         request = self._request
         for name in self._schedules:
             placed = self._placed.get(Ref(SCHEDULES.group, SCHEDULES.kind, request.namespace, name))
@@ -99,8 +99,8 @@ class TemplatePlanner:
         policy = await Mover(self._federation).policy(record.policy) if record else None
         if not self._request.with_data:
             self._findings.block(f"objects run where the data of {schedule} is: use --with-data")
-        if record and record.data and (holder := record.data.operation) and holder.type != Type.MOVE:
-            self._findings.block(f"DataOperation {holder.name} of {schedule} has not finished: wait for it")
+        if record and record.data and (owner := record.data.operation) and owner.type != Type.MOVE:
+            self._findings.block(f"DataOperation {owner.name} of {schedule} has not finished: wait for it")
         if record and record.data and record.data.replicas:
             command = f"federate data restore {schedule.name} -n {schedule.namespace} --cluster {target.name}"
             self._findings.block(f"the application of {schedule} has replicas: switch over with `{command}`")
@@ -140,7 +140,7 @@ class TemplatePlanner:
         return [ref for ref in refs if not _is_over(await self._template(ref))]
 
     def _must_stop(self, ref: Ref, template: Object) -> bool:
-        """A workload that also runs in other clusters keeps running, so it must have no data to copy."""
+        """Return whether a workload stops. One that also runs elsewhere does not, so it must have no data to copy."""
         request, placed, block = self._request, self._placed[ref], self._findings.block
         elsewhere = sorted(placed.running - {request.source})
         if request.excludes(ref):

@@ -77,7 +77,7 @@ class FromPoint:
             await self._context.save(holds=(), message=f"{cluster} is getting {describe_point(point)}")
             if (copy := await read_copy(standby.client, *self._key, point.name)) is None:
                 raise BackupError("the standby no longer has that copy")
-            staying = await target.holders_of(dict.fromkeys(copy.claims, copy)) if cluster == point.cluster else {}
+            staying = await target.own_claims_with(dict.fromkeys(copy.claims, copy)) if cluster == point.cluster else {}
             if claims := operation.spec.claims:
                 listed = {name_of(claim): claim for claim in await list_all(target.client, CLAIMS, self._key.namespace)}
                 others = (name for name in listed if matches(name, state.claims) and name not in claims)

@@ -6,6 +6,7 @@ from enum import Enum, auto
 
 from msgspec.structs import replace
 
+from cluster.earlier_releases import for_releases_until
 from federation.failover.records.operation import Result, Stage, Status, Type
 from federation.failover.records.orders import Order
 
@@ -15,7 +16,7 @@ class Event(Enum):
     FAILED = auto()
     CANCEL = auto()
     """Someone has set `spec.cancel` or deleted the operation. A stage without this event runs to its end."""
-    RESUMED = auto()
+    RESUMED = for_releases_until("0.2.0")(auto())
     """The step has found the record of an earlier release, and has saved its stage."""
     SOURCE_READY = auto()
     """The source can take a last backup."""

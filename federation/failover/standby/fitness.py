@@ -10,6 +10,7 @@ from cluster.backups.selection import list_all
 from cluster.backups.standby.scheduling import SiteReader, why_cannot_start
 from cluster.backups.workloads import is_using, mounted_claims
 from cluster.client.rest import ApiClient
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import is_ready, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.problems import Problem
@@ -32,7 +33,7 @@ async def what_standby_lacks(
     *,
     cached: bool = False,
 ) -> Problem | None:
-    """A cluster that cannot be read, as one without a tunnel, gets a warning and is tried."""
+    """Return the first thing that the cluster lacks. One that cannot be read gets only a warning, and is tried."""
     try:
         async with asyncio.timeout(READ_TIMEOUT):
             member = members.client(cluster, cached=cached)
@@ -40,9 +41,9 @@ async def what_standby_lacks(
             problem = await _lacks_storage(data, member, cluster, situation)
             if cluster != state.cluster:
                 problem = problem or await _lacks_objects(data, member, cluster, state, situation)
-                problem = problem or await _has_claim_in_use(member, cluster, state, situation)
+                problem = problem or await _claim_in_use(member, cluster, state, situation)
                 problem = problem or await _lacks_nodes(data, member, cluster, situation, sites)
-            return problem or await _is_outdated(member, cluster)
+            return problem or await _lacks_upgrade(member, cluster)
     except FAILURES as error:
         return Problem(Reason.REPOSITORY_NOT_CHECKED, f"cannot check standby {cluster}: {describe_failure(error)}")
 
@@ -111,8 +112,8 @@ async def _lacks_objects(
     return None
 
 
-async def _has_claim_in_use(member: ApiClient, cluster: str, state: DataState, situation: Situation) -> Problem | None:
-    """A replica's Pods keep their claims, and a restore outlasts a Pod that is being deleted."""
+async def _claim_in_use(member: ApiClient, cluster: str, state: DataState, situation: Situation) -> Problem | None:
+    """Find a Pod that would block a restore. A replica's Pods keep their claims, and a deleted Pod is waited for."""
     has_replica = any(replica.cluster == cluster for replica in state.replicas)
     replicated = (state.replicated or state.claims) if has_replica else ()
     for pod in await list_all(member, resources.PODS, situation.key.namespace):
@@ -130,7 +131,7 @@ async def _has_claim_in_use(member: ApiClient, cluster: str, state: DataState, s
 async def _lacks_nodes(
     data: ApplicationData, member: ApiClient, cluster: str, situation: Situation, sites: SiteReader
 ) -> Problem | None:
-    """A cluster that can grow adds nodes for pending Pods, so its present ones prove nothing."""
+    """Return why the Pods would not fit. A cluster that can grow adds nodes, so its present ones prove nothing."""
     if cluster in situation.growing:
         return None
     why = await why_cannot_start(
@@ -139,7 +140,8 @@ async def _lacks_nodes(
     return Problem(Reason.CANNOT_SCHEDULE, f"in standby {cluster}, {why}") if why else None
 
 
-async def _is_outdated(member: ApiClient, cluster: str) -> Problem | None:
+@for_releases_until("0.2.0")
+async def _lacks_upgrade(member: ApiClient, cluster: str) -> Problem | None:
     schema = (await member.get(DEFINITIONS, RESTORES.qualified))["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     if "dryRun" in schema["properties"]["spec"]["properties"]:
         return None

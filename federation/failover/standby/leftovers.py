@@ -23,15 +23,15 @@ _OPERATOR_TIME = dt.timedelta(minutes=2)
 
 async def retire(storage: StandbyStorage, copy: StandbyCopy) -> None:
     """Keep the copy's files in retained claims, as writes that the application lacks."""
-    for claim in (await storage.holders_of(dict.fromkeys(copy.claims, copy))).values():
+    for claim in (await storage.own_claims_with(dict.fromkeys(copy.claims, copy))).values():
         await mark_unmerged(storage.client, claim, storage.schedule)
     await storage.retire(copy)
 
 
-async def sweep(
+async def dispose_of_leftovers(
     storage: StandbyStorage, copy: StandbyCopy | None, source: SourceClaims, state: DataState, situation: Situation
 ) -> dict[str, StandbyCopy]:
-    """Return the copies of the claims that are gone, but that the application may still turn out to need."""
+    """Delete or retain the leftover claims, except those that the application may still need. Return their copies."""
     waiting = {}
     for claim, part in await storage.leftovers(copy):
         if part is None:

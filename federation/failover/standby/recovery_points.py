@@ -8,7 +8,7 @@ import msgspec
 
 from cluster.backups.copying.instant import STANDBY_PREFIX, InstantCopier
 from cluster.backups.errors import BackupError
-from cluster.backups.instant.copies import Unavailable
+from cluster.backups.instant.copies import OLD_KUBELET
 from cluster.backups.standby.provision import Wanted, provide
 from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.standby.series import difference, with_point
@@ -45,11 +45,15 @@ async def record_copy(
         return wanted
     if previous is not None and settings is not None and previous in wanted:
         await storage.write(copy)
-        holders = await storage.holders_of(dict.fromkeys(previous.claims.keys() - copy.earlier.keys(), previous))
+        standby_claims = await storage.own_claims_with(
+            dict.fromkeys(previous.claims.keys() - copy.earlier.keys(), previous)
+        )
         try:
-            for name, holder in holders.items():
-                await storage.copies.make_expendable(name_of(holder), previous.copy_of(name), settings.recovery_percent)
-        except Unavailable:  # an earlier release could not limit their space
+            for name, standby_claim in standby_claims.items():
+                await storage.copies.make_expendable(
+                    name_of(standby_claim), previous.copy_of(name), settings.recovery_percent
+                )
+        except OLD_KUBELET:  # it could not limit their space
             wanted = []
     with contextlib.suppress(BackupError):  # a node that is down may still have them
         wanted = await storage.existing(wanted)
@@ -65,29 +69,31 @@ async def stage(
 
     `staying` are claims of the target that the application's Pods will use too, or that have the point now.
     """
-    holders = await standby.holders_of(dict.fromkeys(point.claims, point))
-    names = dict(zip(holders, await for_each(map(name_of, holders.values()), standby.copies.names), strict=True))
+    standby_claims = await standby.own_claims_with(dict.fromkeys(point.claims, point))
+    names = dict(
+        zip(standby_claims, await for_each(map(name_of, standby_claims.values()), standby.copies.names), strict=True)
+    )
     if gone := [name for name in point.claims if point.copy_of(name) not in names.get(name, ())]:
         raise BackupError(f"the standby no longer has that copy of claim {gone[0]}")
     wanted = Wanted(
-        claims={name: _resized(claim, holders[name]) for name, claim in point.claims.items()},
+        claims={name: _resized(claim, standby_claims[name]) for name, claim in point.claims.items()},
         copies={name: _best_last(names[name], point.copy_of(name)) for name in names},
         pods=point.pods,
-        holders=staying,
+        standby_claims=staying,
         diverged=point.claims.keys() & staying.keys(),
         image=image,
     )
     claims, sent = await provide(target, wanted, may_move=False), 0
     for copy in sorted(set(map(point.copy_of, claims))):
-        pairs = {name_of(holders[name]): name_of(claims[name]) for name in claims if point.copy_of(name) == copy}
+        pairs = {name_of(standby_claims[name]): name_of(claims[name]) for name in claims if point.copy_of(name) == copy}
         sent += await InstantCopier(standby.copies, target.copies, pairs, STANDBY_PREFIX).send(copy)
     volumes = {name: claim["spec"]["volumeName"] for name, claim in claims.items()}
     return msgspec.structs.replace(point, volumes=volumes, sent_bytes=sent)
 
 
-def _resized(claim: Object, holder: Object) -> Object:
-    """The claim may have been expanded since."""
-    return {**claim, "spec": {**claim["spec"], "resources": holder["spec"]["resources"]}}
+def _resized(claim: Object, standby_claim: Object) -> Object:
+    """Return the claim with its present size, because it may have been expanded since."""
+    return {**claim, "spec": {**claim["spec"], "resources": standby_claim["spec"]["resources"]}}
 
 
 def _best_last(names: Collection[str], best: str) -> list[str]:

@@ -59,7 +59,7 @@ def sort_claims(
             intact[name] = claims[name]
 
     def is_needed(name: str) -> bool:
-        """An operator may retire a claim, but not all of them."""
+        """Return whether the application needs the claim. An operator may retire one, but not all of them."""
         if not situation.declared.may_be_operated(name):
             return name in known and situation.declared.uses(name)
         is_wanted = name in claims or name in backup.earlier or any(mounts_any(pod, [name]) for pod in inventory.pods)

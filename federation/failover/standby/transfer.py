@@ -24,7 +24,7 @@ from cluster.machinery.timestamps import parse_time
 from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.records.state import DataState, ReportedBackup
-from federation.failover.standby.leftovers import retire, sweep
+from federation.failover.standby.leftovers import dispose_of_leftovers, retire
 from federation.failover.standby.recovery_points import record_copy
 from federation.failover.standby.source import SourceClaims, pods_to_place, saved_secrets, sort_claims
 
@@ -73,7 +73,7 @@ class Transfer:
     async def run(
         self, last: StandbyCopy | None, on_complete: Callable[[StandbyCopy], Awaitable[None]], *, may_move: bool
     ) -> None:
-        """With `may_move`, the claims that are on unsuitable nodes get successors."""
+        """Give the standby a new copy. With `may_move`, the claims that are on unsuitable nodes get successors."""
         state, storage, key = self.state, self.storage, self.situation.key
         source = await self._compare(last)
         claims = source.intact
@@ -82,9 +82,9 @@ class Transfer:
             await retire(storage, last)
             await storage.remove()
             last, self.series[:] = None, []
-        parts = await sweep(storage, last, source, state, self.situation) | _parts_of(last)
-        holders = await storage.holders_of(parts)
-        self._require_copies(source.broken, {name: parts[name] for name in holders})
+        parts = await dispose_of_leftovers(storage, last, source, state, self.situation) | _parts_of(last)
+        standby_claims = await storage.own_claims_with(parts)
+        self._require_copies(source.broken, {name: parts[name] for name in standby_claims})
         schedule = self.data.rendered(key, self.cluster)
         wanted = Wanted(
             claims=claims,
@@ -96,8 +96,10 @@ class Transfer:
                 [*claims, *source.broken],
                 last,
             ),
-            holders={name: claim for name, claim in holders.items() if name in claims or name in source.broken},
-            diverged=[name for name in holders if not (is_kept or parts[name].is_contained_in(claims))],
+            standby_claims={
+                name: claim for name, claim in standby_claims.items() if name in claims or name in source.broken
+            },
+            diverged=[name for name in standby_claims if not (is_kept or parts[name].is_contained_in(claims))],
             image=schedule["spec"].get("image", ""),
         )
         try:
@@ -112,19 +114,19 @@ class Transfer:
             copy = copy.with_earlier(parts[name])
         sent = copy.sent_bytes + (last.sent_bytes if last else 0)
         copy = msgspec.structs.replace(copy, secrets=await saved_secrets(self.source, schedule), sent_bytes=sent)
-        for name, holder in holders.items():
+        for name, standby_claim in standby_claims.items():
             if name in (last.claims if last else ()) and parts[name].volumes[name] != copy.volumes.get(name):
-                await storage.release(holder, parts[name])
+                await storage.release(standby_claim, parts[name])
         self.series[:] = await record_copy(storage, copy, last, self.series, self.situation.warm_standby)
         await on_complete(copy)
         await self._prune({name: name_of(targets[name]) for name in claims.keys() - copy.earlier.keys()}, {copy.name})
         if copy.volumes != (last.volumes if last else {}):
-            await sweep(storage, copy, source, state, self.situation)
+            await dispose_of_leftovers(storage, copy, source, state, self.situation)
         if why_not_moved:
             raise BackupError(f"in {self.cluster}, the copy cannot move to other nodes: {why_not_moved}")
 
     async def _provide(self, wanted: Wanted, *, may_move: bool) -> tuple[dict[str, Object], str]:
-        """If a copy cannot move, because of a quota for example, it is still updated. Also return that reason."""
+        """Provide the standby's claims. If they cannot move to other nodes, return the present ones and the reason."""
         try:
             return await provide(self.storage, wanted, may_move=may_move), ""
         except (BackupError, Forbidden) as error:
@@ -169,7 +171,7 @@ class Transfer:
             return InstantCopier(self.copies, self.storage.copies, pairs, _prefix(state), rate)
 
         name, taken = await copier(wanted.claims).take()
-        until, emptied = utc_now(), self._find_emptied(wanted, parts, taken)
+        until, emptied = utc_now(), self._record_emptied(wanted, parts, taken)
         claims = {name: claim for name, claim in wanted.claims.items() if name not in emptied}
         if not claims:
             advice = f"If the application replaces them all, set its annotation {MAY_BE_EMPTIED} to true."
@@ -202,11 +204,11 @@ class Transfer:
             raise BackupError(f"{self.state.cluster} has not reported a backup of the current data")
         return self.state.backup
 
-    def _find_emptied(self, wanted: Wanted, parts: Mapping[str, StandbyCopy], taken: Taken) -> list[str]:
-        """The last copy of an emptied volume stays, until a later backup has found that the volume continues."""
+    def _record_emptied(self, wanted: Wanted, parts: Mapping[str, StandbyCopy], taken: Taken) -> list[str]:
+        """Record and return the emptied claims. Their last copy stays until a later backup has accepted them."""
         sequence, emptied = self._backup.sequence, []
         for name, claim in wanted.claims.items():
-            before = parts[name].contents[name] if name in wanted.holders else None
+            before = parts[name].contents[name] if name in wanted.standby_claims else None
             is_same = before is not None and contents_of(claim).id == before.id
             is_emptied = is_same and before and before.files and was_emptied(claim, before.files, taken.files[name])
             if is_emptied and sequence <= self.emptied.setdefault(name, sequence) + 1:  # the next may have begun before
@@ -218,7 +220,7 @@ class Transfer:
     async def _prune_failed(
         self, wanted: Wanted, targets: Mapping[str, Object], parts: Mapping[str, StandbyCopy]
     ) -> None:
-        """Failed updates leave copies in both clusters. The next one continues with what has arrived."""
+        """Delete the copies that failed updates have left, except for what the next one continues with."""
         names = {name: name_of(claim) for name, claim in targets.items()}
         kept = {part.copy_of(name) for name, part in parts.items()}
         for name, target in names.items():
@@ -227,7 +229,7 @@ class Transfer:
         await self._prune(names, kept)
 
     async def _prune(self, targets: Mapping[str, str], kept: Collection[str]) -> None:
-        """The source also keeps the copies of a running move, and those that a third cluster's old claims have."""
+        """Delete the other copies. The source keeps those of a running move, and of a third cluster's old claims."""
         state, source = self.state, self.copies
         points = {point.copy_of(name) for point in self.series for name in point.claims}
         await self.storage.copies.prune(targets.values(), "", kept, points)

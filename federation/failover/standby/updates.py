@@ -93,7 +93,7 @@ class WarmStandbys:
         try:
             async with self.lock(key, cluster):
                 transfer = self._transfer(cluster, state, situation, cached=is_routine)
-                if is_routine and await self._confirm(transfer):
+                if is_routine and await self._confirm_if_current(transfer):
                     # All such applications ask at the same time, so that each node gets one request.
                     return settings.interval_seconds - monotonic() % settings.interval_seconds
                 async with self._slots[cluster].slot(key.namespace) if is_routine else contextlib.nullcontext():
@@ -102,7 +102,7 @@ class WarmStandbys:
             message = _describe(error)
             if before is None or before.message != message:
                 log.info("cannot update the standby of %s in %s: %s", key, cluster, message)
-            await self._examine(key, cluster, state, message)
+            await self._report_fitness(key, cluster, state, message)
             return RETRY + min(CLEAN_SECONDS, monotonic() - began)  # a full disk fails only after a whole transfer
         return max(0.0, began + settings.interval_seconds - monotonic())
 
@@ -121,7 +121,7 @@ class WarmStandbys:
             emptied=self._emptied[situation.key],
         )
 
-    async def _confirm(self, transfer: Transfer) -> bool:
+    async def _confirm_if_current(self, transfer: Transfer) -> bool:
         """Return whether the standby's copy is still current and usable. Nothing is frozen or sent for that."""
         key, cluster, time, storage = transfer.situation.key, transfer.cluster, utc_now(), transfer.storage
         versions = [self._members.version(name, key.namespace) for name in (transfer.state.cluster, cluster)]
@@ -134,7 +134,7 @@ class WarmStandbys:
         if not (is_compared or await transfer.has_same_record(last)) or not await transfer.has_same_files(last):
             return False
         if not (is_compared and await storage.still_has(last)):
-            await self._examine(key, cluster, transfer.state, copy=last, storage=storage)
+            await self._report_fitness(key, cluster, transfer.state, copy=last, storage=storage)
         if self._fitness.get(key, ("", None))[1] != Fitness():
             return False
         self._compared[key] = basis, until, last
@@ -158,7 +158,7 @@ class WarmStandbys:
             self._report_points(key, cluster, series, last)
         self._series[key] = last.name if last else "", series
         if known is None or known.cluster != cluster or (last and self._fitness.get(key, ("",))[0] != last.name):
-            await self._examine(key, cluster, state)
+            await self._report_fitness(key, cluster, state)
         self._require_writable(state.cluster, cluster)
         _, fitness, since = self._fitness.get(key, ("", Fitness(), 0.0))
         may_move = bool(fitness.obstacle) and (not fitness.is_passing or monotonic() - since > NODE_WAIT_SECONDS)
@@ -166,13 +166,13 @@ class WarmStandbys:
         async def keep_examining() -> None:
             while True:
                 await asyncio.sleep(_EXAMINE_SECONDS)
-                await self._examine(key, cluster, state, (self._data.checks_of(key).warm or Standby("")).message)
+                await self._report_fitness(key, cluster, state, (self._data.checks_of(key).warm or Standby("")).message)
 
         async def on_complete(copy: StandbyCopy) -> None:
             examiner.cancel()
             self._series[key] = copy.name, series
             self._report_points(key, cluster, series, copy)
-            await self._examine(key, cluster, state, copy=copy, storage=storage)
+            await self._report_fitness(key, cluster, state, copy=copy, storage=storage)
 
         examiner = asyncio.create_task(keep_examining())  # a transfer can take hours
         try:
@@ -180,7 +180,7 @@ class WarmStandbys:
         finally:
             examiner.cancel()
 
-    async def _examine(
+    async def _report_fitness(
         self,
         key: Key,
         cluster: str,
@@ -221,7 +221,7 @@ class WarmStandbys:
         return self._report(key, standby)
 
     def _report_points(self, key: Key, cluster: str, series: Sequence[StandbyCopy], copy: StandbyCopy | None) -> None:
-        """Their sizes change with every copy, which is no reason to report them again."""
+        """Report the points if they are other ones. Their sizes change with every copy, which does not count."""
         checks, points = self._data.checks_of(key), tuple(as_point(each, copy, cluster) for each in series if copy)
         if checks.points is None or [each.name for each in checks.points] != [each.name for each in points]:
             checks.points = points
