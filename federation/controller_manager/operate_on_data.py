@@ -8,6 +8,7 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from federation.controllers.watch_members import ClusterStatusController
 from federation.failover.applications.data import ApplicationData
+from federation.failover.deletions import steps as undeleting
 from federation.failover.deletions.controller import DeletionController
 from federation.failover.members.access import Members
 from federation.failover.moves import steps as moves
@@ -43,7 +44,8 @@ async def run_operations(
     steps: dict[Type, OpenSteps] = dict.fromkeys((Type.FAILOVER, Type.RESTORE, Type.DECLARE), recover)
     steps[Type.MOVE] = moves.open_steps
     steps[Type.PREVIEW] = partial(previews.open_steps, data, access, standbys)
-    deletions = DeletionController(client, members.secrets, data, access, standbys)
+    steps[Type.UNDELETE] = partial(undeleting.open_steps, data, access)
+    deletions = DeletionController(client, members.secrets, operations, data, access, standbys)
     data.deleted_claims = deletions.deleted_claims
     await members.secrets.wait_synced()
     await data.started.wait()

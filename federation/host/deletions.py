@@ -1,37 +1,42 @@
-"""Implements `federate retained` for deletions: lists them, and asks the controller manager to restore or end one."""
+"""Implements `federate retained` for deletions: lists them, discards one, or undoes it with a DataOperation."""
 
 import asyncio
-from collections.abc import Callable, Sequence
+import contextlib
+from collections.abc import AsyncGenerator, Callable, Sequence
 
 from msgspec.structs import replace
 
-from cluster.api.resources import SECRETS
+from cluster.api.resources import SECRETS, Resource
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic, utc_now
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict
+from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, Invalid, NotFound
 from cluster.machinery.timestamps import format_micro_time, format_time, parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.resources import DATA_OPERATIONS
 from federation.errors import FederateError, UnreachableError, WrongInputError
+from federation.failover.deletions.endings import DISCARDED, NOT_KEPT, undelete_manifest, write_ending
 from federation.failover.deletions.record import (
     DELETED_FROM,
     Deletion,
-    Request,
-    Stage,
+    Ending,
+    Phase,
     deletions_in,
-    request_name,
-    request_of,
-    request_secret,
+    ending_name,
+    ending_of,
 )
+from federation.failover.records.operation import DeletionRef, Operation, Result, operation_of
 
 PREFIX = "deletion/"
 POLL_SECONDS, OUTAGE_SECONDS = 0.5, 60.0
+_CONTINUES = "The federation continues the restore if this command is interrupted."
 _LIST = "List the deletions with `federate retained list`."
 
 
 async def read_deletions(federation: ApiClient) -> list[Deletion]:
-    """Raises ApiError."""
+    """Return all deletions, including those that are being cleaned up. Raises ApiError."""
     return deletions_in(await list_all(federation, SECRETS, SYSTEM_NAMESPACE, DELETED_FROM))
 
 
@@ -45,10 +50,11 @@ async def list_deletions(federation: ApiClient, namespace: str = "") -> list[Del
 
 
 def summary_of(deletion: Deletion) -> Object:
-    request, progress = deletion.request, ""
-    if request is not None and not request.is_over:
-        state = "the last restore has failed" if request.stage == Stage.FAILED else "it is being restored"
-        progress = f"{state}{': ' * bool(request.message)}{request.message}"
+    ending, progress = deletion.ending, ""
+    if ending is not None and not ending.is_over:
+        progress = _line(
+            "it is being restored" if ending.is_restoring else "the last restore has failed", ending.message
+        )
     return {
         "name": PREFIX + deletion.name,
         "namespace": deletion.namespace,
@@ -63,7 +69,7 @@ def summary_of(deletion: Deletion) -> Object:
 
 
 async def find_deletion(federation: ApiClient, name: str) -> Deletion:
-    """`name` is deletion/NAME, or a namespace with only one deletion. Raises FederateError."""
+    """Return deletion/NAME, or the only deletion of a namespace. Raises FederateError."""
     kept, namespace = await list_deletions(federation), name.removeprefix("namespace/")
     found = [deletion for deletion in kept if name == PREFIX + deletion.name or namespace == deletion.namespace]
     if not found:
@@ -77,59 +83,122 @@ async def find_deletion(federation: ApiClient, name: str) -> Deletion:
 
 
 async def discard(federation: ApiClient, deletion: Deletion) -> None:
-    """The controller manager then deletes what was kept, in each member when it is reachable. Raises FederateError."""
-    await _request(federation, deletion, discards=True)
+    """Make it final. The controller manager deletes what was kept, in each member when it can. Raises FederateError."""
+    try:
+        await _replace_ending(federation, Ending(deletion.name, deletion.namespace, _now(), discards=True))
+    except ApiError as error:
+        raise _unreachable(error) from error
 
 
 async def restore(
     federation: ApiClient, deletion: Deletion, report: Callable[[str], None], *, cluster: str = "", force: bool = False
 ) -> Sequence[str]:
-    """Return what was not restored as it was. An unfinished restore is followed. Raises FederateError."""
-    request = await _request(federation, deletion, cluster=cluster, force=force)
-    report("The federation continues the restore if this command is interrupted.")
-    told, last_answer = "", monotonic()
-    while request.stage not in (Stage.RESTORED, Stage.FAILED) and not request.discards:
-        if (line := f"{request.stage}{': ' * bool(request.message)}{request.message}") != told:
-            report(told := line)
-        await asyncio.sleep(POLL_SECONDS)
-        try:
-            stored = await federation.get(SECRETS, request_name(deletion.name), namespace=SYSTEM_NAMESPACE)
-            request, last_answer = request_of(stored) or request, monotonic()
-        except ApiError as error:  # the federation may be restarting
-            if monotonic() > last_answer + OUTAGE_SECONDS:
-                raise _unreachable(error) from error
-    if request.stage != Stage.RESTORED:
-        raise FederateError(
-            f"cannot restore {deletion.what}",
-            why="the deletion was discarded meanwhile" if request.discards else request.message,
-            next_step=_LIST if request.discards else "Nothing was lost. You can run the command again.",
-        )
-    return request.notes
-
-
-async def _request(
-    federation: ApiClient, deletion: Deletion, *, discards: bool = False, cluster: str = "", force: bool = False
-) -> Request:
+    """Undo it, or follow its unfinished restore. Return what was not restored as it was. Raises FederateError."""
     try:
-        while True:
-            stored = await get_or_none(federation, SECRETS, request_name(deletion.name), SYSTEM_NAMESPACE)
-            earlier = request_of(stored) if stored else None
-            if earlier is not None and earlier.is_over:
-                raise WrongInputError("nothing was changed", why="the deletion is no longer kept", next_step=_LIST)
-            is_running = earlier is not None and earlier.stage != Stage.FAILED
-            if earlier and is_running and not (discards or force or cluster not in ("", earlier.cluster)):
-                return earlier
-            request = Request(deletion.name, deletion.namespace, format_micro_time(utc_now()), discards, cluster, force)
-            if earlier is not None:
-                request = replace(request, entries=earlier.entries, applications=earlier.applications)
-            secret = request_secret(request, stored)
-            try:
-                await (federation.update(SECRETS, secret) if stored else federation.create(SECRETS, secret))
-            except (AlreadyExists, Conflict):
-                continue
-            return request
+        try:
+            operation = await _start(federation, DeletionRef(deletion.namespace, deletion.name), cluster, force)
+        except Invalid as error:
+            if "spec.type" not in str(error):
+                raise WrongInputError("nothing was changed", why=str(error), next_step=_LIST) from error
+            return await _restore_without_operation(federation, deletion, report, cluster, force)
+        report(_CONTINUES)
+        status = (await _follow(federation, operation, report)).status
+    except NotFound as error:
+        raise _failed(deletion, "it was canceled") from error
     except ApiError as error:
         raise _unreachable(error) from error
+    if status.result != Result.SUCCEEDED:
+        raise _failed(deletion, status.message)
+    return status.notes
+
+
+async def _start(federation: ApiClient, deletion: DeletionRef, cluster: str, force: bool) -> Operation:
+    """Create the operation. An unfinished one is returned instead, or canceled if it has other options."""
+    for operation in map(operation_of, await list_all(federation, DATA_OPERATIONS, SYSTEM_NAMESPACE)):
+        if operation.spec.deletion != deletion or operation.status.result:
+            continue
+        if cluster in ("", operation.spec.target) and force <= operation.spec.force and not operation.is_canceled:
+            return operation
+        with contextlib.suppress(NotFound):
+            patch = {"spec": {"cancel": "Rollback"}}
+            await federation.patch(DATA_OPERATIONS, operation.key.name, patch, namespace=SYSTEM_NAMESPACE)
+            if (ended := await _follow(federation, operation, lambda _: None)).status.result == Result.SUCCEEDED:
+                return ended
+    return operation_of(await federation.create(DATA_OPERATIONS, undelete_manifest(deletion, cluster, force=force)))
+
+
+async def _follow(federation: ApiClient, operation: Operation, report: Callable[[str], None]) -> Operation:
+    """Report each change of the operation, and return it after its end."""
+    told, versions = "", _poll(federation, DATA_OPERATIONS, operation.key.name)
+    async with contextlib.aclosing(versions):
+        while not (status := operation.status).result:
+            if (line := _line(status.stage or "Pending", status.message)) != told:
+                report(told := line)
+            operation = operation_of(await anext(versions))
+    return operation
+
+
+async def _poll(federation: ApiClient, resource: Resource, name: str) -> AsyncGenerator[Object, None]:
+    """Yield an object of federation-system again and again, through a restart of the federation. Raises ApiError."""
+    last_answer = monotonic()
+    while True:
+        await asyncio.sleep(POLL_SECONDS)
+        try:
+            stored = await federation.get(resource, name, namespace=SYSTEM_NAMESPACE)
+        except ApiError as error:
+            if isinstance(error, NotFound) or monotonic() > last_answer + OUTAGE_SECONDS:
+                raise
+        else:
+            last_answer = monotonic()
+            yield stored
+
+
+@for_releases_until("0.4.0")
+async def _restore_without_operation(
+    federation: ApiClient, deletion: Deletion, report: Callable[[str], None], cluster: str, force: bool
+) -> Sequence[str]:
+    """Ask a federation that has no Undelete through the ending, and follow that."""
+    ending = deletion.ending
+    if ending is None or not ending.is_restoring or force or cluster not in ("", ending.cluster):
+        ending = Ending(deletion.name, deletion.namespace, _now(), cluster=cluster, force=force)
+        await _replace_ending(federation, ending)
+    report(_CONTINUES)
+    told, versions = "", _poll(federation, SECRETS, ending_name(deletion.name))
+    async with contextlib.aclosing(versions):
+        while ending.is_restoring:
+            if (line := _line(ending.phase, ending.message)) != told:
+                report(told := line)
+            ending = ending_of(await anext(versions)) or ending
+    if ending.phase != Phase.RESTORED:
+        raise _failed(deletion, DISCARDED if ending.discards else ending.message)
+    return ending.notes
+
+
+async def _replace_ending(federation: ApiClient, ending: Ending) -> None:
+    while True:
+        stored = await get_or_none(federation, SECRETS, ending_name(ending.name), SYSTEM_NAMESPACE)
+        if earlier := ending_of(stored) if stored else None:
+            if earlier.is_over:
+                raise WrongInputError("nothing was changed", why=NOT_KEPT, next_step=_LIST)
+            ending = replace(ending, entries=earlier.entries, applications=earlier.applications)
+        with contextlib.suppress(AlreadyExists, Conflict):
+            await write_ending(federation, ending, stored)
+            return
+
+
+def _now() -> str:
+    return format_micro_time(utc_now())
+
+
+def _line(state: str, message: str) -> str:
+    return f"{state}{': ' * bool(message)}{message}"
+
+
+def _failed(deletion: Deletion, why: str) -> FederateError:
+    if why == NOT_KEPT:
+        return WrongInputError("nothing was changed", why=why, next_step=_LIST)
+    next_step = _LIST if why == DISCARDED else "Nothing was lost. You can run the command again."
+    return FederateError(f"cannot restore {deletion.what}", why=why, next_step=next_step)
 
 
 def _unreachable(error: ApiError) -> UnreachableError:

@@ -1,4 +1,4 @@
-# One move, failover, restore, preview or declaration of an application's data.
+# One move, failover, restore, preview or declaration of an application's data, or the undoing of its deletion.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: dataoperations.federation.hanse.io}
@@ -36,11 +36,15 @@ spec:
             description: The request. Only `cancel` and `force` can be changed.
             required: [type]
             x-kubernetes-validations:
-            - rule: self.type == 'Move' || has(self.schedule)
+            - rule: self.type in ['Move', 'Undelete'] || has(self.schedule)
               message: schedule is required
             - rule: (self.type == 'Move') == has(self.move)
               message: move is required for a Move, and not allowed otherwise
-            - rule: has(self.to) || self.type in ['Failover', 'Restore', 'Preview']
+            - rule: (self.type == 'Undelete') == has(self.deletion)
+              message: deletion is required for an Undelete, and not allowed otherwise
+            - rule: self.type != 'Undelete' || !has(self.schedule)
+              message: an Undelete cannot name a schedule
+            - rule: has(self.to) || self.type in ['Failover', 'Restore', 'Preview', 'Undelete']
               message: to is required
             - rule: self.type in ['Restore', 'Preview'] || !(has(self.backup) || has(self.at))
               message: only a Restore or a Preview can name a backup or a time
@@ -53,11 +57,12 @@ spec:
             properties:
               type:
                 type: string
-                enum: [Move, Failover, Restore, Declare, Preview]
+                enum: [Move, Failover, Restore, Declare, Preview, Undelete]
                 description: >-
                   A Move copies the files to another cluster. A Failover restores the newest backup after a loss, and a
                   Restore does so on request. Declare starts the application on the claims that a cluster has. A Preview
-                  starts it a second time, from an earlier point and in an isolated namespace.
+                  starts it a second time, from an earlier point and in an isolated namespace. An Undelete undoes a kept
+                  deletion. It must be in `federation-system`, and is deleted two minutes after its end.
               schedule: {type: string, minLength: 1, maxLength: 253, description: The BackupSchedule that the application's policy names.}
               replaces:
                 type: array
@@ -79,7 +84,16 @@ spec:
               keepSeconds: {type: integer, minimum: 60, maximum: 604800, description: How long the namespace of a Preview stays.}
               force:
                 type: boolean
-                description: Continue although writes will be lost, and although the application may still run in its cluster.
+                description: >-
+                  Continue although writes will be lost, and although the application may still run in its cluster. An
+                  Undelete continues although the namespace was created again, or the data has moved.
+              deletion:
+                type: object
+                description: The deletion that an Undelete undoes, as `federate retained list` shows it.
+                required: [namespace, name]
+                properties:
+                  namespace: {type: string, maxLength: 63, pattern: '^[a-z0-9]([a-z0-9-]*[a-z0-9])?$'}
+                  name: {type: string, maxLength: 72, pattern: '^[a-z0-9][a-z0-9-]*$', description: The name without `deletion/`.}
               cancel:
                 type: string
                 enum: [Rollback, RollbackLeavingData]
@@ -157,6 +171,7 @@ spec:
                     until: {type: string, format: date-time, description: When it ends by itself.}
               choice: {type: object, x-kubernetes-preserve-unknown-fields: true, description: The data that the application continues from.}
               switchTime: {type: string, format: date-time, description: "When the target got the current data, which it keeps whatever the result is."}
+              notes: {type: array, items: {type: string}, description: What an Undelete has not restored as it was.}
               isDecided: {type: boolean, description: "Whether the application can start from that, so that the source may be fenced."}
               lastContact: {type: string, format: date-time, description: When the application was last known to run in the source.}
               isSourceStopped: {type: boolean, description: Whether the application was seen to stop in the source.}

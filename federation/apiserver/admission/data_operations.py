@@ -6,6 +6,7 @@ The controller of DataOperations acts with the federation's credentials, so thei
 
 from collections.abc import Iterable
 
+from cluster.api.resources import SECRETS
 from cluster.apiserver.admission.backup_authors import missing_permission
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, refuse
@@ -13,6 +14,7 @@ from cluster.backups.kinds import SCHEDULES
 from cluster.backups.permissions import TO_REPLACE_DATA, Permission
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PLACEMENTS, PROPAGATION_POLICIES
 from federation.apiserver.admission.annotations import annotation_of
 from federation.failover.records.operation import Type, operation_of
@@ -20,6 +22,8 @@ from federation.failover.records.requests import DATA_IN, MOVING, RESTORE_IN
 from federation.membership.leave import why_data_stays
 
 _CHANGEABLE = ("cancel", "force")
+_TO_UNDELETE = tuple((verb, SECRETS, "") for verb in ("list", "create", "update"))
+"""The deleted objects of all tenants are in the Secrets of federation-system."""
 
 
 class DataOperations(Plugin):
@@ -55,6 +59,11 @@ class DataOperations(Plugin):
 
     async def _require_rights_of(self, request: AdmissionRequest, stored: Object) -> None:
         operation = operation_of({**stored, "metadata": {"uid": "", "name": "", "namespace": request.namespace}})
+        if operation.spec.type == Type.UNDELETE:
+            if request.namespace != SYSTEM_NAMESPACE:
+                raise refuse(request, f"an Undelete must be in the namespace {SYSTEM_NAMESPACE}")
+            await self._require(request, SYSTEM_NAMESPACE, _TO_UNDELETE)
+            return
         policies = [("patch", PROPAGATION_POLICIES, "")] if operation.spec.type == Type.MOVE else []
         needed = [*TO_REPLACE_DATA, ("patch", SCHEDULES, ""), *policies]
         await self._require(request, operation.namespace, needed)

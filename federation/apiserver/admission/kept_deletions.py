@@ -26,9 +26,9 @@ from federation.failover.deletions.record import (
     Application,
     Entry,
     Role,
+    ending_of,
     entry_of,
     entry_secret,
-    request_of,
 )
 from federation.placement.policies import policy_for, propagation_policy_of
 
@@ -42,7 +42,7 @@ class KeptDeletions(Plugin):
     operations = frozenset({CREATE, UPDATE, DELETE})
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        """A policy that was stored without the field keeps its behavior."""
+        """Set the default in a new policy. One that was stored without the field keeps its behavior."""
         if request.resource.qualified in _POLICIES and (data := _data_of(request.obj)) and FIELD not in data:
             before = _data_of(request.old)
             if (seconds := before.get(FIELD) if before else DEFAULT_SECONDS) is not None:
@@ -64,7 +64,7 @@ class KeptDeletions(Plugin):
                 await self._record(request, obj, name)
 
     def _may_be_protected(self, namespace: str) -> bool:
-        """A deleted policy leaves the cache only after its entry has arrived there."""
+        """Look for a policy or an entry. A deleted policy leaves the cache only after its entry has arrived there."""
         return any(map(_data_of, self._policies(namespace))) or bool(self._secrets(namespace))
 
     def _policies(self, namespace: str) -> list[Object]:
@@ -78,7 +78,7 @@ class KeptDeletions(Plugin):
         if (namespace := await self.reader.get_current(NAMESPACES, "", name)) is None:
             return
         secrets, uid = self._secrets(name), namespace["metadata"]["uid"]
-        over = {each for ended in filter(None, map(request_of, secrets)) if ended.is_over for each in ended.entries}
+        over = {each for ended in filter(None, map(ending_of, secrets)) if ended.is_over for each in ended.entries}
         earlier = [entry for entry in filter(None, map(entry_of, secrets)) if entry.namespace_uid == uid]
         earlier = sorted((entry for entry in earlier if entry.uid not in over), key=lambda entry: entry.time)
         is_ending = bool(namespace["metadata"].get("deletionTimestamp"))
@@ -123,7 +123,7 @@ class KeptDeletions(Plugin):
             await self.plugin_context.writer.update(SECRETS, secret)
 
     def _applications(self, namespace: str, earlier: Sequence[Entry], *, is_ending: bool) -> Iterator[Application]:
-        """An application whose policy or schedule was deleted first is known from that entry."""
+        """Yield the protected applications. One whose policy or schedule was deleted first is known from that entry."""
         protecting = (entry for entry in earlier if entry.role == Role.PROTECTION)
         known = {each.schedule: each for entry in protecting for each in entry.applications}
         objects = self._policies(namespace)
@@ -162,7 +162,7 @@ class KeptDeletions(Plugin):
 
 
 def _data_of(policy: Object | None) -> Object:
-    """This also runs before schema validation."""
+    """Return `spec.failover.data` of a policy that may not have been validated yet."""
     value: object = policy
     for field in ("spec", "failover", "data"):
         value = value.get(field) if isinstance(value, dict) else None

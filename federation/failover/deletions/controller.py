@@ -1,4 +1,4 @@
-"""Carries out the requests to restore or discard a deletion, and discards those that have expired."""
+"""Discards expired deletions, and cleans up after those that were discarded or restored."""
 
 import asyncio
 import contextlib
@@ -9,53 +9,61 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from cluster.api.resources import NAMESPACES, SECRETS, Resource
-from cluster.backups.selection import list_all
+from cluster.api.resources import SECRETS
 from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object, labels_of, name_of
-from cluster.machinery.status_errors import NotFound
+from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.resources import DATA_OPERATIONS
 from federation.failover.applications.data import ApplicationData
+from federation.failover.deletions.earlier_requests import create_operation_for
+from federation.failover.deletions.endings import with_entries, write_ending
 from federation.failover.deletions.record import (
     DELETED_FROM,
     TOGETHER,
     Deletion,
+    Ending,
     Entry,
-    Request,
+    Phase,
     Role,
-    Stage,
     deletions_in,
+    ending_name,
+    ending_of,
     entry_of,
-    request_name,
-    request_of,
-    request_secret,
 )
-from federation.failover.deletions.restoring import Refusal, Restoring, clusters_deleting
+from federation.failover.deletions.restoring import clusters_deleting
 from federation.failover.members.access import FAILURES, Members, describe_failure
+from federation.failover.records.operation import Operation, operation_of
 from federation.failover.standby.updates import WarmStandbys
-from federation.membership.retention.kept_objects import secret_name, unpacked
+from federation.membership.retention.kept_objects import secret_name
 from federation.membership.retention.kept_volumes import stop_keeping
 
 log = logging.getLogger(__name__)
 
-STEP_SECONDS, CLEAN_SECONDS, IDLE_SECONDS, STEP_TIMEOUT = 1.0, 5.0, 60.0, 120.0
+CLEAN_SECONDS, IDLE_SECONDS, CLEAN_TIMEOUT = 5.0, 60.0, 120.0
 SETTLED = dt.timedelta(seconds=60)
 """A request to delete an object has ended by then, so an entry whose object still exists is of one that failed."""
 SHOWN = dt.timedelta(minutes=2)
-"""How long a request outlasts its end, so that the command can read the result."""
+"""How long an ending and an Undelete outlast their end, so that the command can read the result."""
 
 
 class DeletionController:
-    """Call `run` in a task. The caller runs `secrets`, the informer of federation-system."""
+    """Call `run` in a task. The caller runs the informers. `secrets` is that of federation-system."""
 
     def __init__(
-        self, client: ApiClient, secrets: Informer, data: ApplicationData, members: Members, standbys: WarmStandbys
+        self,
+        client: ApiClient,
+        secrets: Informer,
+        operations: Informer,
+        data: ApplicationData,
+        members: Members,
+        standbys: WarmStandbys,
     ) -> None:
-        self._client, self._secrets, self._data = client, secrets, data
+        self._client, self._secrets, self._operations, self._data = client, secrets, operations, data
         self._members, self._standbys = members, standbys
         self._controller = Controller("deletions", self._reconcile, workers=4)
         self._deletions: dict[str, list[Deletion]] = {}
@@ -65,6 +73,9 @@ class DeletionController:
         secrets.add_handler(self._changed, lambda _, new: self._changed(new), self._changed)
 
     async def run(self) -> None:
+        await self._operations.wait_synced()
+        changed = self._operation_changed
+        self._operations.add_handler(changed, lambda _, new: changed(new), changed)
         await self._controller.run()
 
     def deleted_claims(self, schedule: Key) -> Mapping[str, Sequence[str]]:
@@ -81,6 +92,14 @@ class DeletionController:
             self._deletions.pop(namespace, None)
             self._controller.queue.add_after(Key("", namespace), 0.1)
 
+    def _operation_changed(self, operation: Object) -> None:
+        if deletion := operation["spec"].get("deletion"):
+            self._controller.queue.add_after(Key("", deletion["namespace"]), 0.1)
+
+    def _undeletes(self, namespace: str) -> list[Operation]:
+        listed = (operation_of(each) for each in self._operations.list(SYSTEM_NAMESPACE) if "deletion" in each["spec"])
+        return [operation for operation in listed if operation.namespace == namespace]
+
     def _own(self, namespace: str) -> list[Object]:
         return [secret for secret in self._secrets.list() if labels_of(secret).get(DELETED_FROM) == namespace]
 
@@ -90,14 +109,24 @@ class DeletionController:
         return self._deletions.get(namespace, [])
 
     async def _reconcile(self, key: Key) -> Requeue | None:
-        if not (secrets := self._own(key.name)):
+        secrets, operations = self._own(key.name), self._undeletes(key.name)
+        if not secrets and not operations:
             self._confirmed.pop(key.name, None)
             return None
         deletions, waits = self._deletions_of(key.name), [IDLE_SECONDS]
         await self._drop_entries(key.name, secrets, deletions)
-        idle = [each for each in deletions if each.request is None or each.request.stage == Stage.FAILED]
-        waits += [await self._expire(deletion) for deletion in idle]
-        waits += [await self._advance(request, stored) for stored in secrets if (request := request_of(stored))]
+        busy = {each.spec.deletion.name for each in operations if each.spec.deletion and not each.status.result}
+        idle = [each for each in deletions if each.ending is None or each.ending.phase == Phase.FAILED]
+        waits += [await self._discard_if_expired(deletion) for deletion in idle if deletion.name not in busy]
+        for stored in secrets:
+            if (ending := ending_of(stored)) and ending.is_restoring:
+                await self._record_progress(ending, stored, is_busy=ending.name in busy)
+            elif ending and ending.name not in busy:
+                waits.append(await self._finish(ending, stored))
+        for operation in operations:
+            if operation.status.result and utc_now() - parse_time(operation.status.completion_time) > SHOWN:
+                with contextlib.suppress(NotFound):
+                    await self._client.delete(DATA_OPERATIONS, operation.key.name, namespace=SYSTEM_NAMESPACE)
         return Requeue(min(waits))
 
     async def _drop_entries(self, namespace: str, secrets: Sequence[Object], deletions: Sequence[Deletion]) -> None:
@@ -117,9 +146,7 @@ class DeletionController:
                 confirmed.add(entry.uid)
 
     async def _still_exists(self, entry: Entry) -> bool:
-        version = entry.api_version.rpartition("/")[2]
-        resource = Resource(entry.ref.group, version, entry.plural, entry.kind, entry.is_namespaced)
-        if (live := await get_or_none(self._client, resource, entry.name, entry.ref.namespace)) is None:
+        if (live := await get_or_none(self._client, entry.resource, entry.name, entry.ref.namespace)) is None:
             return False
         return entry.uid.startswith(live["metadata"]["uid"]) and not live["metadata"].get("deletionTimestamp")
 
@@ -128,71 +155,59 @@ class DeletionController:
         with contextlib.suppress(NotFound):
             await self._client.delete(SECRETS, name_of(secret), namespace=SYSTEM_NAMESPACE, options=options)
 
-    async def _expire(self, deletion: Deletion) -> float:
-        """Return the seconds until it expires."""
+    async def _discard_if_expired(self, deletion: Deletion) -> float:
+        """Discard an expired deletion. Return the seconds until the next check."""
         if (seconds := (deletion.expires - utc_now()).total_seconds()) > 0:
             return seconds
-        log.info("the deletion of %s has expired", deletion.what)
-        stored = self._secrets.get(Key(SYSTEM_NAMESPACE, request_name(deletion.name)))
-        earlier = deletion.request or Request(deletion.name, deletion.namespace, "")
-        secret = request_secret(
-            replace(earlier, time=format_time(utc_now()), discards=True, stage=Stage.WAITING), stored
-        )
-        await (self._client.update(SECRETS, secret) if stored else self._client.create(SECRETS, secret))
-        return STEP_SECONDS
+        stored = self._secrets.get(Key(SYSTEM_NAMESPACE, ending_name(deletion.name)))
+        if (ending_of(stored) if stored else None) == deletion.ending:
+            log.info("the deletion of %s has expired", deletion.what)
+            earlier = deletion.ending or Ending(deletion.name, deletion.namespace, "")
+            ending = replace(earlier, time=format_time(utc_now()), discards=True, phase=Phase.BEGUN)
+            await write_ending(self._client, ending, stored)
+        return CLEAN_SECONDS
 
-    async def _advance(self, request: Request, stored: Object) -> float:
-        """Run one step, and return the seconds until the next. A request that has changed meanwhile is not updated."""
-        if request.end_time or request.stage == Stage.FAILED:
-            is_shown = utc_now() - parse_time(request.end_time or request.time) < SHOWN
-            has_deletion = any(each.name == request.name for each in self._deletions_of(request.namespace))
+    async def _record_progress(self, ending: Ending, stored: Object, *, is_busy: bool) -> None:
+        """Write the operation's message into the ending. If the operation has failed, the deletion can expire again."""
+        if not ending.operation and is_busy:
+            return
+        name = ending.operation or await create_operation_for(self._client, ending)
+        found = await get_or_none(self._client, DATA_OPERATIONS, name, SYSTEM_NAMESPACE)
+        status = operation_of(found).status if found else None
+        following = replace(
+            ending,
+            operation=name,
+            phase=Phase.FAILED if status is None or status.result else ending.phase,
+            message=status.message if status else "it was canceled",
+        )
+        if following != ending:
+            with contextlib.suppress(Conflict):  # the newer version queues the namespace again
+                await write_ending(self._client, following, stored)
+
+    async def _finish(self, ending: Ending, stored: Object) -> float:
+        """Clean up after a deletion that is over, and then delete its ending. Return the seconds until the next try."""
+        if ending.end_time or ending.phase == Phase.FAILED:
+            is_shown = utc_now() - parse_time(ending.end_time or ending.time) < SHOWN
+            has_deletion = any(each.name == ending.name for each in self._deletions_of(ending.namespace))
             if not is_shown and not has_deletion:
                 await self._delete(stored)
             return IDLE_SECONDS
-        try:
-            async with asyncio.timeout(STEP_TIMEOUT):
-                following = await self._step(request, stored)
-        except Refusal as refusal:
-            following = replace(request, stage=Stage.FAILED, message=str(refusal))
-        except FAILURES as error:
-            following = replace(request, message=f"trying again after an error: {describe_failure(error)}")
-        if following != request:
-            await self._client.update(SECRETS, request_secret(following, stored))
-        return CLEAN_SECONDS if following.is_over else STEP_SECONDS
+        if ending.phase in (Phase.RESTORED, Phase.DISCARDING):
+            following = await self._clean_up(ending)
+        elif fixed := await with_entries(self._client, ending):
+            following = replace(fixed, phase=Phase.DISCARDING)
+        else:
+            return CLEAN_SECONDS
+        if following != ending:
+            await write_ending(self._client, following, stored)
+        return CLEAN_SECONDS
 
-    async def _step(self, request: Request, stored: Object) -> Request:
-        if request.stage in (Stage.RESTORED, Stage.DISCARDING):
-            return await self._clean_up(request)
-        namespace = await get_or_none(self._client, NAMESPACES, request.namespace)
-        if namespace is not None and namespace["metadata"].get("deletionTimestamp"):
-            return replace(request, message=f"waiting until namespace {request.namespace} is deleted")
-        # The cache may lack the last entries of the namespace, or the last change of the request.
-        secrets = await list_all(self._client, SECRETS, SYSTEM_NAMESPACE, f"{DELETED_FROM}={request.namespace}")
-        if (deletion := next((each for each in deletions_in(secrets) if each.name == request.name), None)) is None:
-            raise Refusal("the deletion is no longer kept")
-        if deletion.request != request:
-            return request
-        if request.discards or not request.entries:
-            entries = tuple(entry.uid for entry in deletion.entries)
-            stage = Stage.DISCARDING if request.discards else request.stage
-            return replace(request, entries=entries, applications=deletion.applications, stage=stage, message="")
-        restoring = Restoring(
-            federation=self._client,
-            data=self._data,
-            members=self._members,
-            deletion=deletion,
-            request=request,
-            identity=stored["metadata"]["uid"],
-            objects=_objects_of(deletion, secrets),
-        )
-        return await restoring.step()
-
-    async def _clean_up(self, request: Request) -> Request:
-        """After a restore, a member that was away keeps its volumes, because they may have later writes."""
-        for uid in request.entries:
+    async def _clean_up(self, ending: Ending) -> Ending:
+        """Delete what was kept. After a restore, an absent member keeps its volumes, which may have later writes."""
+        for uid in ending.entries:
             if secret := self._secrets.get(Key(SYSTEM_NAMESPACE, secret_name(uid))):
                 await self._delete(secret)
-        deleting, cleaned, waits = clusters_deleting(self._data, set(request.entries)), list(request.cleaned), []
+        deleting, cleaned, waits = clusters_deleting(self._data, set(ending.entries)), list(ending.cleaned), []
         for name, member in self._data.fleet.members.copy().items():
             if name in cleaned:
                 continue
@@ -200,25 +215,19 @@ class DeletionController:
                 waits.append(name)
                 continue
             try:
-                await self._remove_standbys(request, name)
-                await stop_keeping(self._members.client(name), set(request.entries), reclaims=request.discards)
+                async with asyncio.timeout(CLEAN_TIMEOUT):
+                    await self._remove_standbys(ending, name)
+                    await stop_keeping(self._members.client(name), set(ending.entries), reclaims=ending.discards)
                 cleaned.append(name)
             except FAILURES as error:
                 waits.append(f"{name} ({describe_failure(error)})")
         message = f"waiting for {', '.join(waits)}" if waits else ""
         end_time = "" if waits else format_time(utc_now())
-        return replace(request, cleaned=tuple(cleaned), message=message, end_time=end_time)
+        return replace(ending, cleaned=tuple(cleaned), message=message, end_time=end_time)
 
-    async def _remove_standbys(self, request: Request, cluster: str) -> None:
-        for application in request.applications:
-            key = Key(request.namespace, application.schedule)
+    async def _remove_standbys(self, ending: Ending, cluster: str) -> None:
+        for application in ending.applications:
+            key = Key(ending.namespace, application.schedule)
             is_unwanted = key not in self._data.schedules() and not self.deleted_claims(key)
             if is_unwanted and application.standby == cluster and application.cluster in self._data.fleet.members:
                 await self._standbys.forget(key, application.cluster, cluster)
-
-
-def _objects_of(deletion: Deletion, secrets: Sequence[Object]) -> list[tuple[Entry, Object | None]]:
-    stored = {entry.uid: (entry, secret) for secret in secrets if (entry := entry_of(secret))}
-    needed = [uid for entry in deletion.entries for uid in entry.needs if uid in stored]
-    newest = {stored[uid][0].ref: stored[uid] for uid in (*needed, *(entry.uid for entry in deletion.entries))}
-    return [(entry, unpacked(secret)) for entry, secret in newest.values()]

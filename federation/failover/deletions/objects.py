@@ -42,7 +42,7 @@ def is_kept(resource: Resource, obj: Object) -> bool:
 def role_of(
     obj: Object, applications: Sequence[Application], placement: Object | None, options: Object, *, is_ending: bool
 ) -> Role | None:
-    """Return None for an object that is not kept. `is_ending` if its namespace is being deleted."""
+    """Return the role, or None for an object that is not kept. `is_ending` if its namespace is being deleted."""
     schedules, kind = {application.schedule for application in applications}, (obj["apiVersion"], obj["kind"])
     if kind == ("v1", "Namespace") or (kind == (SCHEDULES.api_version, SCHEDULES.kind) and name_of(obj) in schedules):
         return Role.PROTECTION
@@ -76,29 +76,33 @@ def destroyed_claims(obj: Object, applications: Iterable[Application]) -> tuple[
 
 
 def in_restore_order(objects: Iterable[Object]) -> list[Object]:
-    """Workloads wait for their BackupSchedule, which therefore knows all their claims from its first backup on."""
+    """Sort policies first and BackupSchedules last, so that the first backup knows the claims of all workloads."""
     ordered = in_creation_order(objects)
     return sorted(ordered, key=lambda obj: (not is_policy(obj), obj["kind"] == SCHEDULES.kind))
 
 
 def to_create(obj: Object) -> Object:
     """Return the object without what the API server has assigned to it. Its owners and managers follow later."""
-    copy = {field: value for field, value in copy_object(obj).items() if field != "status"}
-    copy["metadata"] = {field: value for field, value in copy["metadata"].items() if field in _METADATA}
+    wanted = {field: value for field, value in copy_object(obj).items() if field != "status"}
+    wanted["metadata"] = {field: value for field, value in wanted["metadata"].items() if field in _METADATA}
     match obj["apiVersion"], obj["kind"]:
         case "v1", "Namespace":
-            copy.pop("spec", None)
+            wanted.pop("spec", None)
         case "batch/v1", "Job" if not obj["spec"].get("manualSelector"):
-            copy["spec"].pop("selector", None)
-            for labeled in (copy, copy["spec"]["template"]):
+            wanted["spec"].pop("selector", None)
+            for labeled in (wanted, wanted["spec"]["template"]):
                 for label in ("controller-uid", "batch.kubernetes.io/controller-uid"):
                     labels_of(labeled).pop(label, None)
         case "v1", "Secret" if obj.get("type") == "kubernetes.io/service-account-token":
-            copy.pop("data", None)
-            annotations_of(copy).pop("kubernetes.io/service-account.uid", None)
+            wanted.pop("data", None)
+            annotations_of(wanted).pop("kubernetes.io/service-account.uid", None)
         case _:
             pass
-    return _installed(copy) if is_helm_record(copy) and labels_of(copy).get("status") in _UNINSTALLED else copy
+    return (
+        _mark_installed(wanted)
+        if is_helm_record(wanted) and labels_of(wanted).get("status") in _UNINSTALLED
+        else wanted
+    )
 
 
 def later_metadata(obj: Object, owner_uids: dict[tuple[str, str], str]) -> Object:
@@ -110,8 +114,8 @@ def later_metadata(obj: Object, owner_uids: dict[tuple[str, str], str]) -> Objec
     return {"ownerReferences": owners or None, "managedFields": managers or [{}]}
 
 
-def _installed(record: Object) -> Object:
-    """`helm uninstall` marks its record before it deletes it, and `helm upgrade` rejects such a release."""
+def _mark_installed(record: Object) -> Object:
+    """Mark Helm's record as deployed: `helm upgrade` rejects one that `helm uninstall` has marked."""
     is_secret = record["kind"] == "Secret"
     try:
         text = base64.b64decode(record["data"]["release"]) if is_secret else record["data"]["release"]

@@ -2,7 +2,8 @@
 What the federation records about deletions that can be undone, in Secrets of federation-system. Pure.
 
 The API server writes an Entry for each deleted object. Entries that belong together are a Deletion, which is derived
-and not stored. A Request restores or discards one. See federation/decisions/0049-undoing-deletions.md.
+and not stored. An Ending says that one is restored or discarded.
+See federation/decisions/0049-undoing-deletions.md.
 """
 
 import base64
@@ -11,9 +12,12 @@ import datetime as dt
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from enum import StrEnum
+from typing import Annotated
 
 import msgspec
 
+from cluster.api.resources import Resource
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, labels_of
 from cluster.machinery.timestamps import parse_time
 from cluster.wording import pluralize
@@ -23,11 +27,11 @@ from federation.membership.retention.kept_objects import KEEPS_VOLUMES, packed
 from federation.placement.stored import Stored
 
 DELETED_FROM = "federation.hanse.io/deleted-from"
-"""Label of the Secrets of entries and requests: the namespace."""
+"""Label of the Secrets of entries and endings: the namespace."""
 TOGETHER = dt.timedelta(minutes=10)
 """Objects that are deleted within this time of each other are one deletion."""
 _ENTRY = "federation.hanse.io/deleted-object"
-_REQUEST_TYPE = "federation.hanse.io/deletion"
+_ENDING_TYPE = "federation.hanse.io/deletion"
 
 
 class Role(StrEnum):
@@ -81,48 +85,63 @@ class Entry(Stored, frozen=True):
         return f"{self.kind} {self.name}"
 
     @property
+    def deletion_name(self) -> str:
+        """The name of a deletion that begins with this entry."""
+        return f"{self.namespace}-{self.uid[:8]}"
+
+    @property
+    def resource(self) -> Resource:
+        return Resource(self.ref.group, self.api_version.rpartition("/")[2], self.plural, self.kind, self.is_namespaced)
+
+    @property
     def expires(self) -> dt.datetime:
         seconds = max(application.keep_seconds for application in self.applications)
         return parse_time(self.time) + dt.timedelta(seconds=seconds)
 
 
-class Stage(StrEnum):
-    """A stage is recorded before its step begins, and every step can be repeated."""
-
-    WAITING = "Waiting"
-    VOLUMES = "Volumes"
-    OBJECTS = "Objects"
-    DATA = "Data"
+class Phase(StrEnum):
+    BEGUN = "Waiting"
     RESTORED = "Restored"
     DISCARDING = "Discarding"
     FAILED = "Failed"
     """The deletion is still kept."""
+    # The stages of a restore that had no DataOperation.
+    VOLUMES = for_releases_until("0.4.0")("Volumes")
+    OBJECTS = for_releases_until("0.4.0")("Objects")
+    DATA = for_releases_until("0.4.0")("Data")
 
 
-class Request(Stored, frozen=True):
+class Ending(Stored, frozen=True):
+    """A restore and a discard each write this record first, so they exclude each other."""
+
     name: str
     namespace: str
     time: str
     discards: bool = False
-    cluster: str = ""
-    force: bool = False
-    stage: Stage = Stage.WAITING
-    stage_time: str = ""
+    operation: str = ""
+    """The DataOperation in federation-system that restores the deletion."""
+    phase: Phase = msgspec.field(default=Phase.BEGUN, name="stage")
     entries: tuple[str, ...] = ()
-    """Set once the deletion has ended, so that it keeps its entries whatever happens afterwards."""
+    """Set once all objects are deleted, so that the deletion keeps its entries whatever happens afterwards."""
     applications: tuple[Application, ...] = ()
     message: str = ""
-    notes: tuple[str, ...] = ()
-    """What was not restored as it was."""
-    refusals: tuple[str, ...] = ()
+    """That of the operation, or the members that have yet to be cleaned."""
     cleaned: tuple[str, ...] = ()
     """The members that keep nothing for it any more."""
     end_time: str = ""
+    cluster: Annotated[str, for_releases_until("0.4.0")] = ""
+    force: Annotated[bool, for_releases_until("0.4.0")] = False
+    notes: Annotated[tuple[str, ...], for_releases_until("0.4.0")] = ()
+    refusals: Annotated[tuple[str, ...], for_releases_until("0.4.0")] = ()
 
     @property
     def is_over(self) -> bool:
         """Whether the deletion can no longer be undone."""
-        return self.discards or self.stage == Stage.RESTORED
+        return self.discards or self.phase == Phase.RESTORED
+
+    @property
+    def is_restoring(self) -> bool:
+        return not self.is_over and self.phase != Phase.FAILED
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -131,7 +150,7 @@ class Deletion:
     entries: tuple[Entry, ...]
     """The oldest first."""
     expires: dt.datetime
-    request: Request | None = None
+    ending: Ending | None = None
 
     @property
     def main(self) -> Entry:
@@ -145,7 +164,7 @@ class Deletion:
 
     @property
     def is_kept(self) -> bool:
-        return self.request is None or not self.request.is_over
+        return self.ending is None or not self.ending.is_over
 
     @property
     def applications(self) -> tuple[Application, ...]:
@@ -179,30 +198,30 @@ def entry_of(secret: Object) -> Entry | None:
     return msgspec.json.decode(text, type=Entry) if text else None
 
 
-def request_name(deletion: str) -> str:
+def ending_name(deletion: str) -> str:
     return f"deletion-{deletion}"
 
 
-def request_secret(request: Request, stored: Object | None = None) -> Object:
-    """With `stored`, the result updates only that version of the Secret."""
-    labels = {DELETED_FROM: request.namespace}
-    metadata = {"name": request_name(request.name), "namespace": SYSTEM_NAMESPACE, "labels": labels}
-    data = {"request": base64.b64encode(msgspec.json.encode(request)).decode()}
+def ending_secret(ending: Ending, stored: Object | None = None) -> Object:
+    """Return the Secret. With `stored`, it updates only that version."""
+    labels = {DELETED_FROM: ending.namespace}
+    metadata = {"name": ending_name(ending.name), "namespace": SYSTEM_NAMESPACE, "labels": labels}
+    data = {"request": base64.b64encode(msgspec.json.encode(ending)).decode()}
     head = {"apiVersion": "v1", "kind": "Secret", "metadata": stored["metadata"] if stored else metadata}
-    return {**head, "type": _REQUEST_TYPE, "data": data}
+    return {**head, "type": _ENDING_TYPE, "data": data}
 
 
-def request_of(secret: Object) -> Request | None:
-    if secret.get("type") != _REQUEST_TYPE:
+def ending_of(secret: Object) -> Ending | None:
+    if secret.get("type") != _ENDING_TYPE:
         return None
-    return msgspec.json.decode(base64.b64decode(secret["data"]["request"]), type=Request)
+    return msgspec.json.decode(base64.b64decode(secret["data"]["request"]), type=Ending)
 
 
 def deletions_in(secrets: Iterable[Object]) -> list[Deletion]:
     """Return the deletions that the Secrets of federation-system record, the oldest first."""
     secrets = list(secrets)
-    requests = {request.name: request for request in filter(None, map(request_of, secrets))}
-    owners = {uid: request.name for request in requests.values() for uid in request.entries}
+    endings = {ending.name: ending for ending in filter(None, map(ending_of, secrets))}
+    owners = {uid: ending.name for ending in endings.values() for uid in ending.entries}
     groups: dict[str, list[Entry]] = defaultdict(list)
     free: dict[str, list[Entry]] = defaultdict(list)
     for entry in sorted(
@@ -210,7 +229,7 @@ def deletions_in(secrets: Iterable[Object]) -> list[Deletion]:
     ):
         (groups[owners[entry.uid]] if entry.uid in owners else free[entry.namespace_uid]).append(entry)
     for entries in free.values():
-        groups.update(_grouped(entries, requests.keys() - set(owners.values())))
+        groups.update(_grouped(entries, endings.keys() - set(owners.values())))
     # A password that was deleted first must last as long as the data that needs it.
     needed: dict[str, dt.datetime] = {}
     for entry in (entry for entries in groups.values() for entry in entries):
@@ -219,12 +238,12 @@ def deletions_in(secrets: Iterable[Object]) -> list[Deletion]:
     def expiry(entries: Sequence[Entry]) -> dt.datetime:
         return max(max(entry.expires, needed.get(entry.uid, entry.expires)) for entry in entries)
 
-    found = [Deletion(name, tuple(entries), expiry(entries), requests.get(name)) for name, entries in groups.items()]
+    found = [Deletion(name, tuple(entries), expiry(entries), endings.get(name)) for name, entries in groups.items()]
     return sorted(found, key=lambda deletion: deletion.main.time)
 
 
-def _grouped(entries: Sequence[Entry], requested: Collection[str]) -> Iterator[tuple[str, list[Entry]]]:
-    """An object that is deleted a second time begins another deletion, because it may have been empty by then."""
+def _grouped(entries: Sequence[Entry], fixed_names: Collection[str]) -> Iterator[tuple[str, list[Entry]]]:
+    """Yield each deletion's name and entries. An object's second deletion begins another: it may have been empty."""
     groups: list[list[Entry]] = []
     refs: set[Ref] = set()
     for entry in (entry for entry in entries if entry.role != Role.OTHER):
@@ -240,9 +259,9 @@ def _grouped(entries: Sequence[Entry], requested: Collection[str]) -> Iterator[t
         if min(distances) <= TOGETHER:
             others[distances.index(min(distances))].append(entry)
     for group, more in zip(groups, others, strict=True):
-        # An entry that arrives later can have an earlier time, and must not rename a deletion that has a request.
-        names = [f"{entry.namespace}-{entry.uid[:8]}" for entry in group]
-        name = next((name for name in names if name in requested), names[0])
+        # An entry that arrives later can have an earlier time, and must not rename a deletion that has an ending.
+        names = [entry.deletion_name for entry in group]
+        name = next((name for name in names if name in fixed_names), names[0])
         yield name, sorted((*group, *more), key=lambda entry: entry.time)
 
 

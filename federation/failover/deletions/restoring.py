@@ -1,15 +1,12 @@
 """
-The steps that undo a deletion. Each does what it can now, and returns the request with its next stage or its wait.
+Brings back the volumes, the objects and the data of a deletion, for the steps in steps.py.
 
-Volumes come first, so that no workload finds a claim missing. The data's cluster is then chosen by a DataOperation.
+Volumes come first, so that no workload finds a claim missing. Another DataOperation then chooses the data's cluster.
 """
 
-import datetime as dt
 import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
-
-from msgspec.structs import replace
+from dataclasses import dataclass, field
 
 from cluster.api.resources import NAMESPACES, SECRETS, Resource
 from cluster.backups.finished_jobs import is_finished_job
@@ -17,37 +14,30 @@ from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.backups.selection import list_all
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import BadRequest, Forbidden, Invalid, NotFound
-from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.owners import owners_of
 from federation.api.refs import group_of
 from federation.api.resources import DATA_OPERATIONS
 from federation.failover.applications.data import ApplicationData
 from federation.failover.deletions.objects import in_restore_order, is_policy, later_metadata, to_create
-from federation.failover.deletions.record import Application, Deletion, Entry, Request, Stage
+from federation.failover.deletions.record import Application, Deletion, Entry
 from federation.failover.deletions.volumes import end_pods_of, rebind, restore_secrets
 from federation.failover.inventory.source import has_lost_data
 from federation.failover.members.access import FAILURES, Members, describe_failure
-from federation.failover.records.operation import Result, Type, operation_of
+from federation.failover.operations.context import Refusal
+from federation.failover.records.operation import Result, Spec, Type, operation_of
 from federation.failover.records.state import DataState
 from federation.membership.retention.kept_volumes import kept_objects
 from federation.placement.not_propagated import LOCAL
 from federation.placement.tenancy.author_rights import UNDOING_DELETION
 
-OPTIONAL_WAIT = dt.timedelta(minutes=2)
-"""How long a restore waits for what it can do without, such as a standby."""
 RESTORED_BY = "federation.hanse.io/restored-by"
-"""Annotation of a Namespace that was created again: the UID of the request's Secret, which no tenant can know."""
-
-
-class Refusal(Exception):
-    """The restore cannot continue without a person. The deletion stays kept."""
+"""Annotation of a Namespace that was created again: the UID of the ending's Secret, which no tenant can know."""
 
 
 def clusters_deleting(data: ApplicationData, uids: Collection[str]) -> set[str]:
-    """Return the members that have not finished deleting their copies of the templates with these UIDs."""
+    """Return the members that have not finished deleting the objects of the templates with these UIDs."""
     clusters = set[str]()
     for spec in (placement["spec"] for placement in data.store.all()):
         clusters.update(each["cluster"] for each in spec.get("tombstones") or () if each.get("uid") in uids)
@@ -58,108 +48,92 @@ def clusters_deleting(data: ApplicationData, uids: Collection[str]) -> set[str]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Restoring:
-    """Its methods raise Refusal, or one of FAILURES if they are to be repeated."""
+    """
+    One attempt. Each public method does what it can now, and returns what it waits for or an empty string.
+
+    They raise Refusal if the restore cannot continue without a person, or one of FAILURES.
+    """
 
     federation: ApiClient
     data: ApplicationData
     members: Members
     deletion: Deletion
-    request: Request
+    spec: Spec
     identity: str
-    """The UID of the request's Secret."""
+    """The UID of the ending's Secret."""
+    time: str
+    """When the restore began."""
     objects: Sequence[tuple[Entry, Object | None]]
     """The newest of each name, with those from earlier deletions that the application needs."""
-
-    async def step(self) -> Request:
-        steps = {
-            Stage.WAITING: self._check,
-            Stage.VOLUMES: self._restore_volumes,
-            Stage.OBJECTS: self._restore_objects,
-            Stage.DATA: self._choose_data,
-        }
-        await self._check_namespace()
-        return await steps[self.request.stage]()
-
-    def _waiting(self, message: str) -> Request:
-        return replace(self.request, message=message)
-
-    def _next(self, stage: Stage, notes: Iterable[str] = ()) -> Request:
-        return replace(
-            self.request,
-            stage=stage,
-            stage_time=format_time(utc_now()),
-            message="",
-            notes=(*self.request.notes, *notes),
-        )
-
-    @property
-    def _may_wait(self) -> bool:
-        return utc_now() - parse_time(self.request.stage_time) < OPTIONAL_WAIT
+    may_wait: bool
+    """Whether it still waits for what it can do without, such as a standby."""
+    notes: list[str] = field(default_factory=list)
+    """What was not restored as it was."""
+    refusals: list[str] = field(default_factory=list)
+    """The objects that the API server has rejected."""
 
     def _key(self, application: Application) -> Key:
         return Key(self.deletion.namespace, application.schedule)
 
-    async def _check_namespace(self) -> None:
-        """Each step repeats this, because another namespace can take the name at any time."""
-        request, name = self.request, self.deletion.namespace
+    async def check_namespace(self) -> None:
+        """Refuse a namespace of other users. Each attempt repeats this, because one can take the name at any time."""
+        name = self.deletion.namespace
         if namespace := await get_or_none(self.federation, NAMESPACES, name):
             is_own = annotations_of(namespace).get(RESTORED_BY) == self.identity
-            if not (is_own or request.force or namespace["metadata"]["uid"] == self.deletion.main.namespace_uid):
+            if not (is_own or self.spec.force or namespace["metadata"]["uid"] == self.deletion.main.namespace_uid):
                 why = f"namespace {name} was created again, and its users would get the data and the Secrets"
                 raise Refusal(f"{why}; if they may have them, add --force")
         elif not any(entry.kind == "Namespace" for entry, _ in self.objects):
             raise Refusal(f"namespace {name} was deleted later; restore that deletion first, and then add --force")
 
-    async def _check(self) -> Request:
-        request = self.request
-        if request.cluster and request.cluster not in self.data.fleet.members:
-            raise Refusal(f"cluster {request.cluster} is not a member")
+    async def check_clusters(self) -> str:
+        if self.spec.target and self.spec.target not in self.data.fleet.members:
+            raise Refusal(f"cluster {self.spec.target} is not a member")
         has_claims = any(entry.destroys for entry in self.deletion.entries)
         for application in self.deletion.applications:
             state = self.data.state_of(self._key(application))
             if state is None or not state.cluster:
                 continue
             where = f"the data of BackupSchedule {application.schedule} is in {state.cluster}"
-            if request.cluster not in ("", state.cluster):
+            if self.spec.target not in ("", state.cluster):
                 raise Refusal(f"{where}; leave out --cluster, and move it afterwards")
-            if has_claims and application.cluster not in ("", state.cluster) and not request.force:
+            if has_claims and application.cluster not in ("", state.cluster) and not self.spec.force:
                 raise Refusal(
                     f"{where} now, and the deleted claims were in {application.cluster}; move it back first, or add "
                     "--force to get them back as retained claims there"
                 )
-        return self._next(Stage.VOLUMES)
+        return ""
 
     def _why_unusable(self, cluster: str) -> str:
         member = self.data.fleet.members.get(cluster)
         return self.members.why_read_only(cluster) or ("" if member and member.ready else f"{cluster} is not ready")
 
     def _needed_clusters(self) -> set[str]:
-        sources = {self.request.cluster or application.cluster for application in self.deletion.applications}
+        sources = {self.spec.target or application.cluster for application in self.deletion.applications}
         return sources & self.data.fleet.members.keys()
 
-    async def _restore_volumes(self) -> Request:
-        """Only the cluster that gets the application is waited for without limit. The others keep their volumes."""
+    async def restore_volumes(self) -> str:
+        """Give the kept volumes their claims. Only the application's cluster is waited for without limit."""
         needed = self._needed_clusters()
         if why := next(filter(None, map(self._why_unusable, sorted(needed))), ""):
-            other = "" if self.request.cluster else "; to use another cluster's copy or a backup, add --cluster"
-            return self._waiting(f"waiting for the cluster with the data, because {why}{other}")
+            other = "" if self.spec.target else "; to use another cluster's copy or a backup, add --cluster"
+            return f"waiting for the cluster with the data, because {why}{other}"
         await self._restore_namespace()
         given_up = {each.cluster for each in self.deletion.applications} - needed
-        notes: list[str] = []
         waits = []
         for name in sorted(self.data.fleet.members.keys() - given_up):
             try:
-                wait = "" if self._why_unusable(name) else await self._restore_in(name, notes)
+                wait = "" if self._why_unusable(name) else await self._restore_in(name)
             except FAILURES as error:
                 wait = f"{name} ({describe_failure(error)})"
-            if wait and (name in needed or self._may_wait):
+            if wait and (name in needed or self.may_wait):
                 waits.append(wait)
             elif wait:
-                notes.append(f"the restore did not wait any longer for {wait}")
-        return self._waiting(f"waiting for {', '.join(waits)}") if waits else self._next(Stage.OBJECTS, notes)
+                self.notes.append(f"the restore did not wait any longer for {wait}")
+        return f"waiting for {', '.join(waits)}" if waits else ""
 
-    async def _restore_in(self, cluster: str, notes: list[str]) -> str:
-        """Return what it waits for."""
+    async def _restore_in(self, cluster: str) -> str:
+        """Restore the claims and Secrets that a member has kept, and return what it waits for."""
         uids, member = {entry.uid for entry in self.deletion.entries}, self.members.client(cluster)
         is_deleting = cluster in clusters_deleting(self.data, uids)
         objects = await kept_objects(member, uids)
@@ -172,7 +146,7 @@ class Restoring:
         if namespace is None or namespace["metadata"].get("deletionTimestamp"):
             return f"namespace {self.deletion.namespace} in {cluster}"
         results = {name_of(claim): await rebind(member, claim) for claim in claims}
-        notes += [f"in {cluster}, {note}" for _, note in results.values() if note]
+        self.notes.extend(f"in {cluster}, {note}" for _, note in results.values() if note)
         await restore_secrets(member, _of_kind(objects, SECRETS), self._saved_secrets())
         return next((f"claim {name} in {cluster}" for name, result in results.items() if not result.is_bound), "")
 
@@ -188,38 +162,36 @@ class Restoring:
                 wanted["metadata"]["annotations"] = {**annotations_of(wanted), RESTORED_BY: self.identity}
                 await self.federation.create(NAMESPACES, wanted, params={"fieldManager": UNDOING_DELETION})
 
-    async def _restore_objects(self) -> Request:
-        """An object that the API server rejects does not hold up the others, unless it decides where they run."""
+    async def restore_objects(self) -> str:
+        """Create the objects. One that is rejected does not stop the others, unless it decides where they run."""
         entries = {id(obj): entry for entry, obj in self.objects}
-        notes = [f"{entry.title} was too large to be kept" for entry, obj in self.objects if obj is None]
-        refusals, created = [], []
+        self.notes.extend(f"{entry.title} was too large to be kept" for entry, obj in self.objects if obj is None)
+        created = []
         for obj in in_restore_order(obj for _, obj in self.objects if obj):
             entry = entries[id(obj)]
-            version = entry.api_version.rpartition("/")[2]
-            resource = Resource(entry.ref.group, version, entry.plural, entry.kind, entry.is_namespaced)
             try:
-                live = await self._create(resource, obj)
+                live = await self._create(entry.resource, obj)
             except (BadRequest, Forbidden, Invalid, NotFound) as error:
                 if is_policy(obj):
                     raise Refusal(f"cannot create {entry.title}: {error}") from error
-                refusals.append(f"cannot create {entry.title}: {error}")
+                self.refusals.append(f"cannot create {entry.title}: {error}")
                 continue
             if live["metadata"].get("deletionTimestamp"):
-                return self._waiting(f"waiting until the deletion of {entry.title} has finished")
+                return f"waiting until the deletion of {entry.title} has finished"
             if any(each.get("manager") == UNDOING_DELETION for each in live["metadata"].get("managedFields") or ()):
-                created.append((resource, obj))
+                created.append((entry.resource, obj))
             elif live["metadata"]["uid"] != obj["metadata"]["uid"] and _differs(live, obj):
-                notes.append(f"{entry.title} was created again, and is left as it is")
+                self.notes.append(f"{entry.title} was created again, and is left as it is")
         for resource, obj in created:
             patch = {"metadata": later_metadata(obj, await self._owner_uids(obj))}
             namespace = obj["metadata"].get("namespace") or ""
             await self.federation.patch(
                 resource, name_of(obj), patch, namespace=namespace, field_manager=f"{UNDOING_DELETION}-owners"
             )
-        return replace(self._next(Stage.DATA, notes), refusals=tuple(refusals))
+        return ""
 
     async def _create(self, resource: Resource, obj: Object) -> Object:
-        """A Job that had finished gets its status before it is placed, so that it does not run again."""
+        """Create the object unless it exists. A finished Job gets its status first, so that it does not run again."""
         name, namespace, wanted = name_of(obj), obj["metadata"].get("namespace") or "", to_create(obj)
         is_hidden = is_finished_job(obj) and LOCAL not in labels_of(obj)
         if is_hidden:
@@ -245,23 +217,20 @@ class Restoring:
                         uids[owner["kind"], owner["name"]] = live["metadata"]["uid"]
         return uids
 
-    async def _choose_data(self) -> Request:
-        notes: list[str] = []
+    async def choose_data(self) -> str:
         for application in self.deletion.applications:
-            if wait := await self._choose(application, notes):
-                return self._waiting(wait)
-        if self.request.refusals:
-            raise Refusal(f"the other objects were restored, but {'; '.join(self.request.refusals)}")
-        return self._next(Stage.RESTORED, notes)
+            if wait := await self._choose(application):
+                return wait
+        return ""
 
-    async def _choose(self, application: Application, notes: list[str]) -> str:
-        """Return what it waits for, until a cluster has the application's data."""
+    async def _choose(self, application: Application) -> str:
+        """Give a cluster the application's data, and return what it waits for."""
         key = self._key(application)
         if not application.cluster or not await get_or_none(self.federation, SCHEDULES, key.name, key.namespace):
             return ""
         if (state := self.data.state_of(key)) is None:
             return f"waiting for a policy to name BackupSchedule {key.name} in failover.data"
-        digest = hashlib.sha256(f"{self.identity}/{self.request.time}".encode()).hexdigest()[:8]
+        digest = hashlib.sha256(f"{self.identity}/{self.time}".encode()).hexdigest()[:8]
         name = f"{key.name[:200].rstrip('.-')}-undo-{digest}"
         if stored := await get_or_none(self.federation, DATA_OPERATIONS, name, key.namespace):
             operation = operation_of(stored)
@@ -272,13 +241,15 @@ class Restoring:
             if not state.cluster:
                 raise Refusal(f"{operation.title} has ended with the result {status.result}: {status.message}")
             if status.switch_time and (operation.spec.type == Type.RESTORE or status.result != Result.SUCCEEDED):
-                notes.append(status.message)
+                self.notes.append(status.message)
                 return ""
         if state.cluster:
             if state.cluster == application.cluster and await self._is_reading_outdated(key, state):
                 return f"waiting until the federation has read the claims in {state.cluster}"
             if state.cluster != application.cluster:
-                notes.append(f"the data of {key.name} is in {state.cluster}, and no longer in {application.cluster}")
+                self.notes.append(
+                    f"the data of {key.name} is in {state.cluster}, and no longer in {application.cluster}"
+                )
             return ""
         if isinstance(spec := await self._operation_for(application), str):
             return spec
@@ -289,18 +260,18 @@ class Restoring:
         return f"DataOperation {name} is Pending"
 
     async def _is_reading_outdated(self, key: Key, state: DataState) -> bool:
-        """Once the deletion is no longer kept, a claim that still counts as lost would be replaced from a backup."""
+        """Return whether a restored claim still counts as lost, so that it would be replaced from a backup."""
         source = situation.source(state) if (situation := self.data.situation(key)) else None
         if source is None or not source.lost or state.backup is None:
             return False
         claims = await list_all(self.members.client(state.cluster), CLAIMS, key.namespace)
-        return self._may_wait and any(
+        return self.may_wait and any(
             name_of(claim) in source.lost and not has_lost_data(claim, state.backup, {}) for claim in claims
         )
 
     async def _operation_for(self, application: Application) -> Mapping[str, str] | str:
-        """Continue on the kept claims. Without them, continue from the standby's copy or from a backup."""
-        key, target = self._key(application), self.request.cluster or application.cluster
+        """Return the spec that continues on the kept claims, or else from a copy or a backup, or what it waits for."""
+        key, target = self._key(application), self.spec.target or application.cluster
         if (situation := self.data.situation(key)) is None:
             return f"waiting for the Placement of BackupSchedule {key.name}"
         if target == application.cluster and target in self.data.fleet.members:
@@ -327,4 +298,4 @@ def _of_kind(objects: Iterable[Object], kind: Resource) -> list[Object]:
 
 def _differs(live: Object, old: Object) -> bool:
     now, then = to_create({**live, "apiVersion": old["apiVersion"], "kind": old["kind"]}), to_create(old)
-    return any(now.get(field) != then.get(field) for field in {*now, *then} - {"metadata"})
+    return any(now.get(key) != then.get(key) for key in {*now, *then} - {"metadata"})

@@ -26,6 +26,7 @@ FINALIZER = "federation.hanse.io/data-operation"
 """Turns the deletion of an unfinished operation into a cancellation."""
 MAX_BACKOFF = 30.0  # seconds
 MAX_MESSAGE = 4096
+_EXCLUSIVE = (Type.MOVE, Type.PREVIEW, Type.UNDELETE)
 
 
 class OperationController:
@@ -64,7 +65,7 @@ class OperationController:
             running[1].cancel()
 
     async def _work(self, context: Context) -> None:
-        """Return when the operation has ended, or after an error outside its steps. It is then started again."""
+        """Run the operation to its end. After an error outside its steps, return so that it is started again."""
         try:
             await context.refresh()
             if context.operation.status.result is None:
@@ -86,16 +87,15 @@ class OperationController:
             await context.save(stage=Stage.PLANNING, start_time=format_time(utc_now()))
         async with self._steps[kind](context) as steps:
             while (stage := context.operation.status.stage) is not None:
-                await _advance(context, await _until_canceled(context, stage, steps[stage]))
+                await _advance(context, await _run_until_canceled(context, stage, steps[stage]))
 
     def _conflict(self, context: Context) -> str:
-        """A namespace has one move and one preview at a time. The earlier one continues."""
+        """Return why it must not begin: a namespace has one move and one preview at a time, a deletion one Undelete."""
         own, is_earlier = context.operation, True
         for other in (running.operation for running, _ in self._running.values()):
             is_earlier = is_earlier and other.uid != own.uid
-            is_rival = (
-                other.spec.type == own.spec.type in (Type.MOVE, Type.PREVIEW) and other.namespace == own.namespace
-            )
+            has_same_subject = (other.namespace, other.spec.deletion) == (own.namespace, own.spec.deletion)
+            is_rival = other.spec.type == own.spec.type in _EXCLUSIVE and has_same_subject
             if is_rival and other.status.result is None and (is_earlier or other.status.stage is not None):
                 return f"{other.title} has not finished"
         return ""
@@ -124,10 +124,10 @@ async def _advance(context: Context, outcome: Outcome) -> None:
     log.info("DataOperation %s: %s %s", context.operation.key, status.stage or status.result, status.message)
 
 
-async def _until_canceled(context: Context, stage: Stage, step: Step) -> Outcome:
+async def _run_until_canceled(context: Context, stage: Stage, step: Step) -> Outcome:
     row = TABLE[context.operation.spec.type][stage]
     if Event.CANCEL not in row:
-        return await _repeated(context, step, can_fail=Event.FAILED in row)
+        return await _run_with_retries(context, step, can_fail=Event.FAILED in row)
 
     async def canceled() -> None:
         while not context.operation.is_canceled:
@@ -135,7 +135,7 @@ async def _until_canceled(context: Context, stage: Stage, step: Step) -> Outcome
             await context.spec_changed.wait()
 
     if not context.operation.is_canceled:
-        working = asyncio.create_task(_repeated(context, step, can_fail=Event.FAILED in row))
+        working = asyncio.create_task(_run_with_retries(context, step, can_fail=Event.FAILED in row))
         tasks = (working, asyncio.create_task(canceled()))
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -151,7 +151,7 @@ async def _until_canceled(context: Context, stage: Stage, step: Step) -> Outcome
     return Outcome(Event.CANCEL, "it was canceled")
 
 
-async def _repeated(context: Context, step: Step, *, can_fail: bool) -> Outcome:
+async def _run_with_retries(context: Context, step: Step, *, can_fail: bool) -> Outcome:
     while True:
         try:
             return await step()

@@ -66,6 +66,14 @@ TABLE: Mapping[Type, Mapping[Stage, Row]] = {
         Stage.PLANNING: {Event.DONE: Stage.STARTING, **_REJECT},
         Stage.STARTING: {Event.DONE: Result.SUCCEEDED, Event.FAILED: Result.FAILED, Event.CANCEL: Result.CANCELED},
     },
+    Type.UNDELETE: {
+        Stage.PLANNING: {Event.DONE: Stage.WAITING, Event.RESUMED: None, **_REJECT},
+        Stage.WAITING: {Event.DONE: Stage.PREPARING, **_REJECT},
+        Stage.PREPARING: {Event.DONE: Stage.RESTORING, **_GIVE_UP},
+        Stage.RESTORING: {Event.DONE: Stage.SWITCHING, **_GIVE_UP},
+        Stage.SWITCHING: {Event.DONE: Stage.FINISHING, **_GIVE_UP},
+        Stage.FINISHING: {Event.DONE: Result.SUCCEEDED, Event.FAILED: Result.FAILED},
+    },
     Type.MOVE: {
         Stage.PLANNING: {Event.DONE: Stage.CLEARING, Event.RESUMED: None, **_REJECT},
         Stage.CLEARING: {Event.DONE: Stage.PREPARING, **_UNDO},

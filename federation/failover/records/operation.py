@@ -20,6 +20,8 @@ class Type(StrEnum):
     DECLARE = "Declare"
     PREVIEW = "Preview"
     """It starts a second, isolated application, and so never locks the data."""
+    UNDELETE = "Undelete"
+    """It undoes a kept deletion, and is in federation-system, because the namespace may be gone."""
 
 
 class Stage(StrEnum):
@@ -49,6 +51,11 @@ class Result(StrEnum):
     ROLLED_BACK = "RolledBack"
 
 
+class DeletionRef(Stored, frozen=True):
+    namespace: str
+    name: str
+
+
 class Spec(Stored, frozen=True):
     type: Type
     schedule: str = ""
@@ -62,6 +69,7 @@ class Spec(Stored, frozen=True):
     force: bool = False
     cancel: str = ""
     move: dict[str, Any] | None = None
+    deletion: DeletionRef | None = None
 
 
 class Preview(Stored, frozen=True):
@@ -103,6 +111,8 @@ class Status(Stored, frozen=True):
     restored: Restored | None = None
     switch_time: str = ""
     """When the target got the current data. It keeps that, whatever the result is."""
+    notes: tuple[str, ...] = ()
+    """What an Undelete has not restored as it was."""
     move: dict[str, Any] | None = None
 
 
@@ -116,8 +126,8 @@ class Operation(Stored, frozen=True):
     @property
     def namespace(self) -> str:
         """The namespace of the application."""
-        named = (self.spec.move or {}).get("namespace") if self.key.namespace == SYSTEM_NAMESPACE else None
-        return str(named or self.key.namespace)
+        named = self.spec.deletion.namespace if self.spec.deletion else (self.spec.move or {}).get("namespace")
+        return str(named) if named and self.key.namespace == SYSTEM_NAMESPACE else self.key.namespace
 
     @property
     def backup(self) -> str:

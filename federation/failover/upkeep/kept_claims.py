@@ -26,7 +26,7 @@ _MAX_CLAIMS = 500
 
 
 class MarkKeptClaims(Job):
-    """Marks outlast the federation's record of them, so a cluster without an entry is read too."""
+    """Reads every selected cluster, also one without an entry, because marks outlast the federation's record."""
 
     _has_no_drill = False
 
@@ -102,6 +102,6 @@ class MarkKeptClaims(Job):
 
 
 def _is_unused(inventory: Inventory, names: Collection[str]) -> bool:
-    """A node that is not ready may only be cut off, and still write."""
+    """Return whether nothing can write to the claims. A node that is not ready may only be cut off."""
     claims = (claim for name, claim in inventory.claims.items() if name in names)
     return not any(claim.pods or inventory.dead_nodes.get(claim.node) for claim in claims)

@@ -24,7 +24,7 @@ class Precedence:
         urgent = {
             (each.uid, each.status.stage): each
             for each in operations
-            if each.status.stage in _STAGES and each.spec.type != Type.PREVIEW
+            if each.status.stage in _STAGES and each.spec.type not in (Type.PREVIEW, Type.UNDELETE)
         }
         self._began = {step: self._began.get(step, now) for step in urgent}
         recent = (each for step, each in urgent.items() if now < self._began[step] + URGENT_SECONDS)

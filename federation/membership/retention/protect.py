@@ -4,6 +4,7 @@ import contextlib
 
 from cluster.api.resources import NAMESPACES, Resource, by_kind
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -102,16 +103,21 @@ async def _reason_to_retain(
     return f"it {cause}" if kind in DATA_KINDS and not requested else ""
 
 
+@for_releases_until("0.1.0")
+async def _set_retain_policy(member: ApiClient, resource: Resource, live: Object) -> None:
+    """Change a StatefulSet that still has `whenDeleted: Delete`, or its controller restores the owner references."""
+    if has_claims(live) and (live["spec"].get(POLICY_FIELD) or {}).get("whenDeleted") == DELETE:
+        change = {"spec": {POLICY_FIELD: {"whenDeleted": RETAIN}}}
+        await member.patch(resource, live["metadata"]["name"], change, namespace=live["metadata"]["namespace"])
+
+
 async def _protect_claims(
     member: ApiClient, resource: Resource, live: Object, cause: str, template: Object | None, keeper: Keeper | None
 ) -> None:
     claims, metadata = MemberClaims(member), live["metadata"]
     reason = f"{resource.kind} {metadata['name']} {cause}"
     if cause != REQUESTED:
-        if has_claims(live) and (live["spec"].get(POLICY_FIELD) or {}).get("whenDeleted") == DELETE:
-            # An earlier version wrote this copy. Its controller would restore the owner references.
-            change = {"spec": {POLICY_FIELD: {"whenDeleted": RETAIN}}}
-            await member.patch(resource, metadata["name"], change, namespace=metadata["namespace"])
+        await _set_retain_policy(member, resource, live)
         await claims.detach_from(live, reason)
     elif keeper is not None:
         await claims.keep_owned(live, keeper)

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import gzip
 import json
+from unittest import mock
 
 import pytest
 
@@ -16,10 +17,11 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.status_errors import Conflict, Forbidden
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.api.resources import PROPAGATION_POLICIES
+from federation.api.resources import DATA_OPERATIONS, PROPAGATION_POLICIES
 from federation.apiserver.admission.kept_deletions import KeptDeletions
 from federation.errors import FederateError
-from federation.host.deletions import discard, find_deletion, list_deletions, restore
+from federation.failover.deletions.restoring import Restoring
+from federation.host.deletions import discard, find_deletion, list_deletions, restore, summary_of
 from federation.host.retained import choose_all, delete_retained
 from federation.placement.tenancy.author_rights import AUTHORIZED
 from federation.problems.find import Observed, find_problems
@@ -29,6 +31,7 @@ from tests.federations.simulated.data_history import NAMES
 from tests.federations.simulated.data_scenarios import scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
 from tests.federations.simulated.staged_application import put
+from tests.long_runs import long_run
 from tests.waiting import until
 
 
@@ -66,7 +69,7 @@ async def assert_continues(app, site):
 
 
 async def problems(app):
-    return [each.kind for each in find_problems(Observed([], [], [], [], await list_deletions(app.api)), utc_now())]
+    return [each.reason for each in find_problems(Observed([], [], [], [], await list_deletions(app.api)), utc_now())]
 
 
 async def kept_secrets(app):
@@ -264,3 +267,77 @@ async def test_only_a_new_policy_keeps_deletions_and_a_rejected_deletion_is_forg
     await delete_namespace(app, app.east)
     await until(lambda: not app.east.volumes(), "the volumes are reclaimed")
     assert await kept_secrets(app) == []
+
+
+async def undeletes(app):
+    return (await app.api.list(DATA_OPERATIONS, namespace=SYSTEM_NAMESPACE))["items"]
+
+
+async def reaches(app, stage):
+    for _ in range(60):
+        await asyncio.sleep(1)
+        if found := [each for each in await undeletes(app) if each.get("status", {}).get("stage") == stage]:
+            return found[0]
+    raise AssertionError(await undeletes(app))
+
+
+@protected(manifests.stateful_set(NAME))
+async def test_only_an_administrator_creates_an_undelete_and_a_canceled_one_keeps_the_deletion(app, before):
+    await app.tenant.delete(SCHEDULES, NAME, namespace=NAMESPACE)
+    deletion = await find_deletion(app.api, NAMESPACE)
+    spec = {"type": "Undelete", "deletion": {"namespace": NAMESPACE, "name": deletion.name}, "force": True}
+    for client, namespace in ((app.tenant, NAMESPACE), (app.api, NAMESPACE), (app.tenant, SYSTEM_NAMESPACE)):
+        with pytest.raises(Forbidden):
+            await put(client, DATA_OPERATIONS, namespace, "undo", spec=spec)
+    await app.east.change(link=False)
+    await asyncio.sleep(20)
+    for name in ("first", "second"):
+        await put(app.api, DATA_OPERATIONS, SYSTEM_NAMESPACE, name, spec=spec)
+        await reaches(app, "Preparing")
+    await app.api.delete(DATA_OPERATIONS, "first", namespace=SYSTEM_NAMESPACE)
+    await asyncio.sleep(3)
+
+    assert await app.results() == [("Undelete", "Rejected")]
+    assert summary_of(await find_deletion(app.api, NAMESPACE))["progress"].endswith("has failed: it was canceled")
+    await app.east.change(link=True)
+    assert await undo(app) == ()
+    await assert_continues(app, app.east)
+
+
+@long_run
+@protected(manifests.stateful_set(NAME))
+async def test_a_request_of_0_4_0_continues_from_each_stage_and_gets_its_result(app, before):
+    """Each operation is stopped in its stage, and replaced by the Secret that 0.4.0 would have left there."""
+    await delete_namespace(app, app.east)
+    deletion = await find_deletion(app.api, NAMESPACE)
+    name, labels = f"deletion-{deletion.name}", {"federation.hanse.io/deleted-from": NAMESPACE}
+
+    def encoded(request):
+        return {"request": base64.b64encode(json.dumps(request).encode()).decode()}
+
+    async def stored():
+        secret = await app.api.get(SECRETS, name, namespace=SYSTEM_NAMESPACE)
+        return json.loads(base64.b64decode(secret["data"]["request"]))
+
+    request = {"name": deletion.name, "namespace": NAMESPACE, "time": "2026-01-01T00:00:00.000000Z"}
+    secret = {"metadata": {"name": name, "labels": labels}, "type": "federation.hanse.io/deletion"}
+    await app.history.stack.stop_manager()
+    await app.api.create(SECRETS, {**secret, "data": encoded(request)}, namespace=SYSTEM_NAMESPACE)
+    stages = {"Volumes": "Preparing", "Objects": "Restoring", "Data": "Switching"}
+    for (old, new), step in zip(stages.items(), ("restore_volumes", "restore_objects", "choose_data"), strict=True):
+        with mock.patch.object(Restoring, step, mock.AsyncMock(return_value="waiting for the upgrade")):
+            await app.history.stack.start_manager()
+            operation = name_of(await reaches(app, new))
+            await app.history.stack.stop_manager()
+        released = {"metadata": {"finalizers": None}}
+        await app.api.patch(DATA_OPERATIONS, operation, released, namespace=SYSTEM_NAMESPACE)
+        await app.api.delete(DATA_OPERATIONS, operation, namespace=SYSTEM_NAMESPACE)
+        request = {**await stored(), "stage": old, "stageTime": request["time"], "notes": ["an earlier note"]}
+        del request["operation"]
+        await app.api.patch(SECRETS, name, {"data": encoded(request)}, namespace=SYSTEM_NAMESPACE)
+    await app.history.stack.start_manager()
+
+    await app.until(lambda status: status["cluster"] and not status["operation"])
+    await assert_continues(app, app.east)
+    assert ("Undelete", "Succeeded") in await app.results()
+    assert ((await stored())["stage"], (await stored())["notes"]) == ("Restored", ["an earlier note"])
