@@ -15,12 +15,19 @@ from tests.federations.simulated.data_machines import PRIMARY_SITE
 from tests.federations.simulated.data_network import ZONE
 from tests.federations.simulated.data_quorum import MEMBERS
 from tests.federations.simulated.data_routes import HTTP_PORT, INGRESSES
+from tests.federations.simulated.data_sites import NAMESPACE
 from tests.federations.simulated.data_workloads import BUDGETS, CRON_JOBS, DATABASES
 
 Manifest = tuple[Resource, Object]
 _SELECTED = (SCHEDULES, SECRETS, CLAIMS, STATEFUL_SETS, DEPLOYMENTS, JOBS, CRON_JOBS)
 _RULE = {"replicas": ".spec.instances", "health": "status.?readyInstances.orValue(0) >= replicas"}
 DATABASE_RULE = KIND_RULES, {"spec": {"target": {"group": DATABASES.group, "kind": DATABASES.kind}, **_RULE}}
+
+
+def in_namespace(kind: Resource, manifest: Object) -> Object:
+    """Return the complete object, in the application's namespace."""
+    metadata = {**manifest["metadata"], "namespace": NAMESPACE}
+    return copy_object({"apiVersion": kind.api_version, "kind": kind.kind, **manifest, "metadata": metadata})
 
 
 def storage(size: str = "1Gi") -> Object:

@@ -207,7 +207,8 @@ class Disasters(BucketEvents, Deletions):
             failed = {part for node, part in self._node_faults if node == name}
             (self._bucket.cut_off_nodes.add if "bucket" in failed else self._bucket.cut_off_nodes.discard)(name)
             site.nodes.cordon(name, on="new Pods" in failed)
-            await site.change_node(name, power="power" not in failed, link="API server" not in failed)
+            works = {part: part not in failed for part in ("power", "kubelet", "runtime")}
+            await site.change_node(name, link="API server" not in failed, **works)
 
         async def end() -> None:
             self._node_faults.remove((name, part))

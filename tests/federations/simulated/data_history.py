@@ -133,6 +133,8 @@ class DataHistory:
             await asyncio.sleep(1)
             for site in self.sites.values():
                 site.tick()
+                if site.twin:
+                    site.twin.tick()
 
     async def watch_placement(self) -> None:
         """Start a new watch. One that resumes at a version of a lost store would miss changes."""

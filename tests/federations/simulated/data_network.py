@@ -30,7 +30,7 @@ def simulated_network(
     objects, writes = storage.objects, itertools.count()
 
     async def request(method: str, url: str, _ca: str, body: bytes = b"", *, stamped: bool = False) -> bytes | None:
-        await asyncio.sleep(0)
+        await asyncio.sleep(storage.latency)
         if storage.is_down or is_among(current_place(), storage.cut_off_nodes):
             await asyncio.sleep(bucket.TIMEOUT)
             raise bucket.BucketError("the bucket did not answer")

@@ -27,7 +27,7 @@ from cluster.backups.kinds import CLAIMS
 from cluster.backups.workloads import mounted_claims
 from cluster.clock import unix_time
 from cluster.controller_manager.context import ManagerSettings
-from cluster.machinery.objects import Key, Object, annotations_of, key_of, name_of
+from cluster.machinery.objects import Key, Object, annotations_of, key_of, labels_of, name_of
 from cluster.scheduler.cycle import Unschedulable
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.controllers import JOBS
@@ -44,6 +44,9 @@ POOL = {"name": "spare", "maxNodes": 1, "labels": {"pool": "spare"}, "allocatabl
 BOOT_SECONDS, EVICTION_SECONDS = 8, 300
 GRACE_SECONDS = int(ManagerSettings().node_monitor_grace_period)
 """After this long without a heartbeat, a node's Ready condition is Unknown."""
+RUNTIME_SECONDS = 30
+"""After this long without its runtime, a kubelet reports that its node is not ready."""
+NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE, CORDONED = "node.kubernetes.io/unreachable", "node.kubernetes.io/unschedulable"
 _PROTECTION = "kubernetes.io/pvc-protection"
 _WATCHED = {kind.plural for kind in (PODS, CLAIMS, VOLUMES, NODES, BUDGETS, INGRESSES, *OWNERS)}
@@ -56,6 +59,10 @@ class Nodes(StoreUser):
         super().__init__(member)
         self._storage, self._workloads, self._chance = storage, Workloads(member), random.Random(member.name)
         self.added: Callable[[str], None] = lambda _: None
+        self.has_twin = False
+        """Whether another site must choose the same nodes, although only one of the two also runs copy Pods."""
+        self.without_runtime: set[str] = set()
+        self._runtime_outages = Counter[str]()
         self._booting, self._is_behind = 0, True
         self._silence, self._seconds = Counter[str](), 0
         self._store.listeners.append(self._changed)
@@ -116,16 +123,31 @@ class Nodes(StoreUser):
                 if self._silence.pop(name, 0) >= GRACE_SECONDS:
                     self._set_ready(name, "True", "KubeletReady", "kubelet is posting ready status")
                     self.taint(name, UNREACHABLE)
+                self._monitor_runtime(name)
                 continue
             self._silence[name] += 1
             if self._silence[name] == GRACE_SECONDS:
                 self._set_ready(name, "Unknown", "NodeStatusUnknown", "Kubelet stopped posting node status.")
                 self.taint(name, UNREACHABLE, "NoSchedule", "NoExecute")
-                for pod in self._active_pods(name):
-                    self.change(PODS, pod, "status", conditions=conditions_with(pod, "Ready", False))
+                self._mark_pods_not_ready(name)
             elif self._silence[name] == GRACE_SECONDS + EVICTION_SECONDS:
                 for pod in self._active_pods(name):
                     self.delete(PODS, pod)
+
+    def _monitor_runtime(self, name: str) -> None:
+        if name in self.without_runtime:
+            self._runtime_outages[name] += 1
+            if self._runtime_outages[name] == RUNTIME_SECONDS:
+                self._set_ready(name, "False", "KubeletNotReady", "container runtime is down")
+                self.taint(name, NOT_READY, "NoSchedule", "NoExecute")
+                self._mark_pods_not_ready(name)
+        elif self._runtime_outages.pop(name, 0) >= RUNTIME_SECONDS:
+            self._set_ready(name, "True", "KubeletReady", "kubelet is posting ready status")
+            self.taint(name, NOT_READY)
+
+    def _mark_pods_not_ready(self, node: str) -> None:
+        for pod in self._active_pods(node):
+            self.change(PODS, pod, "status", conditions=conditions_with(pod, "Ready", False))
 
     def _set_ready(self, name: str, status: str, reason: str, message: str) -> None:
         node = self._member.get(NODES, name)
@@ -222,8 +244,9 @@ class Nodes(StoreUser):
             self.add_node()
         if pod["spec"].get("schedulingGates"):
             return
+        chance = random.Random(labels_of(pod).get("app", "")) if self.has_twin else self._chance
         try:
-            node = choose_node(self._member, pod, self._chance)
+            node = choose_node(self._member, pod, chance, counts_copies=not self.has_twin)
         except Unschedulable as why:
             conditions = conditions_with(pod, "PodScheduled", False, reason="Unschedulable", message=str(why))
             self.change(PODS, pod, "status", phase="Pending", conditions=conditions)

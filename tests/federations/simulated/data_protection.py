@@ -10,7 +10,7 @@ import random
 import sys
 from dataclasses import dataclass, fields
 
-from cluster.api.resources import PODS, SERVICES, named
+from cluster.api.resources import PODS, named
 from cluster.backups.selection import list_all
 from cluster.machinery.objects import name_of
 from federation.api.resources import CLUSTERS
@@ -27,10 +27,7 @@ from tests.federations.simulated.data_sites import NAME, NAMESPACE
 
 BUCKET = bucket_at(SCHEDULE["repository"]["url"], dict.fromkeys(CREDENTIALS, "secret"))
 BEFORE, AFTER, IN_MEMBER = "before", "after", "in a member"
-_OTHERS = (
-    (named("configmaps"), {"metadata": {"name": "settings"}, "data": {"a": "b"}}),
-    (SERVICES, {"metadata": {"name": NAME}, "spec": {"selector": {"app": NAME}, "ports": [{"port": 5432}]}}),
-)
+_SETTINGS = named("configmaps"), {"metadata": {"name": "settings"}, "data": {"a": "b"}}
 
 
 class NoConversion:
@@ -60,9 +57,9 @@ async def protect(history: DataHistory, seconds: float = 600, **options: object)
 async def install(history: DataHistory, objects: list[Manifest], cluster: str = "east") -> None:
     """Apply the objects straight to a member, and wait for their Pods."""
     for kind, manifest in objects:
-        metadata = {**manifest["metadata"], "namespace": NAMESPACE}
-        obj = {"apiVersion": kind.api_version, "kind": kind.kind, **manifest, "metadata": metadata}
-        await history.commands.members[cluster].apply(kind, obj, field_manager="helm")
+        await history.commands.members[cluster].apply(
+            kind, manifests.in_namespace(kind, manifest), field_manager="helm"
+        )
     await asyncio.sleep(15)
 
 
@@ -83,7 +80,8 @@ class ProtectedShape(Shape):
 
     def objects(self) -> list[Manifest]:
         workloads = self._workloads()
-        return [*(map(manifests.with_instant_copies, workloads) if self.copy_seconds else workloads), *_OTHERS]
+        workloads = list(map(manifests.with_instant_copies, workloads)) if self.copy_seconds else workloads
+        return [*workloads, _SETTINGS, *(self._routes() or [manifests.service(NAME)])]
 
     async def start(self, history: DataHistory) -> None:
         self.is_started = True

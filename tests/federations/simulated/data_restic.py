@@ -91,6 +91,8 @@ class Storage:
         self.objects: dict[str, bytes] = {}
         """The leases and revocations, by URL."""
         self.is_down = self.is_read_only = False
+        self.latency = 0.0
+        """The seconds that each request to a bucket takes."""
         self.keeps_versions = True
         self.cut_off_nodes: set[str] = set()
         """The nodes that cannot reach a bucket."""
@@ -305,6 +307,8 @@ class Process:
         await self._reach()
 
     async def _reach(self) -> None:
+        if self._storage.latency and self._location.startswith("s3:"):
+            await self.pass_time(self._storage.latency)
         for _ in range(6):
             is_away = self._storage.is_down or is_among(self._node, self._storage.cut_off_nodes)
             if not (is_away and self._location.startswith("s3:")):

@@ -8,7 +8,7 @@ from cluster.api.quota import is_terminal
 from cluster.api.resources import NAMESPACES, NODES, PODS, Resource
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.backups.claims import VOLUMES
-from cluster.backups.kinds import CLAIMS
+from cluster.backups.kinds import CLAIMS, SESSION
 from cluster.machinery.objects import Key, Object, labels_of, name_of
 from cluster.scheduler.cluster_state import ClusterState
 from cluster.scheduler.cycle import Cycle
@@ -24,15 +24,19 @@ _ANY_CLASS = {"provisioner": LOCAL_PROVISIONER, "volumeBindingMode": "WaitForFir
 """Every claim gets its volume on the node of its first Pod."""
 
 
-def choose_node(member: FakeMember, pod: Object, chance: random.Random) -> str:
-    """Raises Unschedulable."""
+def choose_node(member: FakeMember, pod: Object, chance: random.Random, *, counts_copies: bool = True) -> str:
+    """Raises Unschedulable. `counts_copies` is whether the copy Pods on the nodes affect the choice."""
     state = ClusterState()
     for namespace in member.objects(NAMESPACES):
         state.set_namespace(name_of(namespace), labels_of(namespace))
     for node in member.objects(NODES):
         state.set_node(node)
     for other in member.objects(PODS):
-        if other["spec"].get("nodeName") and not is_terminal(other):
+        if (
+            other["spec"].get("nodeName")
+            and not is_terminal(other)
+            and (counts_copies or SESSION not in labels_of(other))
+        ):
             state.set_pod(PodInfo.of(other))
 
     def lookup(kind: Resource) -> Callable[[Key], Object | None]:

@@ -9,6 +9,7 @@ from tests.federations.simulated.data_sites import NAME
 
 SCHEDULES = ("@every 1m", "@every 1m", "@every 5m", "@every 1h", "@every 24h")
 MAX_REPLICAS = 2
+DATABASE_PORT = 5432
 
 
 @dataclass
@@ -20,6 +21,10 @@ class Shape:
     has_kind_rule: bool = False
     """Whether the federation knows how to stop that operator's Pods."""
     replicas: int = 1
+    is_quorum: bool = False
+    """Whether the replicas keep the same data, and acknowledge writes while a majority of them runs."""
+    has_budget: bool = False
+    """Whether a PodDisruptionBudget lets one of the database's Pods be unavailable."""
     has_log: bool = False
     """Whether each Pod of the database has a second claim."""
     when_scaled: str = "Retain"
@@ -42,6 +47,8 @@ class Shape:
     fencing: bool = False
     max_age: int = 0
     has_probes: bool = False
+    published: str = ""
+    """Whether the database's `service` has a name in the federation's zone, or an `ingress` for all workloads."""
     nodes: int = 2
     """In `east` and in `west`."""
     has_north: bool = False
@@ -56,6 +63,16 @@ class Shape:
         """Return the number of Pods of each workload that runs all the time."""
         others = [name for name in ("cache", "web") if getattr(self, name)]
         return {NAME: self.replicas, **dict.fromkeys([*others, *self.added], 1)}
+
+    def paths(self) -> dict[str, str]:
+        """Return the workload for each path of the Ingress."""
+        paths = {"/" if name == "web" else f"/{name}": name for name in self.pods()}
+        return paths if self.published == "ingress" else {}
+
+    def _routes(self) -> list[Manifest]:
+        if self.published == "service":
+            return [manifests.service(NAME, DATABASE_PORT)]
+        return manifests.ingress(self.paths()) if self.published else []
 
     def manifests(self) -> list[Manifest]:
         data = {"fencing": True} if self.fencing else {}
@@ -72,8 +89,12 @@ class Shape:
         apart, volumes = [NAME] * self.is_spread, ["data", *["log"] * self.has_log]
         if self.has_operator:
             workloads = [manifests.database(NAME, self.replicas, apart=apart)]
+        elif self.is_quorum:
+            workloads = [manifests.quorum(NAME, self.replicas)]
         else:
             workloads = [manifests.stateful_set(NAME, self.replicas, volumes, self.when_scaled, apart=apart)]
+        if self.has_budget:
+            workloads.append(manifests.budget(NAME, maxUnavailable=1))
         if self.cache:
             workloads.append(manifests.stateful_set("cache", apart=[NAME] * (self.cache == "apart")))
         claims, rule = ["files"] * bool(self.files), {self.web: ["cache"]} if self.web in ("near", "apart") else {}

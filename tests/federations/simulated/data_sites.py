@@ -112,7 +112,7 @@ def without_sockets(members: Iterable[FakeMember]) -> contextlib.AbstractContext
     async def request(client: ApiClient, method, path, **arguments) -> bytes:
         if (member := by_url.get(client.server)) is None:
             return await send(client, method, path, **arguments)
-        await asyncio.sleep(0)
+        await asyncio.sleep(member.behaves.latency)
         if member._listener is None:
             client._disconnected = True
             raise ServiceUnavailable(f"{method} {path}: connection refused")
@@ -130,7 +130,7 @@ class _LocalClient(ApiClient):
         self._member, self._is_connected = server, is_connected
 
     async def request(self, method, path, **arguments) -> bytes:
-        await asyncio.sleep(0)
+        await asyncio.sleep(self._member.behaves.latency)
         if not self._is_connected():
             raise ServiceUnavailable(f"{method} {path}: connection refused")
         return await _serve(self._member, method, path, **arguments)
@@ -146,6 +146,8 @@ class Site:
         self.machines: dict[str, Machine] = {}
         self.has_power = self.has_api = self.is_connected = True
         self.peers: Mapping[str, Site] = {}
+        self.twin: Site | None = None
+        """A site that has the same faults."""
         self.has_peers = True
         """Whether its replicas reach the other sites, and theirs reach it."""
         self.publishes_pool = False
@@ -254,6 +256,7 @@ class Site:
             elif not self.is_idle:
                 self._write(process)
         if self.has_api:
+            self.nodes.without_runtime = {name for name, machine in self.machines.items() if not machine.has_runtime}
             self.nodes.reconcile()
         for machine in self.machines.values():
             if machine.has_power:
@@ -301,6 +304,8 @@ class Site:
 
     async def change(self, *, power: bool | None = None, api: bool | None = None, link: bool | None = None) -> None:
         """Switch the power, the API server, or the connection to the federation on or off."""
+        if self.twin:
+            await self.twin.change(power=power, api=api, link=link)
         had_power = self.has_power
         self.has_power = self.has_power if power is None else power
         self.has_api = self.has_api if api is None else api
@@ -316,13 +321,26 @@ class Site:
             await self._kill(*self._programs)
         self._start_programs()
 
-    async def change_node(self, name: str, *, power: bool | None = None, link: bool | None = None) -> None:
-        """Switch a node's power, or its route to the API server, on or off. The site notices after GRACE_SECONDS."""
+    async def change_node(
+        self,
+        name: str,
+        *,
+        power: bool | None = None,
+        link: bool | None = None,
+        kubelet: bool | None = None,
+        runtime: bool | None = None,
+    ) -> None:
+        """Switch a node's power, route to the API server, kubelet or runtime. The site notices after GRACE_SECONDS."""
+        if self.twin:
+            await self.twin.change_node(name, power=power, link=link, kubelet=kubelet, runtime=runtime)
         machine = self.machines[name]
+        machine.has_runtime = machine.has_runtime if runtime is None else runtime
+        if kubelet not in (None, machine.has_kubelet):
+            machine.has_kubelet = kubelet
         machine.has_power = machine.has_power if power is None else power
         machine.is_connected = machine.is_connected if link is None else link
         silent = self._storage.silent_nodes
-        (silent.discard if machine.has_power and machine.is_connected else silent.add)(name)
+        (silent.discard if machine.has_power and machine.is_connected and machine.has_kubelet else silent.add)(name)
         if power is False:
             machine.switch_off()
             await self._kill(f"kubelet {name}")

@@ -6,6 +6,7 @@ All connections use loopback sockets, which deliver data before the clock can ad
 
 import asyncio
 import contextlib
+import contextvars
 import shutil
 import ssl
 from collections.abc import AsyncIterator, Iterator, Mapping
@@ -42,6 +43,7 @@ from tests.waiting import TIMEOUT
 TENANT = "tenant"
 _TOKENS = f'admin,admin,1,"system:masters"\n{TENANT},{TENANT},2\n'
 _NO_CHECK_TIME = 0x200000  # X509_V_FLAG_NO_CHECK_TIME
+_in_manager = contextvars.ContextVar("in_manager", default=False)
 
 
 @contextlib.contextmanager
@@ -79,12 +81,29 @@ def _without_certificate_dates() -> contextlib.AbstractContextManager:
     return mock.patch.object(ssl.SSLContext, "wrap_bio", wrap)
 
 
+@contextlib.contextmanager
+def _suspended_manager() -> Iterator[None]:
+    """Postpone each step of the controller manager's tasks until the end of the block. Its sockets still buffer."""
+    loop, run, postponed = asyncio.get_running_loop(), asyncio.Handle._run, []
+
+    def run_or_postpone(handle: asyncio.Handle) -> None:
+        if handle._context.get(_in_manager) and isinstance(getattr(handle._callback, "__self__", None), asyncio.Task):
+            postponed.append(handle)
+        else:
+            run(handle)
+
+    with mock.patch.object(asyncio.Handle, "_run", run_or_postpone):
+        yield
+    loop._ready.extend(postponed)
+
+
 class Stack(FakeFleet):
     """`api` and `tenant` are clients of the federation. They survive restarts."""
 
     def __init__(self, home: Path, member_timeout: float | None) -> None:
         self._home, self._port, self._member_timeout = home, free_port(), member_timeout
         self._apiserver, self._manager = contextlib.AsyncExitStack(), contextlib.AsyncExitStack()
+        self._suspension = contextlib.ExitStack()
         self._manager_flags: tuple[str, ...] = ()
         self.config = ClientConfig(servers=(f"https://127.0.0.1:{self._port}",), token="admin", insecure=True)
         super().__init__(api=ApiClient(self.config))
@@ -115,7 +134,19 @@ class Stack(FakeFleet):
         self._manager_flags = flags or self._manager_flags
         client = await self._manager.enter_async_context(ApiClient(self.config))
         settings = manager.parse(["--kubeconfig=unused", *self._manager_flags])
-        await self._manager.enter_async_context(background(manager.run_controllers(client, settings, None)))
+
+        async def run() -> None:
+            _in_manager.set(True)
+            await manager.run_controllers(client, settings, None)
+
+        await self._manager.enter_async_context(background(run()))
+
+    def suspend_manager(self) -> None:
+        """Stop the controller manager where it is, as the sleep of its machine does, until `wake_manager`."""
+        self._suspension.enter_context(_suspended_manager())
+
+    def wake_manager(self) -> None:
+        self._suspension.close()
 
     async def use_tls(self, server: ClientConfig) -> None:
         """Use TLS for new connections to this server. The watches that are open by now need no handshake."""
@@ -125,6 +156,7 @@ class Stack(FakeFleet):
             self.tls_ports.add(port)
 
     async def stop_manager(self) -> None:
+        self.wake_manager()
         await self._manager.aclose()
 
     async def stop(self) -> None:
