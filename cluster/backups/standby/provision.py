@@ -1,15 +1,19 @@
 """Create a standby's claims on nodes where all of the application's Pods can run. Raises BackupError or ApiError."""
 
+import contextlib
+import datetime as dt
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NoReturn
 
 import msgspec
 
 from cluster.backups.claim_groups import claim_groups, kept_apart
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import is_lost
-from cluster.backups.kinds import CLAIMS
+from cluster.backups.instant.copies import Listing
+from cluster.backups.kinds import CLAIMS, GROUP
 from cluster.backups.layout import Layout, Site, possible_nodes
 from cluster.backups.objects import cleaned
 from cluster.backups.placing import can_add_nodes, read_storage
@@ -22,10 +26,16 @@ from cluster.backups.standby.seeds import Seed, begin_with, find_seeds, select_n
 from cluster.backups.standby.storage import StandbyStorage, wait_until_bound
 from cluster.backups.volumes import Volumes
 from cluster.backups.waiting import for_each
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.quantity import parse_quantity
 from cluster.machinery.status_errors import AlreadyExists
+from cluster.machinery.timestamps import format_time, parse_time
 
+NODE_WAIT_SECONDS = 600.0
+"""How long a copy waits for its node to return, or to have room. A reboot must not cost a transfer of all files."""
+_MISPLACED_SINCE = f"{GROUP}/misplaced-since"
+"""Annotation of a claim that the record does not name, while the application's Pods could not run on its node."""
 _SESSION = "hanse-standby"
 _NO_REPOSITORY = Repository(Directory(Path()), "")
 
@@ -127,9 +137,32 @@ class _Provision:
                 raise BackupError(why, "Rename or delete that claim.") from error
         elif FORMER_COPY in annotations_of(claim) and not is_lost(claim):
             raise BackupError(f"claim {name} still has an earlier copy that must be kept")
-        elif is_misplaced or is_lost(claim) or claim["metadata"].get("deletionTimestamp"):
+        elif is_lost(claim) or claim["metadata"].get("deletionTimestamp"):
             await self._storage.delete(claim)
-            raise BackupError(f"claim {name} has no usable volume, so it is being replaced")
+            raise BackupError(f"claim {name} was deleted or has lost its volume, so it is being replaced")
+        elif is_misplaced:
+            await self._replace_after_wait(claim)
+        elif _MISPLACED_SINCE in annotations_of(claim):
+            await self._set_misplaced_since(claim, None)
+
+    async def _replace_after_wait(self, claim: Object) -> NoReturn:
+        """Delete a claim on an unsuitable node once that has lasted, or if it has no copy. Raises BackupError."""
+        name, now, is_empty = name_of(claim), utc_now(), False
+        why = f"the application's Pods cannot run on the node of claim {name}"
+        with contextlib.suppress(BackupError):  # a node that does not answer may have copies
+            is_empty = await self._storage.copies.listing(name) == Listing([])
+        try:
+            since = parse_time(annotations_of(claim).get(_MISPLACED_SINCE, ""))
+        except ValueError:
+            await self._set_misplaced_since(claim, format_time(since := now))
+        if not is_empty and now < (until := since + dt.timedelta(seconds=NODE_WAIT_SECONDS)):
+            raise BackupError(f"{why}, which is replaced if that lasts until {format_time(until)}")
+        await self._storage.delete(claim)
+        raise BackupError(f"{why}, so it is being replaced")
+
+    async def _set_misplaced_since(self, claim: Object, time: str | None) -> None:
+        metadata = {"uid": claim["metadata"]["uid"], "annotations": {_MISPLACED_SINCE: time}}
+        await self._client.patch(CLAIMS, name_of(claim), {"metadata": metadata}, namespace=self._namespace)
 
     async def _bind(self, nodes: Mapping[str, str], staying: Mapping[str, Object], seeds: Mapping[str, Seed]) -> None:
         if all(nodes.values()):

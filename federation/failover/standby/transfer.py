@@ -226,6 +226,7 @@ class Transfer:
         for name, target in names.items():
             listing = await self.storage.copies.listing(target)
             kept |= {common_base(wanted.copies[name], listing.names), listing.incomplete}
+            kept |= set(() if name in wanted.standby_claims else listing.names[-1:])  # the record may be missing
         await self._prune(names, kept)
 
     async def _prune(self, targets: Mapping[str, str], kept: Collection[str]) -> None:

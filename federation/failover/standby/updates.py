@@ -21,6 +21,7 @@ from cluster.backups.instant.copies import InstantCopies
 from cluster.backups.instant.exchanges import Exchanges
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.selection import list_all
+from cluster.backups.standby.provision import NODE_WAIT_SECONDS
 from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.standby.storage import Fitness, StandbyStorage
 from cluster.clock import monotonic, utc_now
@@ -42,8 +43,6 @@ from federation.failover.standby.transfer import Transfer
 log = logging.getLogger(__name__)
 
 RETRY, CLEAN_SECONDS = 5.0, 300.0  # seconds
-NODE_WAIT_SECONDS = 600.0
-"""How long a copy waits for its node to return, or to have room. A reboot must not cost a transfer of all files."""
 _EXAMINE_SECONDS = 15.0
 _COMPARE_SECONDS = 30.0
 """Pods in other namespaces can also make a copy unusable."""
@@ -237,7 +236,8 @@ class WarmStandbys:
         async with self.lock(key, cluster):
             copy = await storage.read()
             if await storage.exists():
-                is_replaced = situation.warm_standby is None or standby.time or cluster == state.cluster
+                has_successor = standby.cluster != cluster and standby.time and not standby.obstacle
+                is_replaced = situation.warm_standby is None or has_successor or cluster == state.cluster
                 if not is_replaced or cluster == warm_cluster(state, situation):
                     return RETRY
                 self._require_writable(state.cluster, cluster)

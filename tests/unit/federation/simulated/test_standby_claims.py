@@ -22,7 +22,8 @@ from federation.api.resources import PLACEMENTS
 from federation.failover.standby import updates
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import database, protected, stateful_set
-from tests.federations.simulated.data_scenarios import HOME, scenario
+from tests.federations.simulated.data_history import HOME
+from tests.federations.simulated.data_scenarios import scenario
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE, numbers_in
 from tests.long_runs import long_run
 
@@ -162,6 +163,40 @@ async def test_a_copy_waits_for_its_node_before_it_moves(app, before):
     assert (bool(standby["time"]), holders(app.west)) == (True, {f"{CLAIM}-standby"})
     with mock.patch.object(updates, "NODE_WAIT_SECONDS", 90):
         await until(app, lambda now: not now.get("obstacle"))
+    assert node_of_copy(app.west, CLAIM) != node
+
+
+@warm(stateful_set("db"), nodes=1)
+async def test_the_copy_outlasts_a_restart_of_the_only_node_of_its_cluster(app, before):
+    def has_nodes_in_west(cluster):
+        return name_of(cluster) == "west" and cluster["status"]["nodes"]["ready"]
+
+    await updated(app)
+    volumes, transfers = record(app.west).volumes, app.history.kubelets.transfers
+    transfers.clear()
+    await app.west.change_node("west-1", power=False)
+    await app.until(lambda _: not any(map(has_nodes_in_west, app.history.clusters())))
+    await asyncio.sleep(10)
+    await app.west.change_node("west-1", power=True)
+    await updated(app)
+    assert (record(app.west).volumes, all(base for _, base, _ in transfers)) == (volumes, True)
+
+
+@long_run
+@warm(stateful_set("db"))
+async def test_a_copy_that_the_record_does_not_name_waits_for_its_node_too(app, before):
+    await updated(app)
+    node, claim = node_of_copy(app.west, CLAIM), f"{CLAIM}-standby"
+    uid = app.west.claim(claim)["metadata"]["uid"]
+    await app.west.change_node(node, power=False)
+    await until(app, lambda now: "is not ready" in now.get("obstacle", ""))
+    app.west.nodes.delete(SECRETS, app.west.member.get(SECRETS, f"{NAME}-standby", NAMESPACE))
+    await until(app, lambda now: "is replaced if" in now.get("message", ""), 30)
+    await asyncio.sleep(30)
+    assert app.west.claim(claim)["metadata"]["uid"] == uid
+
+    with mock.patch.object(provision, "NODE_WAIT_SECONDS", 60):
+        await until(app, lambda now: now.get("time"))
     assert node_of_copy(app.west, CLAIM) != node
 
 
