@@ -21,9 +21,8 @@ from federation.host.protection.command import Protector
 from federation.host.protection.conversion import VolumeMoves
 from federation.host.protection.options import Options
 from federation.host.protection.plan import Federation
+from federation.host.protection.settings import WARM_MINIMUM_LOSS
 from federation.placement.waits import SHORTEST_RECOVERY
-
-_MIN_LOSS_SECONDS = 5
 
 
 def _text(path: str | Path) -> str:
@@ -81,8 +80,8 @@ def _receivers(_context: click.Context, _parameter: click.Parameter, texts: Sequ
     "--max-loss",
     "loss_seconds",
     metavar="DURATION",
-    callback=_seconds(_MIN_LOSS_SECONDS, "a copy takes a while"),
-    help="Writes that a failover may lose (default: 1m with a warm standby, otherwise 15m).",
+    callback=_seconds(WARM_MINIMUM_LOSS, "it takes a while to copy the data and to notice a loss"),
+    help="Writes that a failover may lose. Beyond that, only a person starts it (default: no limit).",
 )
 @click.option(
     "--max-downtime",

@@ -12,7 +12,7 @@ from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.errors import FederateError, UnreachableError
 from federation.failover.status.preparedness import describe_preparedness
-from federation.host.protection import changes, description
+from federation.host.protection import changes, description, removal
 from federation.host.protection.claims import Converter
 from federation.host.protection.objects import for_repository
 from federation.host.protection.options import Options
@@ -75,15 +75,24 @@ class Protector:
         return plan
 
     async def remove(self, namespace: str, *, dry_run: bool) -> Object:
+        client = self.federation.client
         with _explained(f"the protection of namespace {namespace} was not removed"):
-            stored = await read_stored(self.federation.client, namespace)
-            steps = changes.removal_steps(namespace, stored)
-            for line in steps or [f"Namespace {namespace} is not protected."]:
-                self.report(line)
-            if steps and not dry_run:
-                self.confirm(f"Remove the protection of namespace {namespace}?")
-                await changes.remove(self.federation.client, namespace, stored)
-                self.report(f"Namespace {namespace} is no longer protected.")
+            steps: list[str] = []
+            # The application may fail over while the user reads the steps, which then need a new answer.
+            while (
+                current := removal.removal_steps(namespace, stored := await read_stored(client, namespace))
+            ) != steps:
+                for line in (steps := current):
+                    self.report(line)
+                if steps and not dry_run:
+                    self.confirm(f"Remove the protection of namespace {namespace}?")
+            if not dry_run:
+                cluster = removal.fenced_cluster(stored)
+                if steps:
+                    await removal.remove(client, namespace, stored)
+                await removal.wait_until_unfenced(self.federation, namespace, cluster)
+        if not (steps and dry_run):
+            self.report(f"Namespace {namespace} is {'no longer' if steps else 'not'} protected.")
         return {"namespace": namespace, "steps": steps}
 
 

@@ -5,8 +5,9 @@ from collections.abc import Iterator
 from cluster.api.storage.classes import INSTANT_CLASS
 from cluster.machinery.objects import Object
 from federation.host.protection.claims import ClaimPlan
-from federation.host.protection.objects import COPY_SECONDS, WEEKLY, data_of
+from federation.host.protection.objects import WEEKLY, data_of
 from federation.host.protection.plan import Plan
+from federation.host.protection.settings import COPY_SECONDS
 from federation.placement.waits import FROM_OBJECTIVE, waits_of
 
 _CONSISTENCY = {"Hooks": "between its Pods' hooks", "Stopped": "while its Pods are stopped"}
@@ -55,13 +56,16 @@ def _steps(plan: Plan) -> Iterator[str]:
     if data.get("timers") == FROM_OBJECTIVE:
         seconds, delay = data["objectives"]["recoverySeconds"], waits_of(plan.policy["spec"]["failover"]).delay
         yield f"Fail over after about {delay} s without contact, to recover within {seconds} s."
+    if limit := data.get("maxAgeSeconds"):
+        yield f"Lose at most {limit} s of writes. Beyond that limit, only a person starts the failover."
     if drill := spec.get("drill"):
         proof = "runs your check" if "check" in drill else "waits for ready Pods"
         when = "weekly" if drill["schedule"] == WEEKLY else _when(drill["schedule"])
         yield f"Drill now, and afterwards {when}: the standby starts a copy of the application, and {proof}."
     if plan.receivers:
-        loss = data["objectives"]["lossSeconds"]
-        yield f"Notify {', '.join(plan.receivers)} of problems, such as a possible loss of over {loss} s of writes."
+        loss = data["objectives"].get("lossSeconds")
+        example = f", such as a possible loss of over {loss} s of writes" if loss is not None else ""
+        yield f"Notify {', '.join(plan.receivers)} of problems{example}."
 
 
 def _claim(plan: Plan, claim: ClaimPlan) -> Object:

@@ -7,15 +7,13 @@ from cluster.backups.kinds import RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
 from cluster.backups.workloads import pod_of
 from cluster.machinery.objects import Object, copy_object, labels_of, name_of
 from federation.api.resources import PROPAGATION_POLICIES
+from federation.host.protection import settings
 from federation.host.protection.options import Options, rejected
+from federation.host.protection.settings import Basis, recorded_basis
 from federation.placement.policies import EVERYTHING
-from federation.placement.waits import FROM_OBJECTIVE, SHORTEST_RECOVERY
 
 PROTECTION = "federation.hanse.io/protection"
 """Label of the objects that `federate protect` has written."""
-COPY_SECONDS = 5
-_WARM_LOSS_SECONDS, _COLD_LOSS_SECONDS = 60, 900
-_WARM_BACKUP_SECONDS, _MIN_BACKUP_SECONDS = 900, 10
 _RETENTION = {"last": 12, "hourly": 24, "daily": 7, "weekly": 4, "monthly": 6}
 WEEKLY = "0 3 * * 0"
 
@@ -54,16 +52,24 @@ def policy_object(
     else:
         data.pop("fencing", None)
     if is_warm and "replication" not in data:
-        standby = data.setdefault("warmStandby", {})
-        if options.loss_seconds:
-            standby["intervalSeconds"] = max(1, min(COPY_SECONDS, options.loss_seconds // 3))
-    objectives, default = data.setdefault("objectives", {}), _WARM_LOSS_SECONDS if is_warm else _COLD_LOSS_SECONDS
-    objectives["lossSeconds"] = options.loss_seconds or objectives.get("lossSeconds", default)
-    if options.recovery_seconds or (is_warm and can_fence and not stored):
-        objectives["recoverySeconds"] = options.recovery_seconds or SHORTEST_RECOVERY
-        data["timers"] = FROM_OBJECTIVE
-        spec["failover"].pop("tolerationSeconds", None)
-    return own_object(PROPAGATION_POLICIES, options.namespace, options.namespace, spec=spec)
+        data.setdefault("warmStandby", {})
+    before = recorded_basis(stored, data_of(stored)) if stored and data_of(stored) else None
+    limit = options.loss_seconds or (before.max_loss_seconds if before else 0)
+    basis = Basis(
+        warm=is_warm and not (limit and "replication" in data),  # beside replicas, the limit applies to the backups
+        fencing=bool(data.get("fencing")),
+        max_loss_seconds=limit,
+        max_downtime_seconds=options.recovery_seconds or (before.max_downtime_seconds if before else 0),
+    )
+    settings.set_loss(data, before, basis, is_given=bool(options.loss_seconds))
+    settings.set_timers(spec["failover"], before, basis, is_given=bool(options.recovery_seconds))
+    policy = own_object(PROPAGATION_POLICIES, options.namespace, options.namespace, spec=spec)
+    policy["metadata"]["annotations"] = basis.annotations()
+    return policy
+
+
+def basis_of(policy: Object) -> Basis:
+    return recorded_basis(policy, data_of(policy))
 
 
 def unprotected_spec(stored: Object, cluster: str) -> Object:
@@ -74,16 +80,18 @@ def unprotected_spec(stored: Object, cluster: str) -> Object:
 
 
 def schedule_object(
-    options: Options, stored: Object | None, url: str, check: Object | None, *, is_warm: bool, **named: Iterable[str]
+    options: Options,
+    stored: Object | None,
+    policies: tuple[Object | None, Object],
+    url: str,
+    check: Object | None,
+    **named: Iterable[str],
 ) -> Object:
-    """`named` has further entries for the fields `claims` and `secrets`."""
+    """Build the schedule for the stored and the new policy. `named` has further `claims` and `secrets`."""
     namespace = options.namespace
     spec: Object = copy_object(stored["spec"]) if stored else {"retention": dict(_RETENTION)}
-    if options.loss_seconds or not stored:
-        # A backup itself takes a while, and one may fail.
-        seconds = max(_MIN_BACKUP_SECONDS, (options.loss_seconds or _COLD_LOSS_SECONDS) // 3)
-        seconds = _WARM_BACKUP_SECONDS if is_warm else seconds
-        spec["schedule"] = f"@every {seconds}s" if seconds % 60 else f"@every {seconds // 60}m"
+    before, basis = recorded_basis(stored, data_of(policies[0])) if stored else None, basis_of(policies[1])
+    settings.set_backup_interval(spec, before, basis, is_given=bool(options.loss_seconds))
     spec["repository"] = {"secretName": secret_name(namespace), **spec.get("repository", {}), "url": url}
     if options.drills is False:
         spec.pop("drill", None)
@@ -95,8 +103,9 @@ def schedule_object(
         if merged := sorted({*names, *(spec.get(field) or ())}):
             spec[field] = merged
     schedule = own_object(SCHEDULES, namespace, namespace, spec=spec)
+    schedule["metadata"]["annotations"] = basis.annotations()
     if not stored:  # for an existing schedule, this would be the consent to delete older backups
-        schedule["metadata"]["annotations"] = {RETENTION_SCOPE: WHOLE_HISTORY}
+        schedule["metadata"]["annotations"][RETENTION_SCOPE] = WHOLE_HISTORY
     return schedule
 
 

@@ -166,6 +166,7 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
         is_warm=is_warm,
         can_fence=all(each.fencing for each in abilities.values()),
     )
+    _require_attainable_limit(policy, planned)
     await _require_accepted(client, policy)
     repository = await plan_repository(client, [member, *reachable.values()], options, stored.schedule)
     check = objects.check_container(options, workloads)
@@ -186,8 +187,8 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
         namespace=None if stored.namespace else template_of(application.namespace),
         policy=policy,
         schedule=objects.schedule_object(
-            settings, stored.schedule, repository.url, check,
-            is_warm=is_warm, claims=contents.claims, secrets=contents.secrets,
+            settings, stored.schedule, (stored.policy, policy), repository.url, check,
+            claims=contents.claims, secrets=contents.secrets,
         ),
         repository=repository,
         notifications=notifications,
@@ -293,6 +294,18 @@ async def _why_cold(federation: Federation, standbys: Collection[str], classes: 
         why = await claims.why_no_instant_space(federation.members[name], name)
         reasons.append(f"{name} has no node" if has_no_node else why)
     return "; ".join(reasons) if all(reasons) else ""
+
+
+def _require_attainable_limit(policy: Object, planned: Sequence[ClaimPlan]) -> None:
+    """Reject a limit that the data would always exceed, because then no failover would start by itself."""
+    basis, limit = objects.basis_of(policy), objects.data_of(policy).get("maxAgeSeconds")
+    if limit == basis.max_loss_seconds < basis.minimum_loss:
+        what = "a warm standby's copies" if basis.warm else "backups without a warm standby"
+        convert = ", or add --convert" * (not basis.warm and any(claim.downtime for claim in planned))
+        raise rejected(
+            f"{what} cannot keep the loss within {limit} s",
+            f"Specify --max-loss {basis.minimum_loss}s or more{convert}.",
+        )
 
 
 async def _require_accepted(client: ApiClient, policy: Object) -> None:

@@ -21,6 +21,7 @@ from federation.failover.records.reasons import Reason
 from federation.failover.status.summary import PROTECTED, data_summary
 from federation.failover.status.text import describe_hold
 from federation.host.protection.plan import Federation, Plan
+from federation.placement.record import record_of
 
 POLL_SECONDS = 1
 _TIMEOUTS: dict[str, int] = {Reason.BACKUPS_EXIST: 0, Reason.SEVERAL_COPIES: 10, Reason.BACKUP_FAILED: 180}
@@ -82,9 +83,13 @@ class Progress:
 
     async def _read(self) -> None:
         name = placement_name(SCHEDULES.group, SCHEDULES.kind, self._name)
-        if placement := await get_or_none(self.federation.client, PLACEMENTS, name, self._name):
-            placement = with_current_copy(placement, await list_all(self.federation.client, CLUSTERS))
-        self.summary = data_summary(placement, utc_now()) if placement and "data" in placement["spec"] else {}
+        client, summary = self.federation.client, Object()
+        generation = (await client.get(SCHEDULES, self._name, namespace=self._name))["metadata"]["generation"]
+        placement = await get_or_none(client, PLACEMENTS, name, self._name)
+        # Until the federation has read the changed schedule, the state may be about another repository.
+        if placement and "data" in placement["spec"] and record_of(placement).generation == generation:
+            summary = data_summary(with_current_copy(placement, await list_all(client, CLUSTERS)), utc_now())
+        self.summary = summary
         holds = {hold["reason"]: hold for hold in self.summary.get("holds", ()) if hold["reason"] in _TIMEOUTS}
         self._since = {reason: self._since.get(reason, monotonic()) for reason in holds}
         for reason, since in self._since.items():

@@ -225,7 +225,7 @@ def test_incomplete_or_contradictory_gateway_arguments_are_rejected(words, has_s
         ("--remove --standby west", "--remove takes no settings"),
         ("--check true", "--check needs --check-from"),
         ("--max-loss soon", "expected a duration"),
-        ("--max-loss 1s", "the minimum is 5s"),
+        ("--max-loss 1s", "the minimum is 15s"),
         ("--notify webhook=https://127.0.0.1/token", "cannot read the file"),
         ("--bucket /backups", "only from a bucket"),
         ("--bucket s3:http://127.0.0.1/backups", "needs AWS_ACCESS_KEY_ID"),
