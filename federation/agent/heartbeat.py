@@ -12,23 +12,25 @@ from cluster.machinery.timestamps import format_micro_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.agents import lease_name, lease_of
 from federation.membership.health import PROBE_INTERVAL
-from federation.membership.probe import probe
+from federation.membership.probe import Prober
 
 log = logging.getLogger(__name__)
 
 
 async def send_heartbeats(federation: ApiClient, member: ApiClient, cluster: str, rejected: Callable[[], None]) -> None:
     """Send heartbeats until cancelled. Calls `rejected` when the federation rejects the credentials."""
-    failing = ""
-    while True:
-        began = asyncio.get_running_loop().time()
-        why = await probe(member)
-        if not why:
-            why = await _renew_lease(federation, cluster, rejected)
-        if why != failing:
-            log.log(logging.WARNING if why else logging.INFO, "heartbeat: %s", why or "recovered")
-            failing = why
-        await asyncio.sleep(max(0.0, PROBE_INTERVAL - (asyncio.get_running_loop().time() - began)))
+    failing, is_slow = "", asyncio.Event()
+    async with Prober() as prober:
+        while True:
+            began = asyncio.get_running_loop().time()
+            miss = await prober.probe(member, is_slow.set)
+            why = miss.message if miss is not None and not is_slow.is_set() else ""
+            is_slow.clear()
+            why = why or await _renew_lease(federation, cluster, rejected)
+            if why != failing:
+                log.log(logging.WARNING if why else logging.INFO, "heartbeat: %s", why or "recovered")
+                failing = why
+            await asyncio.sleep(max(0.0, PROBE_INTERVAL - (asyncio.get_running_loop().time() - began)))
 
 
 async def _renew_lease(federation: ApiClient, cluster: str, rejected: Callable[[], None]) -> str:

@@ -38,7 +38,13 @@ async def run_operations(
 ) -> None:
     """Run until cancelled. The caller runs the informers."""
     access = Members(client.config, members.clusters, members.secrets)
-    environment = Environment(federation=client, member=access.client, data=data.state_of, directory=directory)
+    environment = Environment(
+        federation=client,
+        member=access.client,
+        data=data.state_of,
+        toleration=lambda schedule: data.failover_of(schedule).toleration_seconds,
+        directory=directory,
+    )
     standbys = WarmStandbys(data, access, confirmations := Confirmations(client, data))
     recover = partial(open_steps, data, access, standbys, promotion_slots())
     steps: dict[Type, OpenSteps] = dict.fromkeys((Type.FAILOVER, Type.RESTORE, Type.DECLARE), recover)

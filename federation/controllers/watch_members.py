@@ -24,14 +24,14 @@ from federation.controllers.member_sync.deletion_brake import DELETIONS_WAIT
 from federation.membership import facts, health
 from federation.membership.agents import HEARTBEAT, is_pull, lease_name
 from federation.membership.cluster_status import status_of
-from federation.membership.health import PROBE_INTERVAL, Health, Isolation, isolation_of
+from federation.membership.health import CREDENTIALS_MISSING, PROBE_INTERVAL, Health, Isolation, Miss, isolation_of
 from federation.membership.heartbeats import Heartbeats, is_late
 from federation.membership.isolation.evidence import Evidence
 from federation.membership.isolation.holds import is_confirmed_lost, is_isolated_from
 from federation.membership.join import follow_masters, renew
 from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
 from federation.membership.peer_probes import peer_votes
-from federation.membership.probe import probe
+from federation.membership.probe import Prober
 from federation.membership.tokens import renewal_time
 
 log = logging.getLogger(__name__)
@@ -72,6 +72,7 @@ class ClusterStatusController:
         self.leases = Informer(client, resources.LEASES, namespace=SYSTEM_NAMESPACE, label_selector=HEARTBEAT)
         self._heartbeats = Heartbeats()
         self._clients = MemberClients(USER_AGENT)
+        self._prober = Prober()
         self._health: dict[str, Health] = {}
         self._facts: dict[str, Object] = {}
         self._due: dict[str, float] = {}
@@ -116,7 +117,7 @@ class ClusterStatusController:
     async def run(self) -> None:
         """Run until cancelled."""
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with self._prober, asyncio.TaskGroup() as tasks:
                 tasks.create_task(self.clusters.run(), name="clusters")
                 tasks.create_task(self.secrets.run(), name="members' credentials")
                 tasks.create_task(self.leases.run(), name="members' heartbeats")
@@ -190,6 +191,7 @@ class ClusterStatusController:
                 self._collect_if_due(name, cluster, tasks)
 
         await asyncio.gather(*(update_statuses() for _ in range(min(STATUS_WRITERS, len(present)))))
+        await self._prober.cancel_others(self._clients.in_use(push))
         await self._clients.close_unused(push)
 
     def _stored_health(self, cluster: Object) -> Health | None:
@@ -240,32 +242,39 @@ class ClusterStatusController:
     async def _probe(self, name: str, cluster: Object) -> None:
         requested = self._clock()
         try:
-            why = await probe(self._member(cluster).client)
+            miss = await self._prober.probe(
+                self._member(cluster).client, lambda: self._record_answer(name, self._clock())
+            )
         except MemberError as error:
-            why = str(error)
-        if why:
-            self._record_missed_probe(name, why)
+            miss = Miss(str(error), CREDENTIALS_MISSING)
+        if miss is not None:
+            self._record_missed_probe(name, miss)
         else:
-            self._set_health(name, health.after_answer(self._health.get(name, Health()), requested), "")
+            self._record_answer(name, requested)
 
-    def _record_missed_probe(self, name: str, why: str) -> None:
+    def _record_answer(self, name: str, time: float) -> None:
+        self._set_health(name, health.after_answer(self._health.get(name, Health()), time), "")
+
+    def _record_missed_probe(self, name: str, miss: Miss) -> None:
         """Record a missed probe, taking other agents' probe results into account."""
         others = peer_votes(name, self.clusters.list(), self._health)
-        message = f"{why}; {others}" if str(others) else why
-        before = self._health.get(name, Health())
-        self._set_health(name, health.after_miss(before, self._clock(), message, vouched=others.vouched), message)
+        message = f"{miss.message}; {others}" if str(others) else miss.message
+        before, now = self._health.get(name, Health()), self._clock()
+        self._set_health(
+            name, health.after_miss(before, now, message, reason=miss.reason, vouched=others.vouched), message
+        )
 
     def _check_heartbeat(self, name: str, *, arriving: bool) -> None:
         before, now = self._health.get(name, Health()), self._clock()
         lease = self.leases.get(Key(SYSTEM_NAMESPACE, lease_name(name)))
         received = self._heartbeats.observe(name, lease, now, utc_now())
         if received is not None and not is_late(received, now):
-            self._set_health(name, health.after_answer(before, received), "")
+            self._record_answer(name, received)
             return
         why = "its agent has never sent a heartbeat" if lease is None else "its agent stopped sending heartbeats"
         if arriving or (lease is None and before.phase == health.PENDING):
             return  # registered, but the agent has not connected yet
-        self._record_missed_probe(name, why)
+        self._record_missed_probe(name, Miss(why))
 
     def _set_health(self, name: str, after: Health, why: str) -> None:
         before = self._health.get(name, Health())

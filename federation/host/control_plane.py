@@ -35,6 +35,7 @@ from federation.host.host_problems import ControlPlaneState
 from federation.host.processes import Processes, Service
 from federation.host.services import APISERVER, DNS_SERVICE, SERVICES, expected, prepare, processes, url
 from federation.host.supervisor import SUPERVISOR, supervisor_of
+from federation.membership.cluster_status import credential_problem
 from federation.membership.isolation.holds import failover_holds
 from federation.membership.ownership.mark import HOLD_CONDITION
 from federation.membership.remedies import is_drained
@@ -284,6 +285,7 @@ async def _list(api: ApiClient, kind: str) -> list[Object]:
 
 def _cluster(cluster: Object) -> dict[str, Any]:
     spec, status = cluster.get("spec") or {}, cluster.get("status") or {}
+    login = credential_problem(cluster)
     return {
         "name": cluster["metadata"]["name"],
         "phase": status.get("phase") or "Pending",
@@ -295,6 +297,7 @@ def _cluster(cluster: Object) -> dict[str, Any]:
         "nodes": status.get("nodes") or {},
         "lastProbe": status.get("lastProbeTime") or "",
         "since": _since(status),
+        "credentials": login and {"reason": login.reason, "message": login.message, "command": login.command},
         "blocked": next(
             (
                 condition.get("message") or ""

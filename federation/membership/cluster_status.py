@@ -6,8 +6,9 @@ The conditions are Ready and Offline, as in Federation v1, and Isolated when the
 
 from collections.abc import Iterable
 
-from cluster.machinery.objects import Object
-from federation.membership.health import PENDING, READY, SUSPECT, Health
+from cluster.machinery.objects import Object, name_of
+from cluster.problems import Problem
+from federation.membership.health import CREDENTIALS_MISSING, CREDENTIALS_REJECTED, PENDING, READY, SUSPECT, Health
 
 _READY = {
     PENDING: ("Unknown", "NotProbedYet"),
@@ -47,9 +48,10 @@ def status_of(
         more: additional conditions, without times.
     """
     status, reason = _READY.get(health.phase, _UNREACHABLE)
-    ready = _condition("Ready", status, reason, health.message or "GET /readyz succeeded")
+    reason, why = (reason, "") if status == "True" else (health.reason or reason, health.message)
+    ready = _condition("Ready", status, reason, why or "GET /readyz succeeded")
     gone = status == "False"
-    offline = _condition("Offline", "True" if gone else "False", reason, health.message or "the member is reachable")
+    offline = _condition("Offline", "True" if gone else "False", reason, why or "the member is reachable")
     wanted = [ready, offline]
     if isolated:
         message = f"{ISOLATED}, because {missing_evidence}" if missing_evidence else ISOLATED
@@ -67,6 +69,16 @@ def status_of(
     managed = OWN_CONDITIONS | {entry["type"] for entry in wanted}
     wanted += [entry for entry in before.get("conditions") or () if entry["type"] not in managed]
     return {**before, **(facts or {}), "phase": health.phase, "conditions": wanted}
+
+
+def credential_problem(cluster: Object) -> Problem | None:
+    """Return the problem of a member that the federation cannot log in to, which says nothing about its health."""
+    name = name_of(cluster)
+    for condition in (cluster.get("status") or {}).get("conditions") or ():
+        if condition["type"] == "Ready" and condition.get("reason") in (CREDENTIALS_MISSING, CREDENTIALS_REJECTED):
+            message = f"the federation cannot log in to {name}: {condition.get('message')}"
+            return Problem(condition["reason"], message, f"federate join {name} --kubeconfig FILE")
+    return None
 
 
 def _condition(kind: str, status: str, reason: str, message: str) -> Object:

@@ -10,9 +10,10 @@ rest have had the usual time to respond. Evidence or an administrator can also e
 import math
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 PROBE_INTERVAL = 2.0
-"""Seconds between probes. A probe that takes longer is a miss."""
+"""Seconds between probes. A probe that takes longer is a miss, and its late response still makes the member Ready."""
 MISSES = 2
 UNREACHABLE_AFTER = 7.5
 """Seconds since the last response. Just under eight, because the deciding probe is sometimes slightly early."""
@@ -22,6 +23,13 @@ WINDOW = 10.0
 PENDING, READY, SUSPECT, UNREACHABLE = "Pending", "Ready", "Suspect", "Unreachable"
 LEAVING = "Leaving"
 """The phase of a member that is being unregistered. The leave procedure sets it, and nothing overrides it."""
+CREDENTIALS_MISSING, CREDENTIALS_REJECTED = "CredentialsMissing", "CredentialsRejected"
+
+
+class Miss(NamedTuple):
+    message: str
+    reason: str = ""
+    """Set if the federation's credentials are at fault, so that the member itself may be healthy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +38,7 @@ class Health:
 
     phase: str = PENDING
     answered: float | None = None
-    """When the last successful probe was sent. None if there has been none since startup."""
+    """When the last successful probe was sent, or its late response came. None if there has been none since startup."""
     misses: int = 0
     since: float = 0.0
     """Start of the phase."""
@@ -38,14 +46,16 @@ class Health:
     """When the member stopped being Ready."""
     first_probe: float | None = None
     message: str = ""
+    reason: str = ""
+    """That of the last miss."""
 
 
 def after_answer(health: Health, now: float) -> Health:
     since = health.since if health.phase == READY else now
-    return replace(health, phase=READY, answered=now, misses=0, since=since, doubted=None, message="")
+    return replace(health, phase=READY, answered=now, misses=0, since=since, doubted=None, message="", reason="")
 
 
-def after_miss(health: Health, now: float, message: str, *, vouched: bool = False) -> Health:
+def after_miss(health: Health, now: float, message: str, *, reason: str = "", vouched: bool = False) -> Health:
     """
     Return the health after a missed probe. If other agents reach the member (`vouched`), it stays Suspect.
 
@@ -53,7 +63,7 @@ def after_miss(health: Health, now: float, message: str, *, vouched: bool = Fals
     not immediately mark it Unreachable.
     """
     first = health.first_probe if health.first_probe is not None else now
-    missed = replace(health, misses=health.misses + 1, message=message, first_probe=first)
+    missed = replace(health, misses=health.misses + 1, message=message, reason=reason, first_probe=first)
     last = health.answered if health.answered is not None else first
     if now - last >= UNREACHABLE_AFTER and missed.misses >= MISSES and not vouched:
         phase = UNREACHABLE

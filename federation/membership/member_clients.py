@@ -154,6 +154,10 @@ class MemberClients:
         if known is not None:
             self._retired.append(known.client)
 
+    def in_use(self, names: Collection[str]) -> list[ApiClient]:
+        """Return the clients that `close_unused` leaves open."""
+        return [member.client for name, member in self._known.items() if name in names]
+
     async def close_unused(self, names: Collection[str]) -> None:
         """Close replaced clients and the clients of members not in `names`."""
         for name in [known_name for known_name in self._known if known_name not in names]:

@@ -1,20 +1,65 @@
-"""Probes a member's API server once. health.py interprets the results."""
+"""Probes the API servers of members. health.py interprets the results."""
 
 import asyncio
+from collections.abc import Callable, Collection
+from typing import Self
 
 from cluster.client.rest import ApiClient
-from cluster.machinery.status_errors import ApiError
-from federation.membership.health import PROBE_INTERVAL
+from cluster.machinery.status_errors import ApiError, Forbidden, Unauthorized
+from federation.membership.health import CREDENTIALS_REJECTED, PROBE_INTERVAL, Miss
+
+LATE_SECONDS = 10.0
+"""How long a probe that has counted as a miss still waits for its response."""
 
 
-async def probe(client: ApiClient) -> str:
-    """Return an empty string if the member is healthy, otherwise the error."""
+async def _ask(client: ApiClient) -> Miss | None:
     try:
-        async with asyncio.timeout(PROBE_INTERVAL):
+        async with asyncio.timeout(LATE_SECONDS):
             await client.request("GET", "/readyz")
     except TimeoutError:
-        client.pass_over()  # a dead host never responds, so try another master next time
-        return f"no response to GET /readyz within {PROBE_INTERVAL:g} s"
+        return Miss(f"no response to GET /readyz within {LATE_SECONDS:g} s")
+    except (Unauthorized, Forbidden) as error:
+        return Miss(f"its API server rejects the federation's credentials: {error}"[:1024], CREDENTIALS_REJECTED)
     except ApiError as error:
-        return str(error)[:1024]
-    return ""
+        return Miss(str(error)[:1024])
+    return None
+
+
+class Prober:
+    """
+    Tells a slow member from a lost one, without waiting longer for a lost one. Use it with `async with`.
+
+    A probe is a miss after PROBE_INTERVAL, but its request continues. A late response shows that the member is alive.
+    """
+
+    def __init__(self) -> None:
+        self._requests: dict[asyncio.Task[Miss | None], ApiClient] = {}
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.cancel_others(())
+
+    async def probe(self, client: ApiClient, on_late_response: Callable[[], None]) -> Miss | None:
+        """Return why the member has not responded in time, or None if it is healthy."""
+        request = asyncio.create_task(_ask(client), name="probe")
+        self._requests[request] = client
+        request.add_done_callback(self._requests.pop)
+        if (await asyncio.wait([request], timeout=PROBE_INTERVAL))[0] and not request.cancelled():
+            return request.result()
+        client.pass_over()  # a dead host never responds, so try another master next time
+
+        def report_if_healthy(_: object) -> None:
+            if not request.cancelled() and request.result() is None:
+                on_late_response()
+
+        request.add_done_callback(report_if_healthy)
+        return Miss(f"no response to GET /readyz within {PROBE_INTERVAL:g} s")
+
+    async def cancel_others(self, clients: Collection[ApiClient]) -> None:
+        """Cancel the requests of all other clients. Call it before closing those, or a retry would open them again."""
+        if requests := [request for request, client in self._requests.items() if client not in clients]:
+            for request in requests:
+                request.cancel()
+            await asyncio.wait(requests)

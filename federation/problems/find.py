@@ -18,6 +18,7 @@ from federation.failover.records.reasons import Reason
 from federation.failover.status.preparedness import describe_drill, describe_objective
 from federation.failover.status.summary import AT_RISK, BLOCKED, RECOVERING, data_summary
 from federation.failover.status.text import describe_hold
+from federation.membership.cluster_status import credential_problem
 from federation.membership.health import LEAVING, PENDING, READY, UNREACHABLE
 from federation.membership.isolation.holds import failover_holds
 from federation.membership.ownership.mark import HOLD_CONDITION
@@ -26,6 +27,8 @@ from federation.placement.status.holds import holds_of
 CERTIFICATES = certificates_in(GROUP)
 CRITICAL, WARNING, INFO = Severity.CRITICAL, Severity.WARNING, Severity.INFO
 MINUTE = 60.0
+LOST_SECONDS = 30.0
+"""A member that stalls for less, for example while its API server restarts, pages no one. It delays no failover."""
 FAILOVER_SECONDS = 5 * MINUTE
 """A failover is reported for at least this long, so that a new leader still sees it, and until the next backup."""
 EXPIRY_NOTICE = dt.timedelta(days=1)
@@ -77,11 +80,13 @@ def _key(obj: Object) -> str:
 def _of_clusters(clusters: Sequence[Object]) -> Iterator[Problem]:
     for cluster in clusters:
         name, phase = name_of(cluster), _phase(cluster)
-        if phase == UNREACHABLE:
+        if (login := credential_problem(cluster)) is not None:
+            message = f"{login.message[0].upper()}{login.message[1:]}."
+            yield Problem(login.reason, message, login.command, subject=name, severity=CRITICAL, delay=MINUTE)
+        elif phase == UNREACHABLE:
             why = condition_in(cluster, "Ready").get("message") or "it does not respond"
-            yield Problem(
-                "MemberLost", f"Member cluster {name} is Unreachable: {why}.", subject=name, severity=CRITICAL
-            )
+            message = f"Member cluster {name} is Unreachable: {why}."
+            yield Problem("MemberLost", message, subject=name, severity=CRITICAL, delay=LOST_SECONDS)
         elif phase != READY:
             delay = (30 if phase in (PENDING, LEAVING) else 5) * MINUTE
             yield Problem("MemberNotReady", f"Member cluster {name} is {phase}.", subject=name, delay=delay)

@@ -299,6 +299,7 @@ spec:
                     description: The last known backup that the current data continues.
                   backupTime: {type: string, format: date-time, description: 'Its time, or an earlier one if a clock was ahead.'}
                   backupSeen: {type: string, format: date-time, description: When the federation learned of it.}
+                  repository: {type: string, description: The URL of its repository.}
                   maxAgeSeconds: {type: integer, description: The policy's limit.}
                   standby:
                     type: object

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable
 
 from cluster.client.rest import ApiClient
-from federation.membership.probe import probe
+from federation.membership.probe import Prober
 
 log = logging.getLogger(__name__)
 
@@ -38,19 +38,27 @@ class Reachability:
         """Run until cancelled."""
         while True:
             await self._lost.wait()
-            pause, why = FIRST_PAUSE, ""
-            self._hint.clear()
+            await self._wait_for_response()
+            self._lost.clear()
+            self._open.set()
+            self._on_return()
+
+    async def _wait_for_response(self) -> None:
+        pause, has_responded = FIRST_PAUSE, asyncio.Event()
+        self._hint.clear()
+
+        def on_late_response() -> None:
+            has_responded.set()
+            self._hint.set()
+
+        async with Prober() as prober:
             while True:
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(pause):
                         await self._hint.wait()
                 self._hint.clear()
+                if has_responded.is_set() or (miss := await prober.probe(self._client, on_late_response)) is None:
+                    return
+                if pause == FIRST_PAUSE:
+                    log.info("cluster %s is unreachable; propagation is paused: %s", self._name, miss.message)
                 pause = min(pause * 2, LONGEST_PAUSE)
-                before, why = why, await probe(self._client)
-                if not why:
-                    break
-                if not before:
-                    log.info("cluster %s is unreachable; propagation is paused: %s", self._name, why)
-            self._lost.clear()
-            self._open.set()
-            self._on_return()

@@ -53,6 +53,7 @@ from federation.failover.inventory.patterns import (
 from federation.failover.inventory.source import is_named
 from federation.failover.records.current_copies import current_copies
 from federation.failover.records.state import DataState, Following
+from federation.membership.cluster_status import credential_problem
 from federation.placement.assignments import PENDING
 from federation.placement.dependencies import Reference
 from federation.placement.kind_rules import KindPaths, read_as
@@ -382,6 +383,7 @@ class ApplicationData:
         with_nodes = {member.name: self._status(member.name).get("nodes", {}).get("ready") or 0 for member in members}
         serving = list(filter(is_service_workload, followers))
         claims = application_claims(followers, schedule, excluded, state.found_claims)
+        source = self.clusters.get(Key("", state.cluster)) if state.cluster in self.fleet.members else None
         situation = Situation(
             key=key,
             now=self.now(),
@@ -400,6 +402,8 @@ class ApplicationData:
             suspended={member.name for member in members if member.suspends_failover},
             is_isolated=self.fleet.isolated(),
             last_contact=self._last_contact(state.cluster),
+            login_problem=credential_problem(source) if source else None,
+            repository=self._overridden(schedule, state.cluster)["spec"]["repository"]["url"] if source else "",
             with_claims=self._clusters_with(filter(_has_pods, with_data)) or self._clusters_with(with_data),
             with_workloads={
                 name
@@ -421,7 +425,7 @@ class ApplicationData:
             messages={name: report.message for name, report in reports.items()},
             max_age_seconds=policy.failover.max_backup_age_seconds,
             toleration_seconds=policy.failover.toleration_seconds,
-            current_copies=current_copies(self.clusters.get(Key("", state.cluster))),
+            current_copies=current_copies(source),
             warm_standby=policy.failover.warm_standby,
             replicated=replicated_claims(replicated, schedule, excluded, state.found_claims) if replication else None,
             lagging=lagging,

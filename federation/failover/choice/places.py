@@ -170,6 +170,7 @@ def _newest_backup(
     """Return it with its time on the federation's clock."""
     known, found, skip = state.backup, findings.backup if findings else None, findings.skip if findings else ()
     known = known if known is not None and known.name not in skip else None
+    known = None if situation.has_changed_repository(state) else known
     if found is not None and found.name not in skip and (known is None or found.sequence > known.sequence):
         return found, min(found.time, format_time(situation.now))
     return known, state.backup_time if known else ""

@@ -18,6 +18,7 @@ from federation.failover.choice.places import first_usable, places
 from federation.failover.choice.replicas import replica_warnings
 from federation.failover.choice.situation import Situation
 from federation.failover.inventory.patterns import missing_claims
+from federation.failover.records.operation import Type
 from federation.failover.records.reasons import Reason, importance
 from federation.failover.records.state import DataState, Place
 
@@ -32,6 +33,8 @@ def with_risks(state: DataState, situation: Situation) -> DataState:
         holds = list(operation.status.holds)
         listed = [operation.status.choice] if operation.status.choice and not operation.is_starting else []
         warnings += _failing_backups(situation)
+        if situation.login_problem and operation.spec.type == Type.FAILOVER and not operation.is_starting:
+            holds = [*_login_risks(situation), *(replace(hold, command="") for hold in holds)]
     elif not state.cluster:
         holds = [_why_nowhere(state, situation)]
     else:
@@ -76,11 +79,19 @@ def _why_nowhere(state: DataState, situation: Situation) -> Problem:
     return Problem(Reason.REPOSITORY_NOT_READ, why)
 
 
+def _login_risks(situation: Situation) -> Iterator[Problem]:
+    """Yield the problem with the credentials. The application probably runs, so a restore would only lose writes."""
+    if situation.login_problem is not None:
+        yield replace(situation.login_problem, reason=Reason.CANNOT_LOG_IN)
+
+
 def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place]) -> Iterator[Problem]:
     cluster, restore = state.cluster, situation.command("restore")
     if state.moving:
         yield Problem(Reason.MOVE_UNFINISHED, state.message)
-    if cluster in situation.suspended:
+    if situation.login_problem is not None:
+        yield from _login_risks(situation)
+    elif cluster in situation.suspended:
         yield Problem(
             Reason.FAILOVER_SUSPENDED,
             f"a ClusterRemedy suspends the failover from {cluster}",
@@ -90,10 +101,11 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
         why = f"{cluster} is unreachable, and the federation assumes that it is isolated itself"
         yield Problem(Reason.FEDERATION_ISOLATED, why, f"federate confirm-lost {cluster}")
     elif cluster in situation.silent:
-        why = f"{cluster} is unreachable or has no nodes, and the policy still tolerates that"
+        observed = "has no ready node" if cluster in situation.reachable else "does not respond"
+        why = f"{cluster} {observed}, and the policy still tolerates that"
         tolerated = dt.timedelta(seconds=situation.toleration_seconds)
         until = format_time(parse_time(situation.last_contact) + tolerated) if situation.last_contact else ""
-        yield Problem(Reason.SOURCE_SILENT, why, restore, until)
+        yield Problem(Reason.SOURCE_SILENT, why, until=until)
     elif situation.evidence.maintenance:
         yield Problem(Reason.MAINTENANCE, situation.evidence.maintenance)
     if state.dead_nodes:
@@ -152,6 +164,11 @@ def _backup_risks(state: DataState, situation: Situation) -> Iterator[Problem]:
         )
     if state.backup is None or state.backup.origin != state.origin:
         yield Problem(Reason.NO_BACKUP, f"{state.cluster} has not reported a backup of the current data")
+        return
+    if situation.has_changed_repository(state):
+        yield Problem(
+            Reason.NO_BACKUP, f"the new repository has no backup yet; the earlier ones are in {state.repository}"
+        )
         return
     source = situation.source(state)
     unsaved = [name for name in (source.unsaved(state.backup) if source else ()) if situation.declared.uses(name)]

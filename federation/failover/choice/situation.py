@@ -150,6 +150,10 @@ class Situation:
     is_isolated: bool = False
     last_contact: str = ""
     """When the cluster with the data stopped responding."""
+    login_problem: Problem | None = None
+    """Why the federation cannot log in to the cluster with the data."""
+    repository: str = ""
+    """The URL that the schedule has in that cluster."""
     with_claims: Collection[str] = ()
     """The clusters to which the application's workloads with claims are assigned."""
     with_workloads: Collection[str] = ()
@@ -225,6 +229,10 @@ class Situation:
         source = self.source(state)
         is_gone = source is not None and bool(source.lost) and not source.intact
         return state.is_incomplete or (is_gone and self.condition("Current").get("status") != "False")
+
+    def has_changed_repository(self, state: DataState) -> bool:
+        """Return whether the last backup is in a repository that the schedule no longer names."""
+        return bool(state.repository and self.repository) and state.repository != self.repository
 
     def condition(self, kind: str) -> Object:
         return next((entry for entry in self.status.get("conditions") or () if entry.get("type") == kind), {})

@@ -97,6 +97,7 @@ def _begun(state: DataState, cluster: str, now: dt.datetime) -> DataState:
     """Begin an origin. The time keeps its name unique when a schedule is recreated or the store is restored."""
     origin = f"{cluster[:32] or 'unknown'}-{state.serial + 1}-{now:%Y%m%d%H%M%S}"
     state = replace(state, cluster=cluster, origin=origin, serial=state.serial + 1, backup_seen=format_time(now))
+    state = replace(state, repository="")
     return replace(state, generation=state.generation + bool(cluster), replaces=None, dead_nodes=())
 
 
@@ -137,8 +138,12 @@ def _with_backup(state: DataState, situation: Situation) -> DataState:
         return state
     if not rival:
         state = replace(state, takes_over=False, replaces=None)
+    repository = situation.status.get("repository", "")
+    is_same_line = state.repository in ("", repository)  # another repository counts its backups from the start
+    state = replace(state, repository=repository)
     if known is not None and (
-        known.name == backup.name or (known.origin == state.origin and known.sequence > backup.sequence > 0)
+        known.name == backup.name
+        or (is_same_line and known.origin == state.origin and known.sequence > backup.sequence > 0)
     ):
         return state
     is_ahead = parse_time(backup.time) > situation.now

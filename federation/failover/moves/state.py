@@ -6,16 +6,21 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from cluster.machinery.objects import Object
+from cluster.clock import utc_now
+from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import NotFound
+from cluster.machinery.timestamps import parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.failover.members.site import Site
 from federation.failover.moves.record import MoveRecord, decode_record, request_of, settings_of
 from federation.failover.operations.context import Context
+from federation.membership.isolation.holds import outage_start
 from federation.placement.members import member_of
 
 _LOG_LINES = 50
+_PATIENCE_SECONDS = 30
+"""A move waits at least this long for a cluster that stops responding, because it may only be slow."""
 
 
 class MoveState:
@@ -55,3 +60,14 @@ class MoveState:
 
     async def is_reachable(self, site: Site) -> bool:
         return (cluster := await self.cluster(site)) is not None and member_of(cluster).reachable
+
+    async def is_lost(self, site: Site) -> bool:
+        """Return whether the cluster has left, or has been Unreachable for longer than the policies tolerate."""
+        if (cluster := await self.cluster(site)) is None:
+            return True
+        if not (since := outage_start(cluster)):
+            return not member_of(cluster).reachable
+        environment = self.context.environment
+        schedules = (Key(self.request.namespace, name) for name in self.record.templates.schedules)
+        tolerations = (environment.toleration(key) for key in schedules if environment.data(key) is not None)
+        return (utc_now() - parse_time(since)).total_seconds() >= max((_PATIENCE_SECONDS, *tolerations))

@@ -272,7 +272,9 @@ class _Move:
         async def why_end() -> str:
             for site in sites:
                 if not await self._state.is_reachable(site):
-                    return f"{site.name} has become unreachable"
+                    if await self._state.is_lost(site):
+                        return f"{site.name} has become unreachable"
+                    continue
                 if why := await self._end_in(site).why_lost():
                     return f"in {site.name}, {why}"
             await self._require_room()

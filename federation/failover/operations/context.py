@@ -42,6 +42,8 @@ class Environment:
     """Returns the client of a member in either mode. Raises MemberError."""
     data: Callable[[Key], DataState | None]
     """Returns the state of a BackupSchedule's data, from the cache."""
+    toleration: Callable[[Key], int]
+    """Returns the seconds for which a BackupSchedule's policy tolerates an unreachable cluster."""
     directory: Path | None = None
     """Where a move may keep its repository."""
 

@@ -381,10 +381,12 @@ class Decider:
             and not (self._is_automatic or restore.backup)
         ):
             return again(skip=restore.skip, backup=other)
+        if situation.has_changed_repository(state):
+            why += f"; the earlier backups are in {state.repository}, and are used if the schedule names it again"
+        # Another cluster would start the application empty.
+        accept = situation.command("use", "--cluster", restore.cluster) * (state.cluster in ("", restore.cluster))
         commands: dict[str, str] = {
-            Reason.NO_BACKUP: situation.command("restore", "--backup", other, "--force")
-            if is_usable
-            else situation.command("use", "--cluster", restore.cluster),
+            Reason.NO_BACKUP: situation.command("restore", "--backup", other, "--force") if is_usable else accept,
             Reason.BACKUP_OUTDATED: self._force,
             Reason.AMBIGUOUS: situation.command("restore", "--backup BACKUP"),
         }

@@ -46,6 +46,7 @@ class _DrillStatus(msgspec.Struct, rename="camel"):
 
 _SCHEDULE_FIELDS: Mapping[str, object] = {
     "origin": str,
+    "repository": Annotated[str, msgspec.Meta(max_length=MAX_MESSAGE)],
     "consistency": str,
     "lastBackup": ReportedBackup,
     "unrelatedBackup": ReportedBackup,

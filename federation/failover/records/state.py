@@ -330,6 +330,8 @@ class DataState(Stored, frozen=True):
     """The time of that backup, or an earlier one if the member's clock was ahead."""
     backup_seen: str = ""
     """When the federation learned of that backup, or began the origin."""
+    repository: str = ""
+    """The URL of the repository with that backup, if the current origin has taken it."""
     max_age_seconds: int | None = None
     standby: Standby | None = None
     """Set while the policy asks for a warm standby, and until its claims are removed."""

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from cluster.machinery.objects import Object, name_of
 from cluster.problems import Problem
+from federation.membership.cluster_status import credential_problem
 from federation.membership.health import SUSPECT, UNREACHABLE, Health
 from federation.membership.peer_probes import peer_votes
 from federation.membership.remedies import SUSPEND
@@ -43,6 +44,8 @@ def failover_holds(clusters: Iterable[Object]) -> list[Problem]:
     holds: list[Problem] = []
     for cluster in ordered:
         name = name_of(cluster)
+        if credential_problem(cluster) is not None:
+            continue  # it may be healthy, so no command that gives it up is advised
         if _phase(cluster) == UNREACHABLE:
             holds += _holds_of_unreachable(cluster, isolated)
         elif _phase(cluster) == SUSPECT and (votes := peer_votes(name, ordered, known)).vouched:
@@ -59,7 +62,7 @@ def _eviction(name: str) -> str:
 def _holds_of_unreachable(cluster: Object, isolated: Sequence[Object]) -> Iterator[Problem]:
     name = name_of(cluster)
     if isolated:  # it also holds the members that were lost earlier
-        lost = [name_of(other) for other in isolated if _phase(other) == UNREACHABLE]
+        lost = [name_of(other) for other in isolated if _phase(other) == UNREACHABLE and not credential_problem(other)]
         command = f"federate confirm-lost {' '.join(lost)}" if lost else _eviction(name)
         yield Problem("Isolated", _condition(isolated[0], "Isolated").get("message") or "", command, subject=name)
     for remedy in cluster["status"].get("remedies") or ():

@@ -13,7 +13,7 @@ from dataclasses import dataclass, fields
 from cluster.api.resources import PODS, named
 from cluster.backups.selection import list_all
 from cluster.machinery.objects import name_of
-from federation.api.resources import CLUSTERS
+from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
 from federation.host.protection.bucket import bucket_at
 from federation.host.protection.command import Protector
 from federation.host.protection.options import Options
@@ -102,6 +102,8 @@ class ProtectedShape(Shape):
         before = lasting_pods(history)
         lines = await protect(history, loss_seconds=180)
         assert lines[-1] == f"Namespace {NAMESPACE} is Protected.", lines
+        limit = {"spec": {"failover": {"data": {"maxAgeSeconds": self.max_age or None}}}}
+        await history.stack.api.patch(PROPAGATION_POLICIES, NAMESPACE, limit, namespace=NAMESPACE)
         assert before and lasting_pods(history) == before, "a Pod has restarted"  # noqa: PT018 - one property
 
 

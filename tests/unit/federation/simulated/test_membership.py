@@ -24,7 +24,7 @@ from federation.membership.join import JoinError, follow_masters, join
 from federation.membership.leave import LeaveError, leave
 from federation.membership.member_clients import member_config
 from federation.membership.member_dns import configure
-from federation.membership.probe import probe
+from federation.membership.probe import Prober
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.proxy_server import ProxyServer
 from tests.federations.simulated.objects import Objects
@@ -63,8 +63,8 @@ async def test_join_is_repeatable_under_one_name_and_rejected_under_another(
     secret = await federation.get(resources.SECRETS, "cluster-one", namespace="federation-system")
     text = base64.b64decode(secret["data"]["kubeconfig"])
     login = parse_kubeconfig(text, source="secret", base=Path("/nonexistent"))
-    async with ApiClient(login) as own:
-        assert await probe(own) == ""
+    async with ApiClient(login) as own, Prober() as prober:
+        assert await prober.probe(own, lambda: None) is None
         facts = await collect(own, {})
     assert facts["nodes"] == {"total": 2, "ready": 2, "cordoned": 0}
     assert "Deployment" in next(api["kinds"] for api in facts["apis"] if api["groupVersion"] == "apps/v1")
@@ -248,6 +248,7 @@ async def test_joining_member_does_not_wait_for_a_hung_member(
 ) -> None:
     """Checks order instead of timing: it becomes Ready while the other member's first probe is still open."""
     monkeypatch.setattr("federation.membership.probe.PROBE_INTERVAL", 600.0)
+    monkeypatch.setattr("federation.membership.probe.LATE_SECONDS", 600.0)
 
     async def phase(name: str) -> str:
         return str(((await federation.get(CLUSTERS, name)).get("status") or {}).get("phase") or "")

@@ -34,13 +34,13 @@ async def test_a_lost_member_and_the_failover_with_its_loss_are_reported_once(tm
         assert (listener.told(), DATA_PROTECTED.value(NAMESPACE, SCHEDULE, "east")) == ([], 1)
 
         await history.fail_over()
-        await asyncio.sleep(10)
+        await asyncio.sleep(40)
         await history.calm_down()
         await asyncio.sleep(50)
 
         failover = ("firing", "Failover", f"{NAMESPACE}/{SCHEDULE}")
-        assert listener.told() == [("firing", "MemberLost", "east"), failover, ("resolved", "MemberLost", "east")]
-        assert "may be missing" in listener.bodies()[1]["message"]
+        assert listener.told() == [failover, ("firing", "MemberLost", "east"), ("resolved", "MemberLost", "east")]
+        assert "may be missing" in listener.bodies()[0]["message"]
 
 
 async def test_a_lost_host_is_reported_once_by_two_leaders_to_a_receiver_that_was_down(stack, caplog):

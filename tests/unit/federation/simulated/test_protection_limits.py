@@ -1,0 +1,103 @@
+"""What `federate protect` promises about the loss, a new bucket and its own removal."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from cluster.api.resources import CONFIG_MAPS
+from cluster.fencing import fences
+from federation.api.resources import PROPAGATION_POLICIES
+from federation.errors import FederateError, WrongInputError
+from federation.host.protection.bucket import bucket_at
+from tests.federations.simulated import data_applications as manifests
+from tests.federations.simulated.data_history import CREDENTIALS
+from tests.federations.simulated.data_protection import protect, protector
+from tests.federations.simulated.data_scenarios import protected_scenario
+from tests.federations.simulated.data_sites import NAME, NAMESPACE
+
+DATABASE = manifests.stateful_set(NAME)
+
+
+def bucket(name):
+    return bucket_at(f"s3:http://127.0.0.1/{name}", dict.fromkeys(CREDENTIALS, "secret"))
+
+
+def has_fence(site):
+    return bool(fences.fences_in(site.member.get(CONFIG_MAPS, fences.NAME, fences.NAMESPACE)))
+
+
+async def stays_protected(app, seconds):
+    for _ in range(seconds):
+        await asyncio.sleep(1)
+        assert (await app.status())["holds"] == []
+
+
+@protected_scenario(DATABASE, loss_seconds=15, drills=False)
+async def test_copies_meet_the_lowest_limit_and_beyond_it_only_a_person_fails_over(app, first):
+    await stays_protected(app, 10)
+    app.east.is_idle = True
+    await stays_protected(app, 30)
+    await app.east.change(power=False)
+    await app.runs_in(app.west, first)
+    await app.east.change(power=True)
+    await app.until(lambda status: status["state"] == "Protected" and status["standby"]["time"])
+    lines = await protect(app.history, seconds=0, bucket=None)
+    assert "  Lose at most 15 s of writes. Beyond that limit, only a person starts the failover." in lines
+
+    app.history.bucket.full_nodes.add("east")
+    await asyncio.sleep(20)
+    assert (await app.status())["state"] == "AtRisk"
+    await app.west.change(power=False)
+    app.history.bucket.full_nodes.clear()
+
+    status = await app.until(lambda status: status["state"] == "Blocked")
+    await asyncio.sleep(30)
+    assert (status["holds"][0]["reason"], app.writers()) == ("BackupTooOld", [])
+
+
+@protected_scenario(DATABASE, warm=False, loss_seconds=60, drills=False)
+async def test_backups_meet_their_lowest_limit_and_a_new_bucket_counts_from_its_first_backup(app, first):
+    history = app.history
+    with pytest.raises(WrongInputError, match="backups without a warm standby cannot keep the loss within 59 s"):
+        await protect(history, loss_seconds=59)
+    await stays_protected(app, 25)
+
+    lines = await protect(history, bucket=bucket("second"))
+
+    [second] = (repository for url, repository in history.bucket.repositories.items() if "second" in str(url))
+    assert (lines[-1], bool(second.snapshots)) == (f"Namespace {NAMESPACE} is Protected.", True)
+    assert (await app.status())["prediction"]["since"] is not None
+
+    await protect(history, seconds=0, bucket=bucket("third"))
+    await app.east.change(power=False)
+    await app.until(lambda status: "the earlier backups are in s3:http://127.0.0.1/second" in status["message"])
+    assert "federate data use" not in (await app.status())["message"]
+
+
+@protected_scenario(DATABASE, drills=False)
+async def test_a_removal_follows_a_failover_during_its_question_and_waits_for_the_fence(app, first):
+    lines, questions = [], []
+    command = replace(await protector(app.history, lines), confirm=questions.append)
+    request = app.api.request
+
+    async def after_a_failover(*arguments, **options):
+        """The user takes long to answer."""
+        if len(questions) == 1 and app.api.request is after_a_failover:
+            del app.api.request
+            await app.uplink(app.east, up=False)
+            await app.runs_in(app.west, first)
+            await app.uplink(app.east, up=True)
+            await app.until(lambda _: has_fence(app.west))
+            app.west.member.behaves.throttled = 1
+        return await request(*arguments, **options)
+
+    app.api.request = after_a_failover
+    with pytest.raises(FederateError, match="still has its fence"):
+        await command.remove(NAMESPACE, dry_run=False)
+
+    policy = await app.api.get(PROPAGATION_POLICIES, NAMESPACE, namespace=NAMESPACE)
+    assert (len(questions), policy["spec"]["placement"]["clusterAffinity"]["clusterNames"]) == (2, ["west"])
+    app.west.member.behaves.throttled = 0
+    await command.remove(NAMESPACE, dry_run=False)
+    assert not has_fence(app.west)

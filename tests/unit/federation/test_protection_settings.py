@@ -1,0 +1,66 @@
+"""The settings that `federate protect` derives, at first and when it is repeated."""
+
+import pytest
+
+from federation.host.protection.objects import policy_object, schedule_object, unprotected_spec
+from federation.host.protection.options import Options
+from federation.host.protection.settings import BASIS
+
+GIVEN = pytest.mark.parametrize("given", [{}, {"loss_seconds": 120}, {"recovery_seconds": 200}])
+
+
+def written(stored=(None, None), *, is_warm, **given):
+    """Return the policy and the schedule of one run."""
+    options, (policy, schedule) = Options(namespace="shop", **given), stored
+    new = policy_object(options, policy, ["east", "west"], 1, is_warm=is_warm, can_fence=True)
+    return new, schedule_object(options, schedule, (policy, new), "s3:https://s3.test/backups", None)
+
+
+def specs(objects):
+    return [obj["spec"] for obj in objects]
+
+
+def data(objects):
+    return objects[0]["spec"]["failover"]["data"]
+
+
+def test_only_a_given_loss_is_a_limit():
+    assert "maxAgeSeconds" not in data(written(is_warm=True))
+    limited = written(is_warm=True, loss_seconds=20)
+    assert (data(limited)["maxAgeSeconds"], data(limited)["warmStandby"]) == (20, {"intervalSeconds": 3})
+    assert specs(written(limited, is_warm=True)) == specs(limited)
+
+
+@GIVEN
+def test_a_later_conversion_gives_the_settings_of_a_warm_start(given):
+    converted = written(written(is_warm=False, **given), is_warm=True)
+    assert specs(converted) == specs(written(is_warm=True, **given))
+
+
+@GIVEN
+def test_protection_after_a_removal_has_the_same_settings(given):
+    first = written(is_warm=True, **given)
+    removed = {**first[0], "spec": unprotected_spec(first[0], "east")}
+    assert written((removed, None), is_warm=True, **given) == first
+
+
+def test_edits_outlast_a_conversion_until_an_option_names_them():
+    cold = policy, schedule = written(is_warm=False)
+    policy["spec"]["failover"]["tolerationSeconds"] = 300
+    data(cold).update(maxAgeSeconds=3600, objectives={"lossSeconds": 600})
+    schedule["spec"]["schedule"] = "@hourly"
+
+    warm = written(cold, is_warm=True)
+
+    assert warm[0]["spec"]["failover"] == {"tolerationSeconds": 300, "data": {**data(cold), "warmStandby": {}}}
+    assert warm[1]["spec"] == schedule["spec"]
+    given = {"is_warm": True, "loss_seconds": 60, "recovery_seconds": 60}
+    assert specs(written(warm, **given)) == specs(written(**given))
+
+
+@pytest.mark.parametrize("was_warm", [False, True])
+def test_objects_without_a_basis_have_the_defaults_of_their_standby(was_warm):
+    stored = written(is_warm=was_warm)
+    for obj in stored:
+        del obj["metadata"]["annotations"][BASIS]
+    assert specs(written(stored, is_warm=True)) == specs(written(is_warm=True))
