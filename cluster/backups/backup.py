@@ -21,7 +21,7 @@ from cluster.backups.catalog import (
 from cluster.backups.claim_groups import only
 from cluster.backups.claims import set_contents
 from cluster.backups.copy_pods import Substitutes
-from cluster.backups.dead_nodes import require_live_nodes
+from cluster.backups.dead_nodes import claims_on_dead_nodes, require_live_nodes
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.expected_pods import expected_pods
 from cluster.backups.history.contents import WHOLE, ClaimSet, Contents, contents_of, is_lost, is_retained
@@ -130,6 +130,9 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
             if each["spec"].get("volumeName") and not is_lost(each)
             if not (request.schedule and each["metadata"].get("deletionTimestamp"))  # no Pod can mount it
         }
+        # A failover after the loss of a node saves what it can. The other claims keep their files of the last backup.
+        stranded = await claims_on_dead_nodes(client, claims.values()) if request.final else {}
+        claims = {name: claim for name, claim in claims.items() if name not in stranded} or claims
         await require_live_nodes(client, claims.values())
         consistency, available = await _consistency(client, request, claims, application.pods)
         backup = Backup(
@@ -160,6 +163,9 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
         except BackupError as error:
             deleted = set()
             report(f"{WARNING}expired backups were not deleted: {error}")
+        if stranded and backup.is_good:
+            breaks = {name: why for name, why in breaks.items() if name not in stranded}
+            unrelated = unrelated if breaks else None
         breaks |= {name: why for name, why in lost.items() if copy.needs(name)}
         line = current_line([*backups, backup], request.schedule)
         left = [entry for entry in (*backups, backup) if entry.name not in deleted]

@@ -25,6 +25,7 @@ from cluster.machinery.objects import Object, is_ready, labels_of, name_of
 from cluster.machinery.status_errors import Forbidden, NotFound
 
 _VOLUMES = resources.named("persistentvolumes")
+_BUDGETS = resources.named("poddisruptionbudgets.policy")
 _WORKLOAD_KINDS = {(kind.group, kind.kind) for kind in WORKLOADS}
 _MAX_OWNERS = 8
 """Ends a cycle of owners."""
@@ -77,6 +78,8 @@ class Inventory:
     """The rest of the namespace's."""
     dead_nodes: Mapping[str, bool]
     """The nodes of its claims and Pods that are not ready, and whether each still has a Node."""
+    budgets: tuple[Object, ...] = ()
+    """The namespace's PodDisruptionBudgets. They are read only while there are such nodes."""
 
     @property
     def pods(self) -> list[Object]:
@@ -153,6 +156,11 @@ class InventoryReader:
         names = {*hosts.values(), *(pod["spec"].get("nodeName") or "" for pod in users if not is_ready(pod))} - {""}
         nodes = {name: await _node(client, name) for name in sorted(names)}
         named = {host: name_of(node) if node else host for host, node in nodes.items()}
+        dead_nodes = {
+            named[host]: node is not None
+            for host, node in nodes.items()
+            if node is None or not is_ready(node) or named[host] in silent
+        }
         return Inventory(
             {
                 name_of(claim): Claim(
@@ -164,11 +172,8 @@ class InventoryReader:
             },
             workloads,
             tuple(claim for claim in claims if name_of(claim) not in hosts),
-            {
-                named[host]: node is not None
-                for host, node in nodes.items()
-                if node is None or not is_ready(node) or named[host] in silent
-            },
+            dead_nodes,
+            tuple(await list_all(client, _BUDGETS, self._namespace)) if dead_nodes else (),
         )
 
     async def _lineage(

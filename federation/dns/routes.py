@@ -4,7 +4,8 @@ DNS for Ingresses and HTTPRoutes: their hosts in the federation's zone, and thei
 Each has a DNSRecordSet named like `web.ingress` or `web.httproute`, which cannot collide with a Service name.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from typing import NamedTuple
 
 from cluster.machinery.objects import Key, Object
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -51,6 +52,46 @@ def hosts_in(obj: Object, zone: str) -> tuple[str, ...]:
     names = [*(rule.get("host") for rule in spec.get("rules") or ()), *(spec.get("hostnames") or ())]
     known = (str(name or "").lower() for name in names)
     return tuple(dict.fromkeys(name for name in known if f".{name}".endswith(f".{zone}")))
+
+
+class PathRule(NamedTuple):
+    """The Services that get the plain GET requests for a path."""
+
+    path: str
+    is_exact: bool
+    services: tuple[str, ...]
+
+    def matches(self, path: str) -> bool:
+        return path == self.path if self.is_exact else f"{path}/".startswith(f"{self.path.rstrip('/')}/")
+
+
+def path_rules(route: Object, host: str) -> list[PathRule]:
+    """Return the rules of an Ingress or HTTPRoute for a host. The first one that matches a request gets it."""
+    spec = route.get("spec") or {}
+    rules = list(_ingress_rules(spec, host) if route["kind"] == "Ingress" else _route_rules(spec))
+    rules.sort(key=lambda rule: (not rule.is_exact, -len(rule.path)))
+    default = ((spec.get("defaultBackend") or {}).get("service") or {}).get("name")
+    return [*rules, PathRule("/", False, (default,))] if default else rules
+
+
+def _ingress_rules(spec: Object, host: str) -> Iterator[PathRule]:
+    """Yield the rules that name the host, or else its wildcard, or else no host."""
+    names = (host, f"*.{host.partition('.')[2]}", "")
+    by_name = ([rule for rule in spec.get("rules") or () if (rule.get("host") or "").lower() == name] for name in names)
+    for rule in next(filter(None, by_name), []):
+        for entry in (rule.get("http") or {}).get("paths") or ():
+            service = ((entry.get("backend") or {}).get("service") or {}).get("name")
+            yield PathRule(entry.get("path") or "/", entry.get("pathType") == "Exact", (service,) if service else ())
+
+
+def _route_rules(spec: Object) -> Iterator[PathRule]:
+    for rule in spec.get("rules") or ():
+        services = tuple(backend["name"] for backend in rule.get("backendRefs") or ())
+        for match in rule.get("matches") or [{}]:
+            path = match.get("path") or {}
+            is_plain = not (match.get("headers") or match.get("queryParams")) and match.get("method", "GET") == "GET"
+            if is_plain and path.get("type") != "RegularExpression":
+                yield PathRule(path.get("value") or "/", path.get("type") == "Exact", services)
 
 
 def ingress_facts(ingress: Object, ready_of: ReadyOf) -> ServiceFacts:

@@ -34,7 +34,13 @@ FAILOVER_SECONDS = 5 * MINUTE
 EXPIRY_NOTICE = dt.timedelta(days=1)
 """A deletion that is kept for less than two days is reported when half of its time is left."""
 _BACKUP_REASONS = (Reason.BACKUP_FAILED, Reason.REPOSITORY_DAMAGED)
-_REPORTED_APART = (*_BACKUP_REASONS, Reason.DRILL_FAILED, Reason.APPLICATION_DOWN, Reason.NODE_LOST)
+_REPORTED_APART = (
+    *_BACKUP_REASONS,
+    Reason.DRILL_FAILED,
+    Reason.APPLICATION_DOWN,
+    Reason.NODE_LOST,
+    Reason.LOSS_NOT_ACCEPTED,
+)
 
 
 class Observed(NamedTuple):
@@ -159,6 +165,9 @@ def _of_outage(summary: Object) -> Iterator[Problem]:
             delay=MINUTE,
             occurrence=hold["reason"],
         )
+    for warning in (each for each in summary["warnings"] if each["reason"] == Reason.NODE_MISSING):
+        message = f"For {name}, {warning['message']}."
+        yield Problem(Reason.NODE_MISSING.value, message, subject=name, delay=5 * MINUTE)
     if summary["down"]:
         message = f"{name} is down in {summary['cluster']}: {summary['down']}."
         command = next((hold["command"] for hold in waits if hold["command"]), "")

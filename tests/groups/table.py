@@ -108,6 +108,7 @@ _ONLY_IN_POOL = {
     "simulated-points": _simulated(1, "recovery_points undone_deletions"),
     "simulated-protection": _simulated(3, "protect real_applications standby_claims"),
     "simulated-limits": _simulated(2, "protection_limits silent_members"),
+    "simulated-node-losses": _simulated(2, "node_losses"),
     "simulated-upgrades": _simulated(5, "released_operations"),
 }
 """Simulations whose quick tests, if they have any, are too slow for `make test`."""

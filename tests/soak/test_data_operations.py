@@ -83,7 +83,7 @@ async def test_drill_that_cannot_take_its_last_backup_starts_the_source_again(ap
 @scenario(has_probes=True)
 async def test_application_that_answers_is_not_failed_over(app, status):
     await app.history.stop_api()
-    assert (await app.held_by("ApplicationAnswers"))["command"] == "federate data restore db -n shop"
+    assert (await app.held_by("ApplicationAnswers"))["command"] == ""
     await asyncio.sleep(60)
     assert (await app.status())["state"] == "Blocked"
     await app.history.reconnect()

@@ -175,6 +175,10 @@ spec:
               isDecided: {type: boolean, description: "Whether the application can start from that, so that the source may be fenced."}
               lastContact: {type: string, format: date-time, description: When the application was last known to run in the source.}
               isSourceStopped: {type: boolean, description: Whether the application was seen to stop in the source.}
+              deadNodes:
+                type: array
+                items: {type: string}
+                description: The nodes whose Pods cannot be seen to stop. The application is stopped on all others.
               finalBackup: {type: string, description: The backup that was taken after it stopped.}
               finalCopy: {type: string, description: The standby's copy that was taken after it stopped.}
               point: {type: object, x-kubernetes-preserve-unknown-fields: true, description: The copy or backup that `spec.at` has selected.}

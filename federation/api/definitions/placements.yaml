@@ -288,6 +288,10 @@ spec:
                     type: array
                     items: {type: object, x-kubernetes-preserve-unknown-fields: true}
                     description: The nodes that the application needs, and that are not ready.
+                  missingNodes:
+                    type: array
+                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
+                    description: The nodes with its claims that are not ready, and that it has kept running without.
                   outage: {type: object, x-kubernetes-preserve-unknown-fields: true, description: Why the application does not run.}
                   places:
                     type: array

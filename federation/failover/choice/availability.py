@@ -5,9 +5,11 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from cluster.fencing.timers import SHORT
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
 from federation.failover.choice.situation import Readiness, Situation
+from federation.failover.inventory.patterns import NEEDED_REPLICAS
 from federation.failover.inventory.source import Pods
 from federation.failover.records.operation import Type
 from federation.failover.records.reasons import Reason
@@ -18,6 +20,9 @@ NODE_WAIT = dt.timedelta(minutes=10)
 NOTICE = dt.timedelta(seconds=60)
 """A node has been silent for up to this long when the federation learns that it is not ready."""
 FRESH = dt.timedelta(seconds=60)
+PROBE_TIME = dt.timedelta(seconds=30)
+"""An application that still seems to answer this long after a loss was noticed is really running."""
+_ANSWER_STEP = dt.timedelta(seconds=10)
 _MAX_MESSAGE = 1024
 
 
@@ -29,25 +34,53 @@ def with_inventory(state: DataState, situation: Situation) -> DataState:
         state = replace(state, found_claims=source.found, claim_nodes=source.nodes, unused_claims=source.unused)
         state = replace(state, has_only_own_claims=source.has_only_own_claims and bool(situation.declared.operated))
     state = replace(state, operated=tuple(sorted(operated)))
-    return replace(state, dead_nodes=_dead_nodes(state, situation), outage=_outage(state, situation))
+    state = _with_nodes(state, situation)
+    return replace(state, outage=_outage(state, situation))
 
 
 def _pods_of(workload: Readiness, pods: tuple[Pods, ...]) -> list[Pods]:
     return [each for each in pods if each.owner == workload.title]
 
 
-def _dead_nodes(state: DataState, situation: Situation) -> tuple[DeadNode, ...]:
+def _with_nodes(state: DataState, situation: Situation) -> DataState:
+    """Record the nodes that are not ready, each with the time at which it began to have that effect."""
     if state.cluster in situation.silent or not state.cluster:
-        return ()
+        return replace(state, dead_nodes=())
     if (source := situation.source(state)) is None or source.error:
-        return state.dead_nodes
-    since = {**situation.silence(state).dead, **{node.name: node.since for node in state.dead_nodes}}
-    wanted = _wanted(situation)
-    return tuple(
-        replace(node, since=since.get(node.name) or format_time(situation.now))
-        for node in source.dead_nodes
-        if node.claims or wanted.intersection(node.workloads)
+        return state
+    known_missing = {node.name: node for node in state.missing_nodes}
+    dead = [node for node in source.dead_nodes if node.claims or _wanted(situation).intersection(node.workloads)]
+    missing = [known_missing[node.name] for node in dead if node.claims and node.name in known_missing]
+    for node in source.missing_nodes:
+        known = known_missing.get(node.name)
+        missing.append(replace(node, since=known.since if known else format_time(situation.now)))
+    if state.stopped:  # an operation has stopped it, so it is not down because of a node that it ran without
+        spared = known_missing.keys() - {node.name for node in state.dead_nodes}
+        dead = [node for node in dead if node.name not in spared]
+    return replace(
+        state,
+        dead_nodes=tuple(_with_times(node, state, situation) for node in dead),
+        missing_nodes=tuple(sorted(missing, key=lambda node: node.name)),
     )
+
+
+def _with_times(node: DeadNode, state: DataState, situation: Situation) -> DeadNode:
+    """Give a dead node its times. The toleration of one that the application ran without begins only now."""
+    now = situation.now
+    known = next((each for each in state.dead_nodes if each.name == node.name), None)
+    was_missing = any(each.name == node.name for each in state.missing_nodes)
+    if known is None or (was_missing and node.claims and not known.claims):
+        due = "" if was_missing else situation.silence(state).dead.get(node.name, "")
+        return replace(node, since=due or format_time(now), is_timed=was_missing or bool(due))
+    node = replace(node, since=known.since, is_timed=known.is_timed, answered=known.answered)
+    is_due = now - parse_time(node.contact) >= (_ANSWER_STEP if node.answered else PROBE_TIME + _notice_time(node))
+    is_running = situation.evidence.answers and not situation.operations
+    return replace(node, answered=format_time(now)) if is_due and is_running else node
+
+
+def _notice_time(node: DeadNode) -> dt.timedelta:
+    """Return how long after `since` the federation has noticed the node. A heartbeat has to be late for a lease."""
+    return dt.timedelta(seconds=SHORT.lease if node.is_timed else 0)
 
 
 def _wanted(situation: Situation) -> set[str]:
@@ -84,6 +117,17 @@ def _troubles(state: DataState, situation: Situation) -> Iterator[tuple[str, boo
             yield f"{workload.title} is not fully ready", False, workload.has_claims
 
 
+def node_warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
+    """Name the nodes that the application runs without, and the annotations that cannot decide about that."""
+    dead = {node.name for node in state.dead_nodes}
+    for node in (node for node in state.missing_nodes if node.name not in dead):
+        why = f"{describe_node(node, state.cluster)}; the application runs without it, so it does not fail over"
+        yield Problem(Reason.NODE_MISSING, why)
+    for owner in sorted(owner for owner, count in situation.declared.needed_replicas if not count):
+        why = f"the annotation {NEEDED_REPLICAS} of {owner} must be `all` or a number above 0"
+        yield Problem(Reason.INVALID_ANNOTATION, why)
+
+
 def readiness_warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
     if state.cluster in situation.reachable:
         yield from (Problem(Reason.NOT_READY, why) for why, is_down, _ in _troubles(state, situation) if not is_down)
@@ -116,6 +160,14 @@ def failover_time(node: DeadNode, situation: Situation) -> dt.datetime:
     return parse_time(node.since) + (dt.timedelta(seconds=situation.toleration_seconds) if node.claims else NODE_WAIT)
 
 
+def waits_for_node(state: DataState, situation: Situation) -> bool:
+    """Return whether a dead node begins no failover yet, because the application answers or it was announced."""
+    is_only_cause = (
+        bool(state.dead_nodes) and state.cluster not in situation.lost and not situation.has_lost_claims(state)
+    )
+    return is_only_cause and bool(situation.evidence.answers or situation.evidence.maintenance)
+
+
 def has_lost_node(state: DataState, situation: Situation) -> bool:
     is_overdue = any(failover_time(node, situation) <= situation.now for node in state.dead_nodes)
     return is_overdue and state.cluster not in situation.suspended
@@ -130,7 +182,7 @@ def node_hold(state: DataState, situation: Situation, places: Sequence[Place]) -
     """Return the wait for a dead node. It is long unless a copy or a replica has all but the node's last moments."""
     waits, usable = [], [place for place in places if place.obstacle is None]
     for node in state.dead_nodes:
-        until, since = failover_time(node, situation), parse_time(node.since)
+        until, since = failover_time(node, situation), parse_time(node.contact)
         why = describe_node(node, state.cluster)
         if node.claims and not any(_is_fresh(place, since, situation) for place in usable):
             until = max(until, since + NODE_WAIT)

@@ -25,6 +25,8 @@ _WAIT_FACTOR = 10
 """The seconds to wait for a place that may become usable, for each second of writes that it would save."""
 _PREFERENCE = 2 * RENEWAL
 """A backup has to be this much later than a replica's last fresh time before it is used instead."""
+_COPY_PREFERENCE = dt.timedelta(seconds=15)
+"""A backup has to be this much later than the standby's copy, because restoring it can take hours."""
 ADVISORY = (Reason.OUTDATED_MEMBER, Reason.REPOSITORY_NOT_CHECKED)
 """The problems with which a standby can still take over."""
 _LASTING = (
@@ -58,17 +60,21 @@ class Findings:
     is_forced: bool = False
     waiting_since: dt.datetime | None = None
     """When the place that loses least was first found to be unusable."""
+    last_healthy: dict[str, dt.datetime] = field(default_factory=dict)
+    """When the operation has last seen each cluster healthy."""
+    has_read_repository: bool = False
 
 
 def places(
     state: DataState, situation: Situation, clusters: Sequence[str], findings: Findings | None = None
 ) -> list[Place]:
     """Return what these clusters could continue from if the source's claims were lost, the smallest loss first."""
-    listed = [
-        replace(place, obstacle=_obstacle(place, state, situation, findings))
+    found = (
+        replace(place, spare=tuple(sorted(state.spare_claims.intersection(place.earlier))))
         for cluster in clusters
         for place in _in_cluster(cluster, state, situation, findings)
-    ]
+    )
+    listed = [replace(place, obstacle=_obstacle(place, state, situation, findings)) for place in found]
     return sorted(listed, key=lambda place: _worth(place, state, situation), reverse=True)
 
 
@@ -116,9 +122,29 @@ def fallback_wait(listed: Sequence[Place], time: str) -> tuple[dt.timedelta, Pla
     return max(waits, key=lambda wait: wait[0])
 
 
+def loss_wait(age: int, accepted: int) -> dt.timedelta:
+    """Return how long to wait for the source before losing `age` seconds of writes."""
+    return min(MAX_WAIT, dt.timedelta(seconds=max(0, age - accepted) * _WAIT_FACTOR))
+
+
+def replaces_backup(copy: StandbyCopy, backup: ReportedBackup) -> bool:
+    """
+    Return whether the copy is newer than the backup, or only seconds older. A last backup is always taken.
+
+    The order of the backups decides, and then the source's own clock, because it may differ from the federation's.
+    """
+    time = parse_time(backup.time)
+    if copy.is_newer_than(backup.sequence, time):
+        return True
+    current_until = copy.source_time + max(dt.timedelta(), copy.time - (copy.until or copy.time))
+    is_next = backup.sequence == copy.sequence + 1 and not backup.request
+    return is_next and copy.backup_time <= time <= current_until + _COPY_PREFERENCE
+
+
 def age_at(contact: str, time: str, state: DataState) -> int:
-    """Return the seconds of writes that are lost. The federation learns of a dead node long after its last write."""
-    age = _between(time, contact) - (NOTICE if state.has_stranded_claims else dt.timedelta())
+    """Return the seconds of writes that are lost. A cluster reports a dead node long after its last write."""
+    is_late = any(node.claims and not (node.is_timed or node.answered) for node in state.dead_nodes)
+    age = _between(time, contact) - (NOTICE if is_late else dt.timedelta())
     return max(0, int(age.total_seconds()))
 
 
@@ -153,9 +179,10 @@ def _in_cluster(cluster: str, state: DataState, situation: Situation, findings: 
         yield Place(Kind.REPLICA, cluster, replica.fresh_time, earlier=dict.fromkeys(others, time), obstacle=obstacle)
     copy, is_copy_newer = _copy_in(cluster, state, situation, findings), True
     if copy is not None and backup is not None and findings is not None and (found := findings.copies.get(cluster)):
-        # The order of the backups decides, because the member's clock may be wrong.
-        is_copy_newer = found[0].is_newer_than(backup.sequence, parse_time(backup.time))
+        is_copy_newer = replaces_backup(found[0], backup)
         time = min(time, copy.time) if is_copy_newer else max(time, copy.time)
+    elif copy is not None and time and copy.obstacle is None and _between(copy.time, time) <= _COPY_PREFERENCE:
+        time = min(time, copy.time)
     name, earlier = (backup.name, backup.earlier) if backup else ("", {})
     restored = Place(Kind.BACKUP, cluster, time, name, earlier, _lacks(backup, situation, state.claims))
     yield from filter(None, (copy, restored) if is_copy_newer else (restored, copy))
@@ -252,11 +279,13 @@ def _is_fresh(place: Place, state: DataState) -> bool:
 
 
 def _worth(place: Place, state: DataState, situation: Situation) -> float:
-    """Return the mean time of the claims' files. After a node has died, only its claims count: the others are kept."""
+    """Return the mean time of the claims' files. After a node has died, only its claims count: the others are saved."""
     if not place.time:
         return 0.0
     if place.source == Kind.REPLICA:
         return ((situation.now if _is_fresh(place, state) else parse_time(place.time)) + _PREFERENCE).timestamp()
-    claims = {name for node in state.dead_nodes for name in node.claims} or {*state.claim_nodes, *place.earlier}
+    stranded = state.stranded_claims - state.spare_claims
+    claims = stranded or {*state.claim_nodes, *place.earlier} - state.spare_claims
     times = [place.earlier.get(name, place.time) for name in claims] or [place.time]
-    return sum(parse_time(time).timestamp() for time in times if time) / len(times)
+    bonus = _COPY_PREFERENCE.total_seconds() if place.source == Kind.COPY and stranded & place.earlier.keys() else 0
+    return sum(parse_time(time).timestamp() for time in times if time) / len(times) + bonus

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from cluster.backups.schedules import RETENTION_COMPLETE, failure_of, why_destructible
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
-from federation.failover.choice.availability import describe_node, node_hold, readiness_warnings
+from federation.failover.choice.availability import describe_node, node_hold, node_warnings, readiness_warnings
 from federation.failover.choice.drills import failed_drills
 from federation.failover.choice.places import first_usable, places
 from federation.failover.choice.replicas import replica_warnings
@@ -109,8 +109,7 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
     elif situation.evidence.maintenance:
         yield Problem(Reason.MAINTENANCE, situation.evidence.maintenance)
     if state.dead_nodes:
-        overdue = Problem(Reason.NODE_LOST, describe_node(state.dead_nodes[0], cluster), restore)
-        yield (cluster not in situation.suspended and node_hold(state, situation, listed)) or overdue
+        yield _node_risk(state, situation, listed)
     if state.outage is not None:
         yield Problem(Reason.APPLICATION_DOWN, f"the application is down in {cluster}: {state.outage.message}")
     if others := sorted(set(situation.with_claims) - {cluster}):
@@ -136,6 +135,16 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
             f"in {cluster}, {problem[:1].lower()}{problem[1:]}; restore their last files, or accept them with `{use}`",
             restore,
         )
+
+
+def _node_risk(state: DataState, situation: Situation, listed: Sequence[Place]) -> Problem:
+    """Say what a dead node leads to. While the application answers, a restore would lose writes for no gain."""
+    node, answers = describe_node(state.dead_nodes[0], state.cluster), situation.evidence.answers
+    wait = None if state.cluster in situation.suspended else node_hold(state, situation, listed)
+    if answers and (wait is None or any(each.answered for each in state.dead_nodes)):
+        return Problem(Reason.APPLICATION_ANSWERS, f"{node}, and no failover begins, because {answers}")
+    wait = wait or Problem(Reason.NODE_LOST, node, situation.command("restore"))
+    return replace(wait, command="") if situation.evidence.maintenance else wait
 
 
 def _failing_backups(situation: Situation) -> Iterator[Problem]:
@@ -194,7 +203,7 @@ def _warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
         why = f"{workload} uses the application, but also runs in {', '.join(standbys)}"
         yield Problem(Reason.RUNS_IN_STANDBY, f"{why}; add it to the resourceSelectors of the application's policy")
     if not state.is_busy:
-        yield from readiness_warnings(state, situation)
+        yield from (*node_warnings(state, situation), *readiness_warnings(state, situation))
     yield from (*failed_drills(state, in_all=False), *replica_warnings(state))
     yield from filter(None, [situation.checks.images])
     if situation.evidence.warning:

@@ -209,12 +209,12 @@ class Situation:
 
     def is_whole(self, state: DataState) -> bool:
         """Return whether the cluster with the data can stop the application, and read all its claims."""
-        return state.cluster in self.healthy and not state.has_stranded_claims
+        return state.cluster in self.healthy and not state.stranded_claims
 
     def contact(self, state: DataState) -> str:
         """Return when the cluster with the data, or a node with its claims, was found to be silent."""
         return min(
-            filter(None, (self.last_contact, *(node.since for node in state.dead_nodes if node.claims))), default=""
+            filter(None, (self.last_contact, *(node.contact for node in state.dead_nodes if node.claims))), default=""
         )
 
     def source(self, state: DataState) -> Source | None:

@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time, parse_time
-from federation.failover.choice.availability import has_lost_node, with_inventory
+from federation.failover.choice.availability import has_lost_node, waits_for_node, with_inventory
 from federation.failover.choice.drills import with_drills
 from federation.failover.choice.objectives import with_measurements
 from federation.failover.choice.points import with_points
@@ -98,7 +98,7 @@ def _begun(state: DataState, cluster: str, now: dt.datetime) -> DataState:
     origin = f"{cluster[:32] or 'unknown'}-{state.serial + 1}-{now:%Y%m%d%H%M%S}"
     state = replace(state, cluster=cluster, origin=origin, serial=state.serial + 1, backup_seen=format_time(now))
     state = replace(state, repository="")
-    return replace(state, generation=state.generation + bool(cluster), replaces=None, dead_nodes=())
+    return replace(state, generation=state.generation + bool(cluster), replaces=None, dead_nodes=(), missing_nodes=())
 
 
 def _first_cluster(state: DataState, situation: Situation) -> DataState:
@@ -262,7 +262,7 @@ def _with_requests(state: DataState, situation: Situation) -> DataState:
         state = replace(state, request=None)
     state = with_requests(state, situation.schedule)
     must_wait = state.request or state.moving or situation.operations or situation.evidence.is_alive
-    if not must_wait and needs_failover(state, situation):
+    if not must_wait and needs_failover(state, situation) and not waits_for_node(state, situation):
         state = requested(state, situation.schedule, Type.FAILOVER)
     last = situation.ended[-1] if situation.ended and not situation.operations else None
     if last is None or last.status.switch_time or last.status.result not in (Result.REJECTED, Result.FAILED):

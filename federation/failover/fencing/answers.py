@@ -1,6 +1,7 @@
 """Finds out whether an application still answers in one cluster, at the addresses that DNS gives to its clients."""
 
 import asyncio
+from functools import partial
 
 from cluster.api.gateway_api.kinds import HTTP_ROUTES
 from cluster.client.rest import ApiClient
@@ -11,7 +12,7 @@ from federation.api.resources import DNS_RECORD_SETS
 from federation.dns.probes.attempt import attempt
 from federation.dns.probes.targets import APPLICATION_PROBES, Probe, is_reserved, probes_of
 from federation.dns.routes import route_of
-from federation.failover.fencing.application import serves
+from federation.failover.fencing.application import probe_of_workloads, serves
 from federation.failover.fencing.caches import Caches, followers, state_of
 from federation.failover.inventory.patterns import owner_of
 
@@ -26,7 +27,7 @@ class Answers:
         self._client, self._caches, self._schedule, self._cluster = client, caches, schedule, cluster
         self._probes: list[Probe] = []
         self._stopped: set[str] = set()
-        """The workloads that a dead node has left without a ready Pod."""
+        """The workloads that are down because of a dead node."""
         self._silent_since: float | None = None
         self._unknown = f"the federation is checking whether the application still answers in {cluster}"
         self.reason = self._unknown
@@ -61,10 +62,15 @@ class Answers:
         def template(kind: str, name: str) -> Object | None:
             return self._caches.template(Ref(_GROUPS[kind], kind, namespace, name))
 
+        service = partial(template, "Service")
         probes: list[Probe] = []
         for record_set in (await self._client.list(DNS_RECORD_SETS, namespace=namespace))["items"]:
             kind, key = route_of(key_of(record_set)) or ("Service", key_of(record_set))
             named = template(kind, key.name)
-            if named is not None and serves(named, templates, lambda name: template("Service", name)):
-                probes += probes_of(record_set, APPLICATION_PROBES)
+            if named is None or not serves(named, templates, service):
+                continue
+            listed = probes_of(record_set, APPLICATION_PROBES)
+            if self._stopped and kind != "Service":
+                listed = tuple(filter(None, (probe_of_workloads(each, named, templates, service) for each in listed)))
+            probes += listed
         return [probe for probe in probes if probe.cluster == self._cluster and not is_reserved(probe.address)]

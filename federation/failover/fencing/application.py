@@ -1,5 +1,6 @@
 """Finds the Pods and the DNS names that belong to the objects which follow a BackupSchedule. Pure."""
 
+import re
 from collections.abc import Callable, Iterable, Sequence
 
 from cluster.backups.kinds import SESSION
@@ -7,6 +8,8 @@ from cluster.fencing.fences import Fence
 from cluster.machinery.labels import Selector, selector_of
 from cluster.machinery.objects import Object, labels_of
 from cluster.machinery.status_errors import BadRequest
+from federation.dns.probes.targets import Probe
+from federation.dns.routes import path_rules
 from federation.failover.fencing.grants import Grant
 from federation.failover.inventory.patterns import as_pattern, claims_of
 from federation.failover.records.state import DataState
@@ -52,6 +55,23 @@ def serves(named: Object, followers: Iterable[Object], service: Callable[[str], 
         or any(selector.items() <= _pod_labels(template).items() for selector in selectors)
         for template in followers
     )
+
+
+def probe_of_workloads(
+    probe: Probe, route: Object, workloads: Sequence[Object], service: Callable[[str], Object | None]
+) -> Probe | None:
+    """
+    Return the probe of an Ingress or HTTPRoute with a path that leads only to these workloads, if it has one.
+
+    A front end that answers at `/` says nothing about a store at `/records`. The probe's own path is preferred.
+    """
+    rules = path_rules(route, probe.host)
+    # A controller may read any other character as a part of a regular expression.
+    for path in (probe.path or "/", *(rule.path for rule in rules if re.fullmatch(r"[\w/.~-]+", rule.path))):
+        backends = next((rule.services for rule in rules if rule.matches(path.partition("?")[0])), ())
+        if backends and all(found and serves(found, workloads, service) for found in map(service, backends)):
+            return probe._replace(path=path)
+    return None
 
 
 def _pod_labels(template: Object) -> dict[str, str]:

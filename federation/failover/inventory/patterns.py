@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from cluster.backups.inventory import Owner
 from cluster.backups.kinds import CLAIMS, EXCLUDE
-from cluster.machinery.objects import Object, labels_of, name_of
+from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from federation.placement.dependencies import dependencies_of
 from federation.placement.workloads import (
     CRON_JOB,
@@ -18,6 +18,9 @@ from federation.placement.workloads import (
     replicas_of,
 )
 
+NEEDED_REPLICAS = "federation.hanse.io/needed-replicas"
+"""On a workload with claims: how many replicas it needs to count as running after the loss of a node, or `all`."""
+ALL_REPLICAS = -1
 _ANY_ORDINAL = "-*"
 _KNOWN_GROUPS = (".k8s.io", ".hanse.io", "multicluster.x-k8s.io")
 
@@ -35,6 +38,10 @@ class Declared:
     required: frozenset[str] = frozenset()
     replicas: frozenset[str] = frozenset()
     """The claims of each Pod of the StatefulSets."""
+    served: frozenset[str] = frozenset()
+    """Patterns of the claims of the workloads that are meant to run all the time."""
+    needed_replicas: frozenset[tuple[Owner, int]] = frozenset()
+    """The value of each annotation NEEDED_REPLICAS, which is 0 if it is invalid."""
 
     def has(self, claim: str) -> bool:
         return matches(claim, self.claims)
@@ -57,7 +64,17 @@ def declared_by(templates: Collection[Object], excluded: Collection[str], unused
         claims=frozenset(name for template in templates for name in claims_of(template)).difference(excluded),
         required=required_claims(templates, excluded).difference(unused),
         replicas=replica_claims(templates),
+        served=frozenset(name for each in templates if is_service_workload(each) for name in claims_of(each)),
+        needed_replicas=frozenset(
+            (owner_of(each), _replica_count(annotations_of(each)[NEEDED_REPLICAS]))
+            for each in templates
+            if NEEDED_REPLICAS in annotations_of(each)
+        ),
     )
+
+
+def _replica_count(text: str) -> int:
+    return ALL_REPLICAS if text == "all" else int(text) if re.fullmatch("[0-9]{1,6}", text) else 0
 
 
 def owner_of(template: Object) -> Owner:

@@ -13,6 +13,7 @@ from cluster.backups.standby.images import Pull, pull_for
 from cluster.backups.standby.record import STANDBY
 from cluster.backups.workloads import mounted_claims
 from cluster.machinery.objects import Object, annotations_of, is_ready, labels_of, name_of
+from federation.failover.inventory.dead_nodes import node_losses
 from federation.failover.inventory.patterns import Declared, is_excluded, matches
 from federation.failover.records.state import DataState, DeadNode, ReportedBackup
 
@@ -65,6 +66,7 @@ class Source:
     has_only_own_claims: bool = False
     pods: tuple[Pods, ...] = ()
     dead_nodes: tuple[DeadNode, ...] = ()
+    missing_nodes: tuple[DeadNode, ...] = ()
     restored_from: frozenset[str] = frozenset()
     """The names of the backups that the claims were restored from."""
     needs: Needs = Needs()
@@ -109,7 +111,8 @@ def assess(
     is_abandoned = state.takes_over and state.replaces is None
     lost = tuple(sorted({*filter(is_needed, gone), *(restoring if is_abandoned else ())}))
     others = [claim for claim in inventory.other_claims if is_ordinary(claim) and not _is_deleted(claim)]
-    operated = list(_operated_pods(inventory, declared))
+    operated, serving = list(_operated_pods(inventory, declared)), _serving(inventory, declared)
+    losses = node_losses(inventory, serving, declared)
     return Source(
         origin=state.origin,
         nodes={name: claim.node for name, claim in inventory.claims.items()},
@@ -123,8 +126,9 @@ def assess(
         restoring=() if is_abandoned else restoring,
         others=tuple(name_of(claim) for claim in others if state.claims and not matches(name_of(claim), taken)),
         has_only_own_claims=not others and not any(map(_is_only_excluded, inventory.other_claims)),
-        pods=tuple(_pods(workload, inventory) for workload in _serving(inventory, declared)),
-        dead_nodes=tuple(_dead_nodes(inventory, declared)),
+        pods=tuple(_pods(workload, inventory) for workload in serving),
+        dead_nodes=losses.dead,
+        missing_nodes=losses.missing,
         restored_from=frozenset(annotations_of(each).get(RESTORED, "").rpartition("/")[2] for each in claims.values()),
         needs=Needs(
             storage_classes=frozenset(
@@ -200,24 +204,6 @@ def _pods(workload: Workload, inventory: Inventory) -> Pods:
         f"Pod {name_of(pod)} {why_not_ready(pod, inventory.dead_nodes)}" if pod else "",
         not _claims_of(workload).isdisjoint(inventory.claims),
     )
-
-
-def _dead_nodes(inventory: Inventory, declared: Declared) -> Iterator[DeadNode]:
-    """A claim counts if its volume is on the node, or if the node keeps it from a workload that has no ready Pod."""
-    stopped = [workload for workload in _serving(inventory, declared) if not workload.ready]
-    for node, exists in sorted(inventory.dead_nodes.items()):
-        stuck = [pod for workload in stopped for pod in workload.pods if pod["spec"].get("nodeName") == node]
-        held = {name for pod in stuck for name in mounted_claims(pod).values()}
-        claims = [
-            name
-            for name, claim in inventory.claims.items()
-            if name in held or (claim.node == node and (exists or not is_lost(claim.manifest)))
-            if declared.needs(name) or (claim.pods and declared.may_be_operated(name))
-        ]
-        users = [pod for name in claims for pod in inventory.claims[name].pods]
-        owners = {str(each.owner) for each in stopped if any(pod in stuck or pod in users for pod in each.pods)}
-        if claims or owners:
-            yield DeadNode(node, claims=tuple(sorted(claims)), workloads=tuple(sorted(owners)))
 
 
 def _operated_pods(inventory: Inventory, declared: Declared) -> Iterator[Object]:

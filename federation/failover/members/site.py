@@ -34,7 +34,8 @@ class Site:
     async def claims(self) -> dict[str, Object]:
         return {name_of(claim): claim for claim in await list_all(self.client, CLAIMS, self.namespace)}
 
-    async def workloads(self) -> Workloads:
+    async def workloads(self, silent_nodes: Collection[str] = ()) -> Workloads:
+        """Read the workloads and Pods. `silent_nodes` count as dead, although the cluster may not know that yet."""
         pods, *lists = await asyncio.gather(
             *(list_all(self.client, kind, self.namespace) for kind in (PODS, *WORKLOADS))
         )
@@ -43,7 +44,7 @@ class Site:
             is_terminal(pod) or (is_ready(pod) and "deletionTimestamp" not in pod["metadata"]) for pod in pods
         )
         dead = set() if is_well else await dead_nodes(self.client)
-        return Workloads((workload for listed in lists for workload in listed), pods, dead)
+        return Workloads((workload for listed in lists for workload in listed), pods, {*dead, *silent_nodes})
 
     async def delete_stuck_pods(self, running: Workloads, stopped: Collection[Ref]) -> None:
         """Delete the Pods that a stopped StatefulSet leaves running, because it waits for one on a dead node."""

@@ -144,27 +144,32 @@ class Continuation:
         whole = decider.operation.spec.claims and decider.operation.status.backup  # the report names only those claims
         return await self._save_result(decider, restored, whole or report.backup, generation)
 
-    async def _allow_revocation(self, decider: Decider) -> Problem | None:
+    async def _allow_revocation(self, decider: Decider, age: int = 0) -> Problem | None:
         """Let the source's lease be revoked if the failover can then continue, and return why it must wait for that."""
         if decider.operation.status.is_source_stopped:
             return None
+        if hold := decider.before_exceeding_loss(age):
+            return hold
         await self._context.save(is_decided=decider.may_revoke)
         return decider.gate(switching=True)
 
     async def _save_result(
         self, decider: Decider, restored: Restored, backup: ReportedBackup | None, generation: int
     ) -> Verdict:
-        if hold := await self._allow_revocation(decider):
+        if hold := await self._allow_revocation(decider, restored.age_seconds):
             return hold
         await self._context.save(restored=restored, backup=backup, generation=generation)
         return DONE
 
     async def _promote_copy(self, decider: Decider, place: Place, copy: StandbyCopy) -> Verdict:
         state, is_decided = decider.state, decider.operation.status.is_decided
-        # Only the repository can tell whether the copy's origin is the current one.
-        if state.takes_over and state.cluster and not is_decided and not await self._compare(decider, place, copy):
+        age = decider.age_of(place)
+        # Only the repository can tell whether the copy's origin is the current one, and whether a backup loses less.
+        is_in_doubt = state.takes_over and state.cluster and not is_decided
+        is_stale = decider.before_exceeding_loss(age) and not self._findings.has_read_repository
+        if (is_in_doubt or is_stale) and not await self._compare(decider, place, copy):
             return None
-        if hold := await self._allow_revocation(decider):
+        if hold := await self._allow_revocation(decider, age):
             return hold
         if (compared := await self._compare(decider, place, copy)) is None:
             return None
@@ -222,10 +227,11 @@ class Continuation:
     ) -> tuple[Restored, ReportedBackup, int] | None:
         """Return what the copy loses, the backup that it continues and the highest generation, or choose again."""
         findings, inspection = self._findings, Inspection()
-        if not (decider.has_last_writes or decider.is_nothing_newer(place)):
+        is_last = decider.is_last_copy(copy)
+        if not (is_last or decider.is_nothing_newer(place)):
             await self._context.save(holds=(), message=f"comparing the copy in {place.cluster} with the backups")
             inspection = await self._standby.inspect(decider, place.cluster, copy, findings.skip)
-            findings.backup = inspection.backup or findings.backup
+            findings.backup, findings.has_read_repository = inspection.backup or findings.backup, True
         backup = continued_backup(decider, copy, inspection, findings.skip)
         restored = restored_from(decider, place, copy, backup, inspection) if backup else None
         if backup is not None and isinstance(restored, Restored):

@@ -7,6 +7,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from cluster.backups.standby.record import StandbyCopy
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
 from federation.failover.choice.availability import node_hold, why_cannot_stop
@@ -19,6 +20,7 @@ from federation.failover.choice.places import (
     fallback_wait,
     first_usable,
     hand_over,
+    loss_wait,
     places,
     worth_trying,
 )
@@ -43,6 +45,8 @@ COMPLETED, FAILED = "Completed", "Failed"
 _FINAL = (Reason.NO_BACKUP, Reason.BACKUP_OUTDATED, Reason.AMBIGUOUS)
 """Reasons of a failed VolumeRestore that another cluster would have too."""
 _FRESH_SECONDS = 30
+_PATIENCE_SECONDS = 30
+"""An operation waits at least this long for a cluster that stops responding, because it may only be slow."""
 NO_STANDBY = Problem(Reason.NO_STANDBY, "no cluster can take the data")
 
 
@@ -73,11 +77,27 @@ class Decider:
         """Return a restore of the same claims."""
         return self.situation.command("restore", *options, *(f"--claim {name}" for name in self.operation.spec.claims))
 
+    def is_slow(self, cluster: str) -> bool:
+        """Return whether the cluster has stopped being healthy during the operation, and is still tolerated."""
+        situation, last_healthy = self.situation, self.findings.last_healthy.get(cluster)
+        if last_healthy is None or cluster in situation.healthy or cluster not in situation.members:
+            return False
+        return (situation.now - last_healthy).total_seconds() < max(_PATIENCE_SECONDS, situation.toleration_seconds)
+
+    @property
+    def is_source_silent(self) -> bool:
+        cluster, situation = self.state.cluster, self.situation
+        return (cluster in situation.silent or cluster in situation.lost) and not self.is_slow(cluster)
+
     @property
     def is_source_gone(self) -> bool:
-        """Whether it cannot hand over its last writes, because it or a node with its claims is silent."""
-        state, situation = self.state, self.situation
-        return state.cluster in situation.silent or state.cluster in situation.lost or state.has_stranded_claims
+        """Whether it cannot hand over all its last writes, because it or a node with its claims is silent."""
+        return self.is_source_silent or (bool(self.state.stranded_claims) and not self.is_slow(self.state.cluster))
+
+    @property
+    def may_give_up_writes(self) -> bool:
+        """Whether the operation continues if the source fails to save its last writes."""
+        return self.operation.spec.force or (self._is_automatic and bool(self.operation.status.dead_nodes))
 
     @property
     def has_last_writes(self) -> bool:
@@ -85,6 +105,10 @@ class Decider:
         status = self.operation.status
         is_copied = status.is_source_stopped and status.choice is not None and status.choice.uses_copy
         return not self.operation.goes_back and (bool(status.final_backup) or is_copied)
+
+    def is_last_copy(self, copy: StandbyCopy) -> bool:
+        """Return whether the copy was taken after all Pods that the federation can reach had stopped."""
+        return self.has_last_writes or copy.name == self.operation.status.final_copy
 
     def is_nothing_newer(self, place: Place) -> bool:
         """Return whether a backup that the federation does not know could have at most one more lease of writes."""
@@ -120,7 +144,8 @@ class Decider:
             return f"{spec.target} cannot take the application now" if spec.target and not self.targets() else ""
         if spec.target == state.cluster and spec.target not in situation.healthy:
             return f"{spec.target} has the data already, and is not healthy"
-        has_data = situation.is_whole(state) and not situation.has_lost_claims(state)
+        is_running = state.cluster in situation.healthy and not any(node.claims for node in state.dead_nodes)
+        has_data = is_running and not situation.has_lost_claims(state)
         if has_data and spec.target != state.cluster and not spec.force:
             return (
                 f"{state.cluster} is healthy and has the current data; move it with `federate migrate move "
@@ -186,6 +211,8 @@ class Decider:
         """Return the place to continue from, or why there is none yet. A source that has stopped starts again."""
         listed, place = self._places(), self.expected()
         obstacle = place.obstacle if place else next((each.obstacle for each in listed if each.obstacle), NO_STANDBY)
+        if self.is_slow(target := self.operation.status.target) and (place is None or place.cluster != target):
+            return Problem(Reason.STANDBY_NOT_CHECKED, f"{target} is slow to respond, and the operation waits for it")
         if self.has_last_writes and obstacle and (place is None or obstacle.reason == Reason.RESTORE_FAILED):
             return Outcome(Event.FAILED, obstacle.message)
         if place is None:
@@ -203,6 +230,28 @@ class Decider:
         why = f"{better.obstacle.message}; without {describe_place(better)}, the writes after {time} are lost"
         command = self.situation.command("restore", "--backup", backup) if backup else ""
         return Problem(Reason.LOSES_MORE, why, command, format_time(until))
+
+    def age_of(self, place: Place) -> int:
+        """Return the seconds of writes that continuing from the place would lose."""
+        status = self.operation.status
+        if place.source == Kind.REPLICA and not place.earlier:
+            return self.promoted(place).age_seconds
+        return age_at(status.last_contact or status.start_time, place.since, self.state) if place.since else 0
+
+    def before_exceeding_loss(self, age: int) -> Problem | None:
+        """Return the wait for a source that may return, if a failover would lose more seconds than are accepted."""
+        state, situation, status = self.state, self.situation, self.operation.status
+        accepted = situation.objectives.loss_seconds if situation.objectives else None
+        may_return = state.cluster in situation.members and not situation.has_lost_claims(state)
+        if accepted is None or not (self._is_automatic and may_return) or self.operation.spec.force:
+            return None
+        until = parse_time(status.last_contact or status.start_time) + loss_wait(age, accepted)
+        if age <= accepted or until <= situation.now or status.is_source_stopped or status.dead_nodes:
+            return None
+        why = (
+            f"the failover would lose {age} s of writes, and {accepted} s are accepted, so it waits for {state.cluster}"
+        )
+        return Problem(Reason.LOSES_MORE, why, situation.command("restore"), format_time(until))
 
     def promoted(self, place: Place, others: Restored | None = None) -> Restored:
         """Return what promoting a replica loses. `others` is the restore of the remaining claims."""
@@ -228,10 +277,29 @@ class Decider:
             return Problem(Reason.READING_CLAIMS, f"the federation is reading the claims in {state.cluster}")
         if situation.is_whole(state):
             return Outcome(Event.SOURCE_READY) if is_declared else self._before_stopping()
-        if not (needs_failover(state, situation) if self._is_automatic else self.is_source_gone):
+        is_gone = needs_failover(state, situation) if self._is_automatic else self.is_source_gone
+        if not is_gone or self.is_slow(state.cluster):
             return Problem(Reason.SOURCE_UNDECIDED, f"it is not yet known whether {state.cluster} is lost")
         waits_for_node = self._is_automatic and not spec.force and node_hold(state, situation, self._places())
-        return self.gate(switching=is_declared) or waits_for_node or DONE
+        return self.gate(switching=is_declared) or waits_for_node or self._before_stopping_partly() or DONE
+
+    def _before_stopping_partly(self) -> Place | None:
+        """
+        Return the place to continue from if a source with dead nodes is to save its other claims first.
+
+        Nothing is stopped until that place is usable and every wait has ended, because the rest may still serve.
+        """
+        state, situation, source = self.state, self.situation, self.situation.source(self.state)
+        if self.operation.spec.type == Type.DECLARE or state.cluster not in situation.healthy or source is None:
+            return None
+        if not (state.stranded_claims and set(source.intact) - state.stranded_claims) or why_cannot_stop(
+            state, situation
+        ):
+            return None
+        place = self.choose()
+        if not isinstance(place, Place) or place.obstacle or self.before_exceeding_loss(self.age_of(place)):
+            return None
+        return place
 
     def _before_stopping(self) -> Place | Outcome | Problem:
         """Nothing is stopped for a cluster that could not start the application."""
@@ -281,7 +349,10 @@ class Decider:
         """Go back if the source could save its last writes after all, or if they must no longer be given up."""
         if self.operation.status.is_source_stopped or self.operation.spec.force or not self.state.cluster:
             return None
-        return Outcome(Event.HELD) if self.situation.is_whole(self.state) or self.gate(switching=False) else None
+        can_save_more = self.situation.is_whole(self.state) or (
+            not self.operation.status.dead_nodes and self._before_stopping_partly()
+        )
+        return Outcome(Event.HELD) if can_save_more or self.gate(switching=False) else None
 
     def gate(self, *, switching: bool) -> Problem | None:
         """Return why the writes of a source that was not seen to stop must not be given up yet."""
@@ -289,7 +360,7 @@ class Decider:
         if self.operation.spec.force or not self.state.cluster:
             return None
         if why := why_not_restore(evidence, self._replacement):
-            return Problem(Reason.MAINTENANCE if evidence.maintenance else Reason.APPLICATION_ANSWERS, why, restore)
+            return Problem(Reason.MAINTENANCE if evidence.maintenance else Reason.APPLICATION_ANSWERS, why)
         if not switching or not (why := why_not_switch(evidence, self._replacement)):
             return None
         if evidence.cannot_fence:
@@ -412,8 +483,12 @@ class Decider:
         since = min(filter(None, (backup.time, state.backup_time, format_time(situation.now))))
         replicated = state.replicated if order and order.promotes else ()
         present = (*backup.claims, *(name for name in situation.replicas if matches(name, replicated)))
-        restored = self.loss(backup, since, backup.earlier, present, is_last=is_last)
-        time = min((since if is_ahead else backup.time, *backup.earlier.values()))
+        known, token = state.backup, operation.status.order.final_backup
+        is_requested = known is not None and (known.name, known.request) == (backup.name, token)
+        has_reachable_writes = bool(operation.status.dead_nodes and token) and is_requested
+        restored = self.loss(backup, since, backup.earlier, present, is_last=is_last or has_reachable_writes)
+        earlier = (time for name, time in backup.earlier.items() if name not in state.spare_claims)
+        time = min((since if is_ahead else backup.time, *earlier))
         age = age_at(operation.status.last_contact or operation.status.start_time, time, state)
         restored = replace(restored, age_seconds=age, previous_data=report.previous_data)
         if operation.spec.force or is_last:
@@ -436,6 +511,7 @@ class Decider:
         status, state, situation = self.operation.status, self.state, self.situation
         handed_over = status.choice.earlier if is_last and status.choice else {}
         older = {**dict.fromkeys(handed_over, ""), **earlier}
+        is_last = is_last and bool(older or not status.dead_nodes)  # a Pod on a dead node may have written since
         is_lossless, named = is_last and not older, self.operation.spec.claims
         # A lost claim whose files were never saved lacks all its writes.
         began = situation.schedule["metadata"].get("creationTimestamp") or time

@@ -30,12 +30,14 @@ class Decisions:
         self.key = Key(context.operation.namespace, context.operation.spec.schedule)
         self.findings = Findings()
         self._surveyed = -SURVEY_SECONDS
+        self._surveyed_targets: set[str] = set()
 
     def now(self) -> Decider:
         """Raises Refusal."""
         state, situation = self.data.state_of(self.key), self.data.situation(self.key)
         if state is None or situation is None:
             raise Refusal(f"no policy names a BackupSchedule {self.key.name} in failover.data")
+        self.findings.last_healthy |= dict.fromkeys(situation.healthy, situation.now)
         return Decider(self.context.operation, state, situation, self.findings)
 
     async def show_and_pause(self, hold: Problem | None, message: str = "") -> None:
@@ -45,10 +47,11 @@ class Decisions:
 
     async def surveyed(self, *, afresh: bool = False) -> Decider:
         """Read what each cluster that could take the application has and lacks, unless that was just done."""
+        afresh = afresh or not self._surveyed_targets.issuperset(self.now().targets())  # one has just returned
         if afresh or monotonic() >= self._surveyed + SURVEY_SECONDS:
             decider, is_repeated = self.now(), not afresh and self._surveyed > -SURVEY_SECONDS
             await for_each(decider.targets(), lambda cluster: self._survey(decider, cluster, cached=is_repeated))
-            self._surveyed = monotonic()
+            self._surveyed, self._surveyed_targets = monotonic(), set(decider.targets())
         return self.now()
 
     async def priority_in(self, cluster: str) -> int:

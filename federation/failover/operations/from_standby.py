@@ -13,10 +13,9 @@ from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.waiting import for_each, wait_until
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import name_of
-from cluster.machinery.timestamps import parse_time
 from cluster.problems import Problem
 from federation.failover.applications.data import ApplicationData
-from federation.failover.choice.places import age_at
+from federation.failover.choice.places import age_at, replaces_backup
 from federation.failover.choice.situation import Inspection
 from federation.failover.inventory.patterns import matches
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_failure
@@ -97,7 +96,7 @@ def continued_backup(
         return None
     known = [backup for backup in (found.backup, state.backup if state.cluster else None) if backup]
     newest = max(known, key=lambda backup: backup.sequence, default=None)
-    if any(not copy.is_newer_than(each.sequence, parse_time(each.time)) for each in known if each.name not in skip):
+    if any(not replaces_backup(copy, each) for each in known if each.name not in skip):
         return None
     return found.backup if newest is not None and newest.name in skip and found.backup else newest
 
@@ -108,7 +107,8 @@ def restored_from(
     """Return what the copy loses, or why the repository forbids it. Pure."""
     if hold := decider.why_superseded(RestoreReport("", current_line=found.line), copy.origin):
         return hold
-    restored = decider.loss(backup, place.time, place.earlier, copy.claims, is_last=decider.has_last_writes)
+    is_last = decider.is_last_copy(copy)
+    restored = decider.loss(backup, place.time, place.earlier, copy.claims, is_last=is_last)
     age = age_at(restored.last_contact or restored.time, place.since, decider.state)
     return replace(restored, copy_time=place.time, age_seconds=age)
 

@@ -6,41 +6,37 @@ import datetime as dt
 import logging
 from collections.abc import AsyncIterator, Mapping
 
-from cluster.clock import monotonic, utc_now
+from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
 from cluster.shares.turns import Slots
 from federation.failover.applications.data import ApplicationData
-from federation.failover.choice.availability import describe_node, why_not_started
+from federation.failover.choice.availability import PROBE_TIME, why_not_started
 from federation.failover.choice.points import describe_point, image_warnings
 from federation.failover.choice.transitions import needs_failover
 from federation.failover.inventory.patterns import missing_claims
 from federation.failover.members.access import FAILURES, Members, describe_failure
-from federation.failover.members.requests import accept_partial_restores, inspect_repository, why_running
+from federation.failover.members.requests import accept_partial_restores, inspect_repository
 from federation.failover.operations.context import Context, Refusal, Step
 from federation.failover.operations.continuing import Continuation
 from federation.failover.operations.decider import NO_STANDBY, Decider
 from federation.failover.operations.decisions import POLL_SECONDS, Decisions
 from federation.failover.operations.from_point import FromPoint
+from federation.failover.operations.last_writes import LastWrites
 from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.operation import Stage, Type
 from federation.failover.records.orders import Switch
 from federation.failover.records.reasons import Reason
-from federation.failover.records.state import Place, Point
+from federation.failover.records.state import Place
 from federation.failover.standby.updates import WarmStandbys
 from federation.failover.status.losses import describe_restore
 from federation.membership.member_clients import MemberError
 
 log = logging.getLogger(__name__)
 
-STOP_SECONDS = 300.0
-"""Seconds for the Pods to end."""
 START_TIME = dt.timedelta(minutes=15)
 """How long the application has to become ready. A database may have a long log to replay."""
-LAST_COPY_SECONDS = 60.0
-PROBE_SECONDS = 30.0
-"""An application that still seems to answer this long after a failover began was really running."""
 
 
 @contextlib.asynccontextmanager
@@ -48,12 +44,12 @@ async def open_steps(
     data: ApplicationData, members: Members, standbys: WarmStandbys, slots: Mapping[str, Slots], context: Context
 ) -> AsyncIterator[Mapping[Stage, Step]]:
     decisions = Decisions(data, members, standbys, context)
-    steps = _Steps(decisions)
+    steps, last_writes = _Steps(decisions), LastWrites(decisions)
     yield {
         Stage.PLANNING: steps.plan,
         Stage.WAITING: steps.wait,
-        Stage.STOPPING: steps.stop,
-        Stage.BACKING_UP: steps.back_up,
+        Stage.STOPPING: last_writes.stop,
+        Stage.BACKING_UP: last_writes.save,
         Stage.RESTORING: Continuation(decisions, slots).run,
         Stage.SWITCHING: steps.switch,
         Stage.STARTING: steps.start,
@@ -109,17 +105,18 @@ class _Steps:
         """Wait for a way to continue, and save that choice. Nothing is stopped or revoked before that."""
         context, is_declared = self._context, self._context.operation.spec.type == Type.DECLARE
         await context.order(restore=None, final_backup="", stops_application=False)
-        await context.save(is_source_stopped=False, final_backup="", is_decided=False)
+        await context.save(is_source_stopped=False, dead_nodes=(), final_backup="", final_copy="", is_decided=False)
         while True:
             decider = self._decisions.now() if is_declared else await self._decisions.surveyed()
             verdict, status = decider.interruption() or decider.before_restoring(), context.operation.status
             contact = max(status.last_contact, decider.situation.contact(decider.state))
             has_answered = any(hold.reason == Reason.APPLICATION_ANSWERS for hold in status.holds)
-            if has_answered and verdict not in status.holds and _age(status.start_time) > PROBE_SECONDS:
+            if has_answered and verdict not in status.holds and utc_now() - parse_time(status.start_time) > PROBE_TIME:
                 contact = format_time(utc_now())
             await context.save(last_contact=contact, is_decided=is_declared and decider.is_source_gone)
             if isinstance(verdict, Place):
-                await context.save(choice=verdict, target=verdict.cluster)
+                dead_nodes = decider.state.unready_nodes if decider.state.stranded_claims else ()
+                await context.save(choice=verdict, target=verdict.cluster, dead_nodes=dead_nodes)
                 return await self._stage(verdict.cluster)
             if isinstance(verdict, Outcome):
                 if not decider.state.cluster and decider.operation.spec.type == Type.RESTORE:
@@ -136,81 +133,6 @@ class _Steps:
             except FAILURES as error:
                 return Outcome(Event.FAILED, f"{cluster} cannot get {describe_point(point)}: {describe_failure(error)}")
         return Outcome(Event.SOURCE_READY)
-
-    async def stop(self) -> Outcome:
-        context, deadline = self._context, monotonic() + STOP_SECONDS
-        await context.order(stops_application=True)
-        while not (outcome := _without_source(decider := self._decisions.now())):
-            state, cluster = decider.state, decider.state.cluster
-            try:
-                workloads = self._data.stoppable(self._key)
-                claims = state.claims or tuple(state.claim_nodes)
-                why = await why_running(context.member(cluster), self._key.namespace, workloads, claims)
-            except (ApiError, MemberError):  # its agent may have no tunnel
-                why = self._data.why_not_reported_stopped(self._key, cluster)
-            if not why and state.stopped:
-                await context.save(is_source_stopped=True, last_contact=format_time(utc_now()))
-                return DONE
-            if monotonic() > deadline:
-                return DONE if decider.operation.spec.force else Outcome(Event.FAILED, f"in {cluster}, {why}")
-            await self._show_and_pause(None, f"stopping the application in {cluster}")
-        return outcome
-
-    async def back_up(self) -> Outcome:
-        context, decider = self._context, self._decisions.now()
-        source, status = decider.situation.source(decider.state), context.operation.status
-        if decider.situation.has_lost_claims(decider.state) or not status.is_source_stopped:
-            return DONE
-        if status.choice is not None and status.choice.uses_copy and (point := context.operation.copy):
-            return await self._save_for_undoing(decider, point)
-        if status.choice is not None and status.choice.uses_copy:
-            return await self._take_last_copy(decider, status.choice.cluster)
-        if source is not None and source.is_outdated:
-            return DONE
-        token = status.order.final_backup or f"{context.operation.uid[:8]}-{utc_now():%Y%m%d%H%M%S}"
-        # A result that was there before is about an earlier spec, unless this step is being repeated.
-        before = {} if status.order.final_backup else decider.situation.condition("Ready")
-        await context.order(final_backup=token)
-        while not (outcome := _without_source(decider := self._decisions.now())):
-            situation, cluster = decider.situation, decider.state.cluster
-            if (backup := situation.reported("lastBackup")) is not None and backup.request == token:
-                await context.save(final_backup=backup.name)
-                return DONE
-            if (backup := situation.reported("unrelatedBackup")) is not None and backup.request == token:
-                return decider.after_unrelated(backup)
-            ready = situation.condition("Ready")
-            if ready.get("status") == "False" and ready.get("observedGeneration") != before.get("observedGeneration"):
-                why = f"the last backup in {cluster} has failed: {ready.get('message')}"
-                return DONE if decider.operation.spec.force else Outcome(Event.FAILED, why)
-            await self._show_and_pause(None, f"{cluster} is taking a last backup")
-        return outcome
-
-    async def _save_for_undoing(self, decider: Decider, point: Point) -> Outcome:
-        """Try to send a last copy to the standby. Without one, the newer data is still in the claims set aside."""
-        began, standbys = utc_now(), self._decisions.standbys
-        await self._context.save(message=f"{decider.state.cluster} is sending a last copy to {point.cluster}")
-        try:
-            async with asyncio.timeout(LAST_COPY_SECONDS):
-                await standbys.update(self._key, point.cluster, decider.state, decider.situation)
-                copy = await standbys.storage(self._key, point.cluster).read()
-        except FAILURES as error:
-            log.info("%s has no last copy: %s", decider.operation.title, describe_failure(error))
-            return DONE
-        await self._context.save(final_copy=copy.name if copy is not None and copy.time >= began else "")
-        return DONE
-
-    async def _take_last_copy(self, decider: Decider, cluster: str) -> Outcome:
-        began, context = format_time(utc_now()), self._context
-        await context.save(message=f"{decider.state.cluster} is sending a last copy to {cluster}")
-        await self._decisions.standbys.update(self._key, cluster, decider.state, decider.situation)
-        standby = self._data.checks_of(self._key).warm
-        if standby is not None and standby.time >= began and not standby.obstacle:
-            return DONE
-        why = f"the last copy to {cluster} has failed: {standby and (standby.obstacle or standby.message)}"
-        if not decider.operation.spec.force:
-            return Outcome(Event.FAILED, why)
-        await context.save(choice=None)
-        return DONE
 
     async def switch(self) -> Outcome:
         context = self._context
@@ -250,18 +172,3 @@ class _Steps:
             if situation.now > until or needs_failover(state, situation):
                 return Outcome(Event.FAILED, f"{state.cluster} has the data, but {why} ({switched})")
             await self._show_and_pause(Problem(Reason.STARTING, why, until=format_time(until)), switched)
-
-
-def _without_source(decider: Decider) -> Outcome | None:
-    """End a step whose source is gone. With a dead node, going back to the stage Waiting could repeat forever."""
-    state = decider.state
-    if outcome := decider.interruption():
-        return outcome
-    if not state.has_stranded_claims:
-        return Outcome(Event.SOURCE_LOST) if decider.is_source_gone else None
-    node = describe_node(next(node for node in state.dead_nodes if node.claims), state.cluster)
-    return DONE if decider.operation.spec.force else Outcome(Event.FAILED, f"{node}, so no last backup is possible")
-
-
-def _age(time: str) -> float:
-    return (utc_now() - parse_time(time)).total_seconds()

@@ -97,10 +97,12 @@ class Status(Stored, frozen=True):
     is_decided: bool = False
     """The application can start from the choice, so the source's lease may be revoked."""
     is_source_stopped: bool = False
+    dead_nodes: tuple[str, ...] = ()
+    """Set if it stops the application on all nodes but these, whose Pods only fencing can stop."""
     final_backup: str = ""
     """The backup that was taken after that."""
     final_copy: str = ""
-    """The same for the standby's copy, in a restore of one of its recovery points."""
+    """The same for the standby's copy."""
     point: Point | None = None
     """What `spec.at` has selected."""
     preview: Preview | None = None

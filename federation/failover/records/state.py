@@ -30,11 +30,14 @@ class Place(Stored, frozen=True):
     """Why the application could not start from it."""
     uses_copy: bool = False
     """The source hands over through the warm standby, because that has newer files of a lost claim than any backup."""
+    spare: tuple[str, ...] = ()
+    """The claims of `earlier` that the application has run without since then, so that their age loses nothing."""
 
     @property
     def since(self) -> str:
-        """All earlier writes survive in every claim."""
-        return min(filter(None, (self.time, *self.earlier.values())), default="")
+        """All earlier writes of the application survive."""
+        times = (time for name, time in self.earlier.items() if name not in self.spare)
+        return min(filter(None, (self.time, *times)), default="")
 
 
 class Point(Stored, frozen=True):
@@ -68,14 +71,23 @@ class ImageChange(Stored, frozen=True):
 
 
 class DeadNode(Stored, frozen=True):
-    """A node of the cluster with the data that is not ready, and that the application needs."""
+    """A node of the cluster with the data that is not ready, and that has claims or Pods of the application."""
 
     name: str
     since: str = ""
     """When the federation noticed that."""
     claims: tuple[str, ...] = ()
     workloads: tuple[str, ...] = ()
-    """The federated objects that have no ready Pod because of it."""
+    """The federated objects that are down because of it."""
+    is_timed: bool = False
+    """`since` is when its heartbeat was due. Otherwise it may have been silent for a minute by then."""
+    answered: str = ""
+    """When the application was last seen to run although the node was not ready."""
+
+    @property
+    def contact(self) -> str:
+        """The time after which its claims are assumed not to have changed."""
+        return max(self.since, self.answered)
 
 
 class Outage(Stored, frozen=True):
@@ -321,6 +333,9 @@ class DataState(Stored, frozen=True):
     operated: tuple[str, ...] = ()
     """The custom resources that have had Pods."""
     dead_nodes: tuple[DeadNode, ...] = ()
+    """The application is down because of these."""
+    missing_nodes: tuple[DeadNode, ...] = ()
+    """It has kept running without the claims on these. They stay listed if it goes down later."""
     outage: Outage | None = None
     places: tuple[Place, ...] = ()
     """Where a failover could continue from, the best first. During an operation, only its choice."""
@@ -378,8 +393,18 @@ class DataState(Stored, frozen=True):
         return max(backup, self.standby.time if self.standby and not self.standby.obstacle else "")
 
     @property
-    def has_stranded_claims(self) -> bool:
-        return any(node.claims for node in self.dead_nodes)
+    def stranded_claims(self) -> set[str]:
+        """The claims that cannot be read, because their node is not ready."""
+        return {name for node in (*self.dead_nodes, *self.missing_nodes) for name in node.claims}
+
+    @property
+    def unready_nodes(self) -> tuple[str, ...]:
+        return tuple(sorted({node.name for node in (*self.dead_nodes, *self.missing_nodes)}))
+
+    @property
+    def spare_claims(self) -> set[str]:
+        """The stranded claims that the application has kept running without."""
+        return {name for node in self.missing_nodes for name in node.claims}
 
     @property
     def is_busy(self) -> bool:

@@ -10,11 +10,12 @@ from cluster.machinery.timestamps import parse_time
 from cluster.problems import Problem
 from federation.failover.choice.places import first_usable
 from federation.failover.records.reasons import BRIEF, Reason
-from federation.failover.records.state import DataState, Place, Restored, Standby
+from federation.failover.records.state import DataState, DeadNode, Place, Restored, Standby
 from federation.failover.status.losses import describe_prospect, describe_restore, describe_unmerged
 from federation.failover.status.preparedness import preparedness
 
 PROTECTED, AT_RISK, RECOVERING, BLOCKED = "Protected", "AtRisk", "Recovering", "Blocked"
+_STALE_STANDBY = (Reason.STANDBY_BEHIND, Reason.STANDBY_COLD)
 _NOTICE_SECONDS = 10
 """A backup is this much older when the federation has noticed the loss of a site."""
 
@@ -34,6 +35,8 @@ def data_summary(placement: Object, now: dt.datetime) -> Object:
         holds.append(
             Problem(Reason.BACKUP_TOO_OLD, f"the last backup is too old for maxAgeSeconds ({state.max_age_seconds})")
         )
+    if owner is None and not holds and (beyond := _beyond_accepted_loss(state, now)):
+        holds.append(beyond)
     if not holds and owner is None and (state.backup is None or state.message or not state.places):
         unchecked = "no backup is known" if state.backup is None else "the federation has not checked it yet"
         holds.append(Problem(Reason.NOT_CHECKED, state.message or unchecked))  # an earlier release wrote the state
@@ -53,9 +56,8 @@ def data_summary(placement: Object, now: dt.datetime) -> Object:
         "prediction": choice and _place_fields(choice),
         "places": list(map(_place_fields, state.places)),
         "claims": [{"name": name, "node": node or None} for name, node in sorted(state.claim_nodes.items())],
-        "deadNodes": [
-            {"name": node.name, "since": node.since, "claims": list(node.claims)} for node in state.dead_nodes
-        ],
+        "deadNodes": list(map(_node_fields, state.dead_nodes)),
+        "missingNodes": list(map(_node_fields, state.missing_nodes)),
         "backupAgeSeconds": _age(time, now),
         "backupTime": time or None,
         "standby": standby and _standby_fields(standby, now),
@@ -78,6 +80,17 @@ def data_summary(placement: Object, now: dt.datetime) -> Object:
     }
 
 
+def _beyond_accepted_loss(state: DataState, now: dt.datetime) -> Problem | None:
+    """Return a hold if a failover would now lose more than the policy accepts."""
+    if (measurements := state.measurements) is None or (accepted := measurements.loss_objective) is None:
+        return None
+    if (age := _age(measurements.point, now)) is None or age <= accepted:
+        return None
+    why = f"a failover would lose the writes after {measurements.point}, which is more than the accepted {accepted} s"
+    causes = (warning.message for warning in state.warnings if warning.reason in _STALE_STANDBY)
+    return Problem(Reason.LOSS_NOT_ACCEPTED, ": ".join((why, *causes)))
+
+
 def _problem_fields(problem: Problem) -> Object:
     return {
         "reason": str(problem.reason),
@@ -85,6 +98,10 @@ def _problem_fields(problem: Problem) -> Object:
         "command": problem.command,
         "until": problem.until or None,
     }
+
+
+def _node_fields(node: DeadNode) -> Object:
+    return {"name": node.name, "since": node.since, "claims": list(node.claims)}
 
 
 def _age(time: str, now: dt.datetime) -> int | None:

@@ -127,7 +127,7 @@ class UpdateStandby(Job):
             """While a failover waits for a dead node, the other nodes' claims still change."""
             if operation.spec.type == Type.MOVE:
                 return operation.spec.target != warm
-            return state.has_stranded_claims and operation.status.stage in (None, Stage.PLANNING, Stage.WAITING)
+            return bool(state.stranded_claims) and operation.status.stage in (None, Stage.PLANNING, Stage.WAITING)
 
         is_free = warm and all(map(leaves_standby, situation.acting))
         return [(warm, (state.origin, situation.warm_standby))] if is_free else []

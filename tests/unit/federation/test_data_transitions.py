@@ -168,7 +168,8 @@ def test_lost_claim_is_restored_unless_that_would_discard_an_intact_one(intact, 
 
 @pytest.mark.parametrize("evidence", [Evidence(answers="it answers"), Evidence(maintenance="it reboots")])
 def test_only_a_person_gives_up_the_writes_of_a_site_that_may_be_alive(evidence):
-    assert decider("east", evidence=evidence).before_restoring().command == "federate data restore db -n shop"
+    hold = decider("east", evidence=evidence).before_restoring()
+    assert (hold.message, hold.command) == (evidence.answers or evidence.maintenance, ""), "a restore would lose writes"
     assert decider("east", evidence=evidence, op=operation(Type.RESTORE)).before_restoring().event == Event.DONE
 
 

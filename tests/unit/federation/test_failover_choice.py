@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from cluster.backups.standby.record import StandbyCopy
 from cluster.machinery.objects import Key
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
@@ -40,7 +41,7 @@ from federation.failover.records.state import (
 from federation.failover.status.losses import describe_restore, describe_unmerged
 from federation.failover.status.summary import data_summary
 from federation.failover.status.text import brief_status, detailed_status
-from federation.placement.policies import WarmStandby
+from federation.placement.policies import Objectives, WarmStandby
 from federation.problems.find import Observed, find_problems
 from tests.federations.templates import stateful_set
 
@@ -249,7 +250,8 @@ def test_claims_that_different_failovers_left_behind_have_their_own_times():
 def test_every_hold_has_a_reason_of_the_enum_and_every_reason_is_used():
     files = [path for path in Path(__file__).parents[3].glob("federation/failover/**/*.py") if path.stem != "reasons"]
     nodes = [node for path in files for node in ast.walk(ast.parse(path.read_text()))]
-    holds = [node for node in nodes if isinstance(node, ast.Call) and getattr(node.func, "id", "") == "Hold"]
+    holds = [node for node in nodes if isinstance(node, ast.Call) and getattr(node.func, "id", "") == "Problem"]
+    assert holds
     assert [ast.unparse(hold) for hold in holds if isinstance(hold.args[0], ast.Constant)] == []
     used = {
         node.attr for node in nodes if isinstance(node, ast.Attribute) and getattr(node.value, "id", "") == "Reason"
@@ -271,3 +273,40 @@ def test_a_node_is_dead_after_a_whole_lease_of_silence_that_the_federation_has_s
     silence = heartbeats.silence("origin", ["silent", "alive"])
     assert (silence.is_late, silence.dead) == (is_late, {"silent": "2027-01-15T08:00:10Z"} if is_dead else {})
     assert not heartbeats.silence("origin", ["alive"]).is_late
+
+
+def standby_copy(**fields):
+    taken = parse_time(ago(90))
+    known = {"sequence": BACKUP.sequence, "backup_time": parse_time(BACKUP.time), "until": taken}
+    empty = {"claims": {name: {} for name in CLAIMS}, "contents": {}, "volumes": {}}
+    return StandbyCopy(
+        **{"name": "c", "origin": "east-1", "time": taken, "source_time": taken} | known | empty | fields
+    )
+
+
+@pytest.mark.parametrize(
+    ("backup_age", "confirmed", "request_", "source"),
+    [(89, 90, "", Kind.COPY), (60, 90, "", Kind.BACKUP), (60, 63, "", Kind.COPY), (89, 90, "last", Kind.BACKUP)],
+)
+def test_a_backup_that_is_only_seconds_newer_than_the_copy_is_not_restored(backup_age, confirmed, request_, source):
+    backup = replace(BACKUP, name="next", time=ago(backup_age), sequence=BACKUP.sequence + 1, request=request_)
+    state = replace(WARM, backup=backup, backup_time=backup.time)
+    findings = Findings(standbys={"west": None}, copies={"west": (standby_copy(time=parse_time(ago(confirmed))), "")})
+    assert decider(state, "east", findings=findings).choose().source == source
+
+
+@pytest.mark.parametrize(("age", "until"), [(60, None), (70, ago(35 - 100)), (742, ago(35 - 600))])
+def test_a_failover_waits_in_proportion_to_the_loss_beyond_the_accepted_one(age, until):
+    facts = {"objectives": Objectives(60, None, 0), "members": ["east", "west"]}
+    wait = decider(WARM, "east", **facts).before_exceeding_loss(age)
+    assert (wait and wait.until) == until
+    assert decider(WARM, "east", op=operation(Type.RESTORE), **facts).before_exceeding_loss(age) is None
+
+
+def test_a_dead_node_begins_no_failover_while_the_application_answers_and_its_later_writes_count():
+    state = replace(WARM, dead_nodes=(replace(DEAD, since=ago(300)),))
+    facts = {"source": Source(origin="east-1", dead_nodes=(DEAD,)), "evidence": Evidence(answers="it still answers")}
+    following = next_state(state, situation(state, **facts))
+    assert (following.request, situation(following).contact(following)) == (None, ago(0))
+    hold = status(state, **facts)["holds"][0]
+    assert (hold["reason"], DEAD.name in hold["message"], hold["command"]) == ("ApplicationAnswers", True, "")

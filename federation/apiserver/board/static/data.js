@@ -59,7 +59,8 @@ function prospect(place, now) {
     Copy: "the copy",
     Backup: place.backup ? `backup ${place.backup}` : "the newest backup",
   }[place.source];
-  const time = [place.time, ...earlier].filter(Boolean).sort()[0];
+  const needed = Object.entries(place.earlier ?? {}).filter(([claim]) => !place.spare?.includes(claim));
+  const time = [place.time, ...needed.map(([, since]) => since)].filter(Boolean).sort()[0];
   const loss = place.source === "Source" && !earlier.length ? "nothing" : time ? `the writes after ${clock(time)} (${ago(time, now)})` : "an unknown number of writes";
   return `continues from ${from} in ${place.cluster}, and loses ${loss}`;
 }
@@ -70,6 +71,10 @@ function holdsNow(data, now) {
   const recoveryPoint = [backupTimeOf(data), data.standby?.obstacle ? "" : data.standby?.time ?? ""].sort()[1];
   if (recoveryPoint && (now - Date.parse(recoveryPoint)) / 1000 > (data.maxAgeSeconds ?? Infinity)) {
     holds.push({ message: `the last backup is older than maxAgeSeconds (${data.maxAgeSeconds})` });
+  }
+  const { point, lossObjective } = data.measurements ?? {};
+  if (!holds.length && point && (now - Date.parse(point)) / 1000 > (lossObjective ?? Infinity)) {
+    holds.push({ message: `a failover would lose more than the accepted ${lossObjective} s` });
   }
   if (!holds.length && (!data.backup || data.message || !data.places?.length)) {
     holds.push({ message: data.message || (data.backup ? "the federation has not checked it yet" : "no backup is known") });

@@ -1,0 +1,103 @@
+"""Which nodes that are not ready take an application down, and which probes say whether it is."""
+
+import pytest
+
+from cluster.backups.inventory import Claim, Inventory, Owner, Workload
+from federation.dns.probes.targets import Probe
+from federation.failover.fencing.application import probe_of_workloads
+from federation.failover.inventory.dead_nodes import node_losses
+from federation.failover.inventory.patterns import NEEDED_REPLICAS, declared_by
+from tests.federations.templates import stateful_set
+
+DB = Owner("apps", "StatefulSet", "db")
+
+
+def pod(number, *, ready):
+    return {
+        "metadata": {"name": f"db-{number}", "labels": {"app": "db"}},
+        "spec": {
+            "nodeName": f"node-{number}",
+            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": f"data-db-{number}"}}],
+        },
+        "status": {"conditions": [{"type": "Ready", "status": str(ready)}]},
+    }
+
+
+def losses(replicas, dead, *, unready=0, budget=None, needed=None):
+    """The first `dead` Pods are on dead nodes, and the next `unready` ones are not ready for another reason."""
+    pods = [pod(number, ready=number >= dead + unready) for number in range(replicas)]
+    claims = {
+        f"data-db-{number}": Claim({"metadata": {}, "spec": {}}, f"node-{number}", (each,))
+        for number, each in enumerate(pods)
+    }
+    budgets = [{"spec": {"selector": {"matchLabels": {"app": "db"}}}, "status": {"desiredHealthy": budget}}]
+    workload, template = Workload(DB, DB, tuple(pods), is_batch=False), stateful_set("db", replicas)
+    template["metadata"]["annotations"] = {NEEDED_REPLICAS: needed} if needed else {}
+    dead_nodes = {f"node-{number}": True for number in range(dead)}
+    inventory = Inventory(claims, (workload,), (), dead_nodes, tuple(budgets) if budget is not None else ())
+    return node_losses(inventory, [workload], declared_by([template], []))
+
+
+@pytest.mark.parametrize(
+    ("replicas", "dead", "settings", "is_down"),
+    [
+        (1, 1, {}, True),
+        (2, 1, {}, True),
+        (3, 1, {}, False),
+        (3, 2, {}, True),
+        (5, 2, {}, False),
+        (2, 1, {"budget": 1}, False),
+        (3, 2, {"budget": 1}, False),
+        (3, 2, {"budget": 2}, True),
+        (3, 1, {"budget": 3}, False),
+        (1, 1, {"budget": 0}, True),
+        (3, 1, {"needed": "all", "budget": 1}, True),
+        (3, 2, {"needed": "1"}, False),
+        (3, 1, {"needed": "most"}, False),
+    ],
+)
+def test_a_workload_that_keeps_its_budget_or_a_majority_is_not_down(replicas, dead, settings, is_down):
+    found = losses(replicas, dead, **settings)
+    assert (len(found.dead), len(found.missing)) == ((dead, 0) if is_down else (0, dead))
+    assert [node.claims for node in (*found.dead, *found.missing)] == [(f"data-db-{n}",) for n in range(dead)]
+
+
+def test_members_that_are_unready_during_an_election_leave_the_claim_to_its_node():
+    (dead,), (missing,) = losses(3, 1, unready=2)
+    assert (dead.claims, dead.workloads, missing.claims) == ((), ("StatefulSet db",), ("data-db-0",))
+
+
+def ingress(*paths, host="shop.test", default=None):
+    entries = [{"path": path, "pathType": kind, "backend": {"service": {"name": name}}} for path, kind, name in paths]
+    spec = {"rules": [{"host": host, "http": {"paths": entries}}]}
+    return {"kind": "Ingress", "spec": spec | ({"defaultBackend": {"service": {"name": default}}} if default else {})}
+
+
+def http_route(*rules):
+    listed = [{"matches": matches, "backendRefs": [{"name": name} for name in names]} for matches, *names in rules]
+    return {"kind": "HTTPRoute", "spec": {"rules": listed}}
+
+
+@pytest.mark.parametrize(
+    ("route", "path"),
+    [
+        (ingress(("/", "Prefix", "db")), "/"),
+        (ingress(("/", "Prefix", "web"), ("/records", "Prefix", "db")), "/records"),
+        (ingress(("/", "Prefix", "db"), ("/", "Exact", "web")), None),
+        (ingress(("/records", "Prefix", "db"), host="*.test"), "/records"),
+        (ingress(("/", "Prefix", "db"), host="other.test"), None),
+        (ingress(("/front", "Prefix", "web"), default="db"), "/"),
+        (ingress(("/", "Prefix", "web"), ("/r(.*)", "ImplementationSpecific", "db")), None),
+        (http_route((None, "web"), ([{"path": {"type": "PathPrefix", "value": "/records"}}], "db")), "/records"),
+        (http_route((None, "web"), ([{"headers": [{"name": "a", "value": "b"}]}], "db")), None),
+        (http_route((None, "web", "db")), None),
+    ],
+)
+def test_a_probe_counts_only_if_its_path_leads_to_the_workload(route, path):
+    def service(name):
+        return {"kind": "Service", "metadata": {"uid": name}, "spec": {"selector": {"app": name}}}
+
+    workload = {"kind": "StatefulSet", "metadata": {"uid": "1"}}
+    workload["spec"] = {"template": {"metadata": {"labels": {"app": "db"}}}}
+    found = probe_of_workloads(Probe("HTTP", path="/", host="shop.test"), route, [workload], service)
+    assert (found and found.path) == path
