@@ -87,7 +87,7 @@ def _login_risks(situation: Situation) -> Iterator[Problem]:
 
 def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place]) -> Iterator[Problem]:
     cluster, restore = state.cluster, situation.command("restore")
-    if state.moving:
+    if state.why_paused:
         yield Problem(Reason.MOVE_UNFINISHED, state.message)
     if situation.login_problem is not None:
         yield from _login_risks(situation)
@@ -220,9 +220,8 @@ def _warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
         yield Problem(Reason.LIVE_BACKUPS, "a database may not start from a backup with the consistency Live")
     if source is not None and source.error:
         yield Problem(Reason.CLAIMS_NOT_CHECKED, f"cannot read the claims in {cluster}: {source.error}")
-    if source is not None and source.is_outdated:
-        lacks = "it takes no last backup before a restore, and backs up an empty claim like any other"
-        yield Problem(Reason.OUTDATED_MEMBER, f"{cluster} or its agent runs an earlier release: {lacks}")
+    if source is not None and source.why_no_last_backup:
+        yield Problem(Reason.OUTDATED_MEMBER, source.why_no_last_backup)
     if source is not None and source.others:
         why = f"no backup of the application has these claims in {cluster}: {', '.join(source.others)}"
         yield Problem(Reason.OTHER_CLAIMS, f"{why}; add them to the schedule's spec.claims if they belong to it")

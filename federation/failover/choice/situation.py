@@ -3,10 +3,11 @@
 import datetime as dt
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import msgspec
 
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Key, Object
 from cluster.problems import Problem
 from federation.failover.choice.evidence import Evidence
@@ -56,14 +57,19 @@ class ReplicaReading:
     dead_node: str = ""
 
     def damage(self, replica: Replica, declared: Declared) -> str:
-        """Return why the claims are not those that were fresh. An earlier release recorded no identities."""
+        """Return why the claims are not those that were fresh."""
         if self.contents is None:
             return ""
         used = (name for name in replica.contents if declared.uses(name))
         changed = [name for name in used if self.contents.get(name) != replica.contents[name]]
         if changed:
             return f"claim {changed[0]} has lost its data"
-        return "a claim was replaced" if not replica.contents and "" < replica.fresh_time < self.created else ""
+        return "a claim was replaced" if self._is_newer_than(replica) else ""
+
+    @for_releases_until("0.3.0")
+    def _is_newer_than(self, replica: Replica) -> bool:
+        """Return whether a claim was created after a replica without recorded identities was last fresh."""
+        return not replica.contents and "" < replica.fresh_time < self.created
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,7 +81,7 @@ class Inspection:
     line: Line | None = None
     is_present: bool = False
     """The cluster has the very claims that were backed up."""
-    is_outdated: bool = False
+    is_outdated: Annotated[bool, for_releases_until("0.2.0")] = False
     """The cluster cannot look."""
 
 

@@ -23,7 +23,7 @@ from federation.failover.choice.standby import next_standby
 from federation.failover.inventory.patterns import matches
 from federation.failover.records.operation import Operation, Result, Type
 from federation.failover.records.orders import Order, Switch
-from federation.failover.records.requests import paused_message, requested, with_requests, without_requests
+from federation.failover.records.requests import requested, with_requests, with_restore_as_request, without_requests
 from federation.failover.records.state import DataState, Line, LockOwner, ReportedBackup, Restored, Unmerged
 
 _MAX_UNMERGED = 64
@@ -34,15 +34,13 @@ def next_state(before: DataState | None, situation: Situation) -> DataState:
     state = before or without_requests(_begun(DataState(), "", situation.now), situation.schedule)
     state = _begun(state, "", situation.now) if not state.origin else state
     state = replace(state, is_new=True) if before is None or not before.origin else state
-    if state.restore is not None and state.restore.requested and state.operation is None:
-        state = requested(state, situation.schedule, Type.RESTORE, state.restore.cluster)  # of an earlier release
+    state = with_restore_as_request(state, situation.schedule)
     state = replace(state, claims=situation.claims, max_age_seconds=situation.max_age_seconds)
     state = _with_order(_with_kept_claims(_with_backup(state, situation), situation), situation)
     if not state.cluster and state.is_new and not situation.operations:
         state = _first_cluster(state, situation)
     state = _with_requests(with_inventory(_with_forgotten_restore(state, situation), situation), situation)
-    message = paused_message(state.moving) if state.moving else ""
-    state = replace(state, message=message, standby=next_standby(state, situation))
+    state = replace(state, message=state.why_paused, standby=next_standby(state, situation))
     state = with_points(with_drills(with_replicas(state, situation), situation), situation)
     return with_measurements(before, state, situation)
 
@@ -131,7 +129,7 @@ def _with_backup(state: DataState, situation: Situation) -> DataState:
             state = replace(state, replaces=rival)
     backup, known = situation.reported("lastBackup"), state.backup
     if backup is None:
-        if known is None and (restored := state.restored) and not restored.replica_time:  # of an earlier release
+        if known is None and (restored := state.restored) and not restored.replica_time:  # it began with that backup
             return replace(
                 state, backup=ReportedBackup(restored.backup, restored.backup_time), backup_time=restored.backup_time
             )
@@ -210,10 +208,10 @@ def _switched(state: DataState, operation: Operation, switch: Switch, situation:
     is_copy = operation.spec.type == Type.MOVE and not move.get("leaveData")
     if is_copy and not move.get("resumes"):
         return replace(state, replaces=before.replaces)
-    # The claims need not continue any backup. An earlier release records no history in the claims that it copies.
+    # Nothing shows that these claims continue a backup.
     replaces = before.backup.origin if before.backup else lines[0].origin if lines else before.replaces or ""
     state = replace(state, backup=None, backup_time="", takes_over=True, replaces=replaces)
-    return _with_unmerged(state, () if is_copy or before.moving else left - {switch.cluster}, "")
+    return _with_unmerged(state, () if is_copy or before.why_paused else left - {switch.cluster}, "")
 
 
 def _with_unmerged(state: DataState, clusters: Iterable[str], since: str) -> DataState:
@@ -261,7 +259,7 @@ def _with_requests(state: DataState, situation: Situation) -> DataState:
     if state.request is not None and state.request.name in names:
         state = replace(state, request=None)
     state = with_requests(state, situation.schedule)
-    must_wait = state.request or state.moving or situation.operations or situation.evidence.is_alive
+    must_wait = state.request or state.why_paused or situation.operations or situation.evidence.is_alive
     if not must_wait and needs_failover(state, situation) and not waits_for_node(state, situation):
         state = requested(state, situation.schedule, Type.FAILOVER)
     last = situation.ended[-1] if situation.ended and not situation.operations else None

@@ -12,6 +12,7 @@ from cluster.backups.kinds import RESTORED, RESTORING
 from cluster.backups.standby.images import Pull, pull_for
 from cluster.backups.standby.record import STANDBY
 from cluster.backups.workloads import mounted_claims
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, is_ready, labels_of, name_of
 from federation.failover.inventory.dead_nodes import node_losses
 from federation.failover.inventory.patterns import Declared, is_excluded, matches
@@ -70,8 +71,7 @@ class Source:
     restored_from: frozenset[str] = frozenset()
     """The names of the backups that the claims were restored from."""
     needs: Needs = Needs()
-    is_outdated: bool = False
-    """The cluster or its agent runs a release that does not know the history of data."""
+    why_no_last_backup: str = ""
 
     def unsaved(self, backup: ReportedBackup) -> Iterator[str]:
         """Yield the claims whose contents the backup lacks, because they are new or were restored since."""
@@ -137,10 +137,20 @@ def assess(
             pods=tuple(map(reduced, operated)),
             pulls=tuple(sorted({pull_for(pod["spec"]) for pod in operated})),
         ),
-        is_outdated=bool(schedule)
-        and schedule["spec"].get("origin") == state.origin
-        and "generation" not in schedule["spec"],
+        why_no_last_backup=why_outdated(state.cluster) if _lacks_generation(schedule, state) else "",
     )
+
+
+@for_releases_until("0.2.0")
+def _lacks_generation(schedule: Object, state: DataState) -> bool:
+    return bool(schedule) and schedule["spec"].get("origin") == state.origin and "generation" not in schedule["spec"]
+
+
+@for_releases_until("0.2.0")
+def why_outdated(cluster: str) -> str:
+    """Say what a cluster lacks that does not know the history of data."""
+    lacks = "it cannot take a last backup before a restore, and backs up an empty claim like any other"
+    return f"{cluster} or its agent runs an earlier release: {lacks}"
 
 
 def has_lost_data(claim: Object | None, backup: ReportedBackup, schedule: Object) -> bool:

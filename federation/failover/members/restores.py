@@ -9,6 +9,7 @@ from cluster.backups.kinds import CLAIMS, RESTORES
 from cluster.backups.restore import was_set_aside_by
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import Invalid, NotFound
 from federation.api.refs import Ref
@@ -21,7 +22,6 @@ from federation.placement.rendering.render import hash_of
 FAILOVER = "federation.hanse.io/failover"
 """Label of the VolumeRestores that the federation created."""
 POLL_SECONDS = 1.0
-_NEW_FIELDS = ("secrets", "minSequence", "skipBackups")
 
 
 class MemberRestores:
@@ -42,12 +42,10 @@ class MemberRestores:
         return report, f"VolumeRestore {name_of(live)}: {status.get('message') or report.phase or 'Pending'}"
 
     async def _create(self, wanted: Object) -> Object:
-        """A member of an earlier release cannot set claims aside, and backs them up instead."""
         try:
             return await self._member.create(RESTORES, wanted)
         except Invalid:
-            spec = {field: value for field, value in wanted["spec"].items() if field not in _NEW_FIELDS}
-            return await self._member.create(RESTORES, {**wanted, "spec": {**spec, "existingData": "BackUp"}})
+            return await self._member.create(RESTORES, _without_new_fields(wanted))
 
     async def missing_claim(self, ref: Ref, patterns: Collection[str]) -> str:
         """Name a claim that the object needs, and that its creation would replace with an empty one."""
@@ -95,6 +93,15 @@ async def _list_restores(member: ApiClient, namespace: str) -> list[Object]:
         return list((await member.list(RESTORES, namespace=namespace, label_selector=FAILOVER)).get("items") or ())
     except NotFound:
         return []  # the member does not serve the kind
+
+
+@for_releases_until("0.2.0")
+def _without_new_fields(restore: Object) -> Object:
+    """Return the restore for a member that cannot set claims aside, and backs them up instead."""
+    spec = {
+        key: value for key, value in restore["spec"].items() if key not in ("secrets", "minSequence", "skipBackups")
+    }
+    return {**restore, "spec": {**spec, "existingData": "BackUp"}}
 
 
 def _volume_restore(schedule: Object, restore: Restore, *, any_origin: bool) -> Object:

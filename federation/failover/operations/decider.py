@@ -130,7 +130,7 @@ class Decider:
         spec, state, situation = self.operation.spec, self.state, self.situation
         if state.origin not in spec.replaces:
             return f"spec.replaces does not name the current data of {spec.schedule}, which is {state.origin}"
-        if state.moving and not (spec.type == Type.DECLARE and spec.force):
+        if state.why_paused and not (spec.type == Type.DECLARE and spec.force):
             return f"move {state.moving} has not finished"
         if self._is_automatic:
             return "" if state.cluster else "no cluster has the data"
@@ -309,9 +309,8 @@ class Decider:
             return Problem(Reason.CANNOT_STOP, why) if self._is_automatic else Outcome(Event.FAILED, why)
         if situation.has_lost_claims(state):
             return Outcome(Event.SOURCE_READY)
-        if source is not None and source.is_outdated and not spec.force:
-            why = f"{state.cluster} or its agent runs an earlier release, and cannot take a last backup"
-            return Problem(Reason.NO_FINAL_BACKUP, why, self._force)
+        if source is not None and source.why_no_last_backup and not spec.force:
+            return Problem(Reason.NO_FINAL_BACKUP, source.why_no_last_backup, self._force)
         if self._is_automatic and (hold := self.gate(switching=False)):
             return hold
         problems = {name: self._problem_in(name) for name in targets}
@@ -389,8 +388,9 @@ class Decider:
         needed = () if operation.spec.force else situation.required
         is_running = any(entry.cluster == cluster and not entry.until for entry in state.unmerged)
         is_own = known is not None and known.origin == state.origin
-        # Hanse 0.3.0 restores a backup with earlier files of a claim only by its name.
-        backup = backup or operation.backup or final or (known.name if known and known.earlier and not skip else "")
+        backup = (
+            backup or operation.backup or final or (known.name if known and known.must_be_named and not skip else "")
+        )
         wanted = operation.spec.claims or [name for name in state.claims if not (promotes and name in state.replicated)]
         number = int(before.origin.rpartition("-")[2]) + 1 if before is not None else 1
         is_saved = bool(final) and backup == final and not (operation.status.choice and operation.status.choice.earlier)

@@ -87,7 +87,7 @@ class LastWrites:
             return await self._save_for_undoing(point.cluster)
         if choice is not None and choice.uses_copy:
             return await self._hand_over_copy(choice.cluster)
-        if source is not None and source.is_outdated:
+        if source is not None and source.why_no_last_backup:
             return DONE
         if isinstance(backup := await self._take_last_backup(), Outcome):
             return backup

@@ -4,6 +4,7 @@ import hashlib
 
 from msgspec.structs import replace
 
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from federation.failover.records.operation import Type
 from federation.failover.records.state import DataState, Request
@@ -14,15 +15,18 @@ DATA_IN = "federation.hanse.io/data-in"
 """On a BackupSchedule: `CLUSTER` or `CLUSTER/TEXT`. Each value creates a DataOperation of the type Declare, once."""
 RESTORE_IN = "federation.hanse.io/restore-in"
 """The same for the type Restore."""
-MOVING = "federation.hanse.io/moving"
+MOVING = for_releases_until("0.2.0")("federation.hanse.io/moving")
 """On a BackupSchedule: the ID of an earlier release's unfinished move, during which no restore begins."""
 _REMEMBERED = 1000
 _MAX_LENGTH = 1024
 
 
-def paused_message(move: str) -> str:
-    """The `federate` of an earlier release waits for this message in the state of the data."""
-    return f"failover is paused until move {move} ends; if `federate migrate move` was interrupted, run it again"
+@for_releases_until("0.2.0")
+def with_restore_as_request(state: DataState, schedule: Object) -> DataState:
+    """Turn a requested restore that no operation has ordered into the request for one."""
+    if state.restore is None or not state.restore.requested or state.operation is not None:
+        return state
+    return requested(state, schedule, Type.RESTORE, state.restore.cluster)
 
 
 def annotation(template: Object, key: str) -> str:

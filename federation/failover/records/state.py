@@ -1,9 +1,11 @@
 """What Placements record about an application that fails over with its data. Pure."""
 
 from enum import StrEnum
+from typing import Annotated
 
 import msgspec
 
+from cluster.earlier_releases import for_releases_until
 from cluster.problems import Problem
 from federation.placement.stored import Stored
 
@@ -108,6 +110,12 @@ class ReportedBackup(Stored, frozen=True):
     """The identity of each claim's contents."""
     earlier: dict[str, str] = msgspec.field(default_factory=dict)
     """For each claim that has lost its data: the time of the earlier backup whose files it has instead."""
+
+    @property
+    @for_releases_until("0.3.0")
+    def must_be_named(self) -> bool:
+        """Whether a member may overlook it when it is asked for the newest backup."""
+        return bool(self.earlier)
 
 
 class Line(Stored, frozen=True):
@@ -375,7 +383,7 @@ class DataState(Stored, frozen=True):
     data_in: str = ""
     restore_in: str = ""
     """The current values of the two annotations."""
-    moving: str = ""
+    moving: Annotated[str, for_releases_until("0.2.0")] = ""
     """The unfinished move of an earlier release."""
     handled: tuple[str, ...] = ()
     """Digests of the values that these three annotations have had."""
@@ -385,6 +393,13 @@ class DataState(Stored, frozen=True):
     """Why no cluster has the data, or that a move has paused the failover."""
     holds: tuple[Problem, ...] = ()
     warnings: tuple[Problem, ...] = ()
+
+    @property
+    @for_releases_until("0.2.0")
+    def why_paused(self) -> str:
+        """Why no operation may act on the data. The command that moves it waits for exactly this message."""
+        advice = "if `federate migrate move` was interrupted, run it again"
+        return self.moving and f"failover is paused until move {self.moving} ends; {advice}"
 
     @property
     def recovery_point(self) -> str:

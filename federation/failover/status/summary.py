@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 from cluster.problems import Problem
@@ -37,9 +38,8 @@ def data_summary(placement: Object, now: dt.datetime) -> Object:
         )
     if owner is None and not holds and (beyond := _beyond_accepted_loss(state, now)):
         holds.append(beyond)
-    if not holds and owner is None and (state.backup is None or state.message or not state.places):
-        unchecked = "no backup is known" if state.backup is None else "the federation has not checked it yet"
-        holds.append(Problem(Reason.NOT_CHECKED, state.message or unchecked))  # an earlier release wrote the state
+    if owner is None and not holds and (unchecked := _why_unchecked(state)):
+        holds.append(Problem(Reason.NOT_CHECKED, unchecked))
     if state.rejected:
         warnings.insert(0, Problem(Reason.OPERATION_FAILED, state.rejected))
     choice = next(iter(state.places), None) if owner else first_usable(state.places)
@@ -78,6 +78,14 @@ def data_summary(placement: Object, now: dt.datetime) -> Object:
             for kept in state.unmerged
         ],
     }
+
+
+@for_releases_until("0.3.0")
+def _why_unchecked(state: DataState) -> str:
+    """Return why a state that has no holds is not Protected, because its writer did not make all checks."""
+    if state.message or state.backup is None:
+        return state.message or "no backup is known"
+    return "" if state.places else "the federation has not checked it yet"
 
 
 def _beyond_accepted_loss(state: DataState, now: dt.datetime) -> Problem | None:

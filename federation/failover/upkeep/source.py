@@ -14,7 +14,7 @@ from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import parse_time
 from federation.failover.choice.situation import Checks, Inspection, Situation
 from federation.failover.inventory.patterns import matches
-from federation.failover.inventory.source import Source, assess
+from federation.failover.inventory.source import Source, assess, why_outdated
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_failure
 from federation.failover.members.requests import inspect_repository
 from federation.failover.records.state import DataState
@@ -109,9 +109,10 @@ def _as_reported(state: DataState, situation: Situation, error: str) -> Source:
     """An agent without a tunnel only reports the schedule's status, which does not say which claim is lost."""
     saved, last = state.backup.claims if state.backup else (), situation.status.get("lastBackup") or {}
     is_gone = situation.condition("Continuous").get("reason") in (Break.LOST, Break.MISSING, Break.REPLACED)
+    lacks_generation = bool(last) and last.get("generation", 0) < min(state.generation, 1)
     return Source(
         origin=state.origin,
         error=error,
         lost=saved if is_gone and len(saved) == 1 and matches(saved[0], situation.required) else (),
-        is_outdated=bool(last) and last.get("generation", 0) < min(state.generation, 1),
+        why_no_last_backup=why_outdated(state.cluster) if lacks_generation else "",
     )
