@@ -9,6 +9,8 @@ FROM_OBJECTIVE = "FromObjective"
 """A value of `failover.data.timers`."""
 SHORTEST_RECOVERY = 45
 """A lower objective shortens no timer, because a link that is lost for ten seconds must stop nothing."""
+SLOW_MEMBER_SECONDS = 30
+"""A move or a restore waits at least this long for a cluster that stops responding, because it may only be slow."""
 _STANDARD_RECOVERY = 100
 """Half of it is enough to notice a loss, and then to wait for a standard lease."""
 _NOTICE_SECONDS = 12

@@ -17,10 +17,9 @@ from federation.failover.moves.record import MoveRecord, decode_record, request_
 from federation.failover.operations.context import Context
 from federation.membership.isolation.holds import outage_start
 from federation.placement.members import member_of
+from federation.placement.waits import SLOW_MEMBER_SECONDS
 
 _LOG_LINES = 50
-_PATIENCE_SECONDS = 30
-"""A move waits at least this long for a cluster that stops responding, because it may only be slow."""
 
 
 class MoveState:
@@ -70,4 +69,4 @@ class MoveState:
         environment = self.context.environment
         schedules = (Key(self.request.namespace, name) for name in self.record.templates.schedules)
         tolerations = (environment.toleration(key) for key in schedules if environment.data(key) is not None)
-        return (utc_now() - parse_time(since)).total_seconds() >= max((_PATIENCE_SECONDS, *tolerations))
+        return (utc_now() - parse_time(since)).total_seconds() >= max((SLOW_MEMBER_SECONDS, *tolerations))

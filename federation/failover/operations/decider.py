@@ -39,14 +39,13 @@ from federation.failover.records.state import (
     Restored,
     RestoreReport,
 )
+from federation.placement.waits import SLOW_MEMBER_SECONDS
 
 COMPLETED, FAILED = "Completed", "Failed"
 """Phases of a VolumeRestore."""
 _FINAL = (Reason.NO_BACKUP, Reason.BACKUP_OUTDATED, Reason.AMBIGUOUS)
 """Reasons of a failed VolumeRestore that another cluster would have too."""
 _FRESH_SECONDS = 30
-_PATIENCE_SECONDS = 30
-"""An operation waits at least this long for a cluster that stops responding, because it may only be slow."""
 NO_STANDBY = Problem(Reason.NO_STANDBY, "no cluster can take the data")
 
 
@@ -82,7 +81,7 @@ class Decider:
         situation, last_healthy = self.situation, self.findings.last_healthy.get(cluster)
         if last_healthy is None or cluster in situation.healthy or cluster not in situation.members:
             return False
-        return (situation.now - last_healthy).total_seconds() < max(_PATIENCE_SECONDS, situation.toleration_seconds)
+        return (situation.now - last_healthy).total_seconds() < max(SLOW_MEMBER_SECONDS, situation.toleration_seconds)
 
     @property
     def is_source_silent(self) -> bool:
