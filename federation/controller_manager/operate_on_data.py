@@ -52,7 +52,7 @@ async def run_operations(
     steps[Type.PREVIEW] = partial(previews.open_steps, data, access, standbys)
     steps[Type.UNDELETE] = partial(undeleting.open_steps, data, access)
     deletions = DeletionController(client, members.secrets, operations, data, access, standbys)
-    data.deleted_claims = deletions.deleted_claims
+    data.deleted_claims, data.deleted_generation = deletions.deleted_claims, deletions.deleted_generation
     await members.secrets.wait_synced()
     await data.started.wait()
     try:

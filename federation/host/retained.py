@@ -141,9 +141,16 @@ async def _read(cluster: str, member: ApiClient, namespace: str) -> list[Retaine
     ]
 
 
-def _with_unmerged(objects: Sequence[Retained], placements: Iterable[Object]) -> list[Retained]:
-    """A member that has just returned has no marks yet, so the Placements count too."""
+def _with_unmerged(objects: Sequence[Retained], placements: Sequence[Object]) -> list[Retained]:
+    """Say why objects must stay. A member that has just returned has no marks yet, so the Placements count too."""
     specs = [placement["spec"] for placement in placements if "data" in placement["spec"]]
+
+    unmarked = {
+        (tombstone["cluster"], placement["spec"]["template"]["namespace"])
+        for placement in placements
+        for tombstone in placement["spec"].get("tombstones") or ()
+        if "unmergedSince" in tombstone
+    }
 
     def why(claim: Retained) -> str:
         for spec in (spec for spec in specs if spec["template"]["namespace"] == claim.namespace):
@@ -155,7 +162,7 @@ def _with_unmerged(objects: Sequence[Retained], placements: Iterable[Object]) ->
                     entry["cluster"] == claim.cluster and "until" not in entry for entry in data.get("unmerged") or ()
                 ):
                     return f"it may have writes that the application of {schedule} lacks"
-        return ""
+        return "it may have writes that a failover has left behind" * ((claim.cluster, claim.namespace) in unmarked)
 
     def marked(obj: Retained) -> Retained:
         if KEPT_FOR in (obj.metadata.get("labels") or {}) and STAYS not in obj.metadata["annotations"]:

@@ -30,6 +30,7 @@ class PendingDeletion:
     why: str = DELETED
     is_kept: bool = False
     """The deletion can be undone, so the volumes must outlast their claims."""
+    unmerged_since: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +115,7 @@ def tombstones_of(placement: Object, cluster: str) -> tuple[PendingDeletion, ...
             tombstone.get("propagation") or "Background",
             tombstone.get("why") or "Missing",
             bool(tombstone.get("isKept")),
+            tombstone.get("unmergedSince"),
         )
         for tombstone in placement["spec"].get("tombstones") or ()
         if tombstone["cluster"] == cluster

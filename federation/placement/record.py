@@ -42,6 +42,8 @@ class Tombstone(Stored, frozen=True):
     propagation: str = msgspec.field(default_factory=lambda: BACKGROUND)
     is_kept: bool = False
     """The deletion can be undone, so the volumes must outlast their claims."""
+    unmerged_since: str | None = None
+    """Set for a BackupSchedule whose claims may have writes that the application lacks. Empty for an unknown time."""
 
 
 class Evicting(Stored, frozen=True):

@@ -216,7 +216,9 @@ class ScheduleRun(Run):
         scheduled = next_time(self._spec, last)
         is_edited = (condition(self._object, READY) or {}).get("observedGeneration") != self._generation
         is_accepted = is_edited and self._spec.get("replaces") and failure_of(self._object, CONTINUOUS)
-        if not text or last > now or is_accepted:
+        saved = (self._status.get("lastBackup") or {}).get("generation", 0)
+        takes_over = is_edited and self._spec.get("generation", 0) > saved and failure_of(self._object, CURRENT)
+        if not text or last > now or is_accepted or takes_over:
             return now
         # A late retry would stop the application at a time that its owner did not choose.
         can_retry = self._spec.get("consistency") != Consistency.STOPPED or self._retry <= LAST_RETRY

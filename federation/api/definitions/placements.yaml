@@ -274,7 +274,7 @@ spec:
                   generation: {type: integer, description: Higher than that of every earlier origin in the repository.}
                   isNew: {type: boolean, description: Whether the application has yet to start for the first time.}
                   takesOver: {type: boolean, description: Whether the repository may know later origins than the federation.}
-                  replaces: {type: string, maxLength: 253, description: The origin that chosen claims need not continue.}
+                  replaces: {type: string, maxLength: 253, description: The origin or backup that chosen or reinstalled claims need not continue.}
                   claims:
                     type: array
                     items: {type: string}
@@ -283,6 +283,11 @@ spec:
                   unusedClaims: {type: array, items: {type: string}, description: The claims that have never had a volume.}
                   hasOnlyOwnClaims: {type: boolean, description: Whether the namespace has no other claims in the cluster.}
                   claimNodes: {type: object, additionalProperties: {type: string}, description: The node of each claim's volume.}
+                  claimOwners: {type: object, x-kubernetes-preserve-unknown-fields: true, description: The federated object that has each claim.}
+                  deleted:
+                    type: array
+                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
+                    description: The claims that a user has deleted, and that a backup or a copy may still have.
                   operated: {type: array, items: {type: string}, description: The custom resources that have had Pods.}
                   deadNodes:
                     type: array
@@ -419,6 +424,7 @@ spec:
                       lastContact: {type: string, format: date-time}
                       lossless: {type: boolean, description: Whether the backup was taken after the application had stopped.}
                       lostSince: {type: string, format: date-time, description: All earlier writes are in the backup.}
+                      deletedClaims: {type: array, items: {type: string}, description: The claims that came back although a user had deleted them.}
                       emptyClaims: {type: array, items: {type: string}, description: The claims that the backup lacked.}
                       replicaTime: {type: string, format: date-time, description: When the promoted replica was last fresh.}
                       copyTime: {type: string, format: date-time, description: Set if the data began with the warm standby's copy.}
@@ -458,6 +464,7 @@ spec:
                       enum: [Background, Foreground, Orphan]
                       description: With Orphan, the copy stays in the cluster as an unmanaged object.
                     why: {type: string, maxLength: 253, enum: [Deleted, Missing, NotSelected, Evicted, Left]}
+                    unmergedSince: {type: string, maxLength: 253, description: 'Set for a BackupSchedule whose claims may have writes that the application lacks: their time, if it is known.'}
                     isKept: {type: boolean, description: 'The deletion can be undone, so the cluster keeps the volumes.'}
                     since: {type: string, maxLength: 253, format: date-time}
                 description: Copies whose deletion has not been confirmed yet.

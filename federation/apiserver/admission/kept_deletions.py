@@ -150,7 +150,8 @@ class KeptDeletions(Plugin):
             return replace(known or Application(name, 0), keep_seconds=seconds, secret=secret)
         claims = sorted(set(data.get("claimNodes") or ()).difference(data.get("unusedClaims") or ()))
         standby = (data.get("standby") or {}).get("cluster", "")
-        return Application(name, seconds, secret, data["cluster"], data["origin"], standby, tuple(claims))
+        cluster, origin, generation = data["cluster"], data["origin"], data.get("generation", 0)
+        return Application(name, seconds, secret, cluster, origin, standby, tuple(claims), generation)
 
     def _missing(self, earlier: Sequence[Entry]) -> tuple[str, ...]:
         kinds = {kind.kind: kind for kind in (SECRETS, SCHEDULES, PROPAGATION_POLICIES, CLUSTER_PROPAGATION_POLICIES)}

@@ -110,6 +110,8 @@ class Pruner:
                 if template is not None and template["metadata"]["uid"] != tombstone.uid:
                     template = None
                 cause, kept_for = CAUSES.get(tombstone.why, MOVED), tombstone.uid * tombstone.is_kept
+                if tombstone.unmerged_since is not None:
+                    await context.writer.mark_left_behind(ref, tombstone.unmerged_since)
                 if await context.writer.protect(resource, ref, uid, cause, template, kept_for):
                     return ""
                 gone = await context.writer.delete(resource, ref, uid, propagation)

@@ -23,6 +23,7 @@ from federation.membership.retention.claims import MemberClaims
 from federation.membership.retention.marks import is_retained, reuse_patch
 from federation.membership.retention.protect import protect_data
 from federation.membership.retention.stateful_sets import has_claims, ordinals_of, scaled_away
+from federation.membership.retention.unmerged import mark_claims_of
 from federation.placement.kind_rules import value_at, with_value
 
 _IDENTITY = ("name", "namespace", "uid", "resourceVersion")
@@ -145,6 +146,9 @@ class Writer:
         return await protect_data(
             member, resource, ref.namespace, ref.name, uid=uid, cause=cause, template=template, kept_for=kept_for
         )
+
+    async def mark_left_behind(self, schedule: Ref, since: str) -> None:
+        await mark_claims_of(self._api.client, schedule.namespace, schedule.name, since)
 
     async def delete(self, resource: Resource, ref: Ref, uid: str, propagation: str) -> bool:
         """Delete the object and return False if finalizers keep it. Raises Conflict if it was replaced."""

@@ -33,7 +33,7 @@ from federation.controllers.placement.roles.finder import RoleFinder
 from federation.controllers.placement.rollouts.held_dependencies import clusters_that_need, recovered_template
 from federation.controllers.placement.unready_pods import UnreadyPods
 from federation.failover.applications.data import ApplicationData, is_data_schedule
-from federation.failover.choice.planning import follower_plan, follower_policy
+from federation.failover.choice.planning import follower_plan, follower_policy, with_unmerged_tombstones
 from federation.failover.records.state import Following
 from federation.placement import finished_jobs
 from federation.placement.dropped_fields import has_dropped_fields, members_dropping_fields
@@ -93,7 +93,8 @@ class Planning:
             result, data, again = self.data.plan_schedule(info)
             result = without_disallowed(result, info.policy, self.fleet.members)
             decision = self._transition(replace(info, policy=follower_policy(info.policy)), result, again)
-            return replace(decision, record=self._with_returns(info, structs.replace(decision.record, data=data)))
+            record = self._with_returns(info, structs.replace(decision.record, data=data))
+            return replace(decision, record=with_unmerged_tombstones(record))
         follows = self.data.following(info)
         if follows is None:
             return self._transition(info, *self._plan(info))

@@ -24,6 +24,7 @@ from federation.caches.operation_index import OperationIndex
 from federation.caches.placement_store import PlacementStore
 from federation.caches.policy_index import PolicyIndex
 from federation.caches.templates import Change, Templates
+from federation.failover.applications.claim_owners import ownership_of
 from federation.failover.applications.workload_reports import ReportedWorkload, why_not_fresh
 from federation.failover.choice.deletions import keep_deleted_command
 from federation.failover.choice.evidence import Evidence
@@ -35,7 +36,7 @@ from federation.failover.choice.planning import (
     schedule_plan,
 )
 from federation.failover.choice.risks import with_risks
-from federation.failover.choice.situation import Checks, Situation
+from federation.failover.choice.situation import Checks, Situation, status_for
 from federation.failover.choice.stopping import stopped_clusters
 from federation.failover.choice.transitions import next_state
 from federation.failover.inventory.expected import essential_objects, essential_pods, uses_application
@@ -77,7 +78,7 @@ RECHECK_SECONDS = 2.0
 """Seconds between decisions while the cluster with the data is not healthy."""
 _REGATHER_SECONDS = 5.0
 """Some facts change only with time, such as whether a cluster counts as lost."""
-_FOLLOWED = ("cluster", "origin", "stopped", "message", "unmerged")
+_FOLLOWED = ("cluster", "origin", "stopped", "message", "unmerged", "deleted")
 """The fields of the data's state that other objects' Placements depend on, besides its backup and its replicas."""
 
 
@@ -135,6 +136,7 @@ class ApplicationData:
     evidence: Callable[[Key], Evidence] = lambda _: Evidence()
     deleted_claims: Callable[[Key], Mapping[str, Sequence[str]]] = lambda _: {}
     """By origin. It is empty unless a deletion in the application can be undone."""
+    deleted_generation: Callable[[Key], int] = lambda _: 0
     started: asyncio.Event = field(default_factory=asyncio.Event)
     _checks: dict[Key, Checks] = field(default_factory=dict)
     """Has an entry for each BackupSchedule whose Placement has `spec.data`."""
@@ -420,7 +422,7 @@ class ApplicationData:
             strays=self._strays(key.namespace, followers, claims, state.cluster),
             images={str(owner_of(each)): images for each in serving if (images := images_of(each))},
             local_secrets=local_secrets(followers, schedule, federated),
-            status=status if status.get("origin") == state.origin else {},
+            status=status_for(state, status),
             reports={name: report.restore for name, report in reports.items() if report.restore is not None},
             messages={name: report.message for name, report in reports.items()},
             max_age_seconds=policy.failover.max_backup_age_seconds,
@@ -431,6 +433,10 @@ class ApplicationData:
             lagging=lagging,
             objectives=policy.failover.objectives,
             deleted_claims=self.deleted_claims(key).get(state.origin, ()),
+            deleted_generation=self.deleted_generation(key),
+            ownership=ownership_of(
+                self.templates, self.store, key.namespace, followers, state, self.checks_of(key).source
+            ),
             keep_deleted_command=keep_deleted_command(policy),
             operations=self.operations.on(ref),
             ended=self.operations.ended_on(ref),

@@ -3,6 +3,8 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
+from msgspec import structs
+
 from cluster.backups.kinds import SCHEDULES
 from cluster.machinery.objects import Object
 from federation.failover.inventory.patterns import claims_of, is_opaque, matches, may_have_data, missing_claims
@@ -63,6 +65,17 @@ def schedule_plan(state: DataState, assigned_before: tuple[Assignment, ...], rea
     )
 
 
+def with_unmerged_tombstones(record: Record) -> Record:
+    """Ask each cluster that a schedule leaves to mark its claims. Unlike the state, that outlasts any deletion."""
+    state = record.data or DataState()
+    since = {each.cluster: each.since for each in state.unmerged if not each.until and each.cluster != state.cluster}
+    tombstones = (
+        structs.replace(each, unmerged_since=since[each.cluster]) if each.cluster in since else each
+        for each in record.tombstones
+    )
+    return structs.replace(record, tombstones=tuple(tombstones))
+
+
 def running_clusters(record: Record | None) -> set[str]:
     """Return the clusters with replicas, or all assigned ones if it is scaled to zero. Standbys do not count."""
     assigned = record.clusters if record is not None else ()
@@ -98,7 +111,9 @@ def next_following(
     has_moved = state.restored is not None or (old is not None and (old.has_moved or old.cluster != state.cluster))
     has_moved = has_moved or bool(given_up & running_clusters(before))
     own = own.intersection(state.claims if state.backup is not None else ())
-    saved = own.difference(missing_claims(own, state.backup.claims if state.backup else ()))
+    saved = own.difference(
+        missing_claims(own, set(state.backup.claims if state.backup else ()) - state.deleted_in_backup)
+    )
     replicas = tuple(replica.cluster for replica in state.replicas if replica.is_running) if is_replicated else None
     return Following(schedule, state.origin, state.cluster, has_moved, tuple(sorted(saved)), state.returns, replicas)
 

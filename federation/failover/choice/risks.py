@@ -9,10 +9,12 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
+from cluster.backups.history.continuity import Break
 from cluster.backups.schedules import RETENTION_COMPLETE, failure_of, why_destructible
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
 from federation.failover.choice.availability import describe_node, node_hold, node_warnings, readiness_warnings
+from federation.failover.choice.deleted_claims import deleted_data_hold
 from federation.failover.choice.drills import failed_drills
 from federation.failover.choice.places import first_usable, places
 from federation.failover.choice.replicas import replica_warnings
@@ -118,6 +120,12 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
     if situation.evidence.cannot_fence:
         yield Problem(Reason.CANNOT_FENCE, situation.evidence.cannot_fence)
     source, continuous = situation.source(state), situation.condition("Continuous")
+    if is_deleted := deleted_data_hold(state, situation):
+        yield is_deleted
+    # The member reports a deleted claim like a lost one.
+    is_explained = is_deleted or (state.deleted_in_backup and source is not None and source.intact)
+    if is_explained and continuous.get("reason") in (Break.MISSING, Break.REPLACED):
+        continuous = {}
     if source is None and cluster not in situation.silent:
         yield Problem(Reason.CLAIMS_NOT_READ, f"the federation has not yet read the claims in {cluster}")
     if source is not None and source.restoring:
@@ -162,7 +170,8 @@ def _backup_risks(state: DataState, situation: Situation) -> Iterator[Problem]:
         resume = f"kubectl -n {key.namespace} patch backupschedule {key.name} --type merge -p '{patch}'"
         yield Problem(Reason.SCHEDULE_SUSPENDED, "the BackupSchedule is suspended", resume)
     yield from _failing_backups(situation)
-    if (condition := situation.condition("Current")).get("status") == "False":
+    if situation.is_superseded:
+        condition = situation.condition("Current")
         choice = "" if state.takes_over else situation.command("use", "--cluster CLUSTER")
         yield Problem(
             Reason.SUPERSEDED,
@@ -181,7 +190,8 @@ def _backup_risks(state: DataState, situation: Situation) -> Iterator[Problem]:
         return
     source = situation.source(state)
     unsaved = [name for name in (source.unsaved(state.backup) if source else ()) if situation.declared.uses(name)]
-    if missing := {*missing_claims(situation.required | situation.replicas, state.backup.claims), *unsaved}:
+    saved = set(state.backup.claims) - state.deleted_in_backup
+    if missing := {*missing_claims(situation.required | situation.replicas, saved), *unsaved}:
         yield Problem(Reason.CLAIMS_NOT_BACKED_UP, f"the last backup lacks these claims: {', '.join(sorted(missing))}")
 
 

@@ -16,6 +16,7 @@ from federation.failover.inventory.patterns import Declared
 from federation.failover.inventory.source import Needs, Source
 from federation.failover.records.operation import Operation
 from federation.failover.records.state import (
+    ClaimOwner,
     DataState,
     DrillReport,
     Line,
@@ -98,6 +99,19 @@ class Kept:
     """The time in each claim's mark."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Ownership:
+    """What the federated objects say about the claims, compared with the owners that the state has recorded."""
+
+    owners: Mapping[str, ClaimOwner] = field(default_factory=dict)
+    deleted: Collection[str] = ()
+    """The claims whose recorded owner no longer exists."""
+    scaled_away: Collection[str] = ()
+    """The claims that are beyond the replicas of a StatefulSet with `whenScaled: Delete`."""
+    pending: Collection[str] = ()
+    """The UIDs of the deleted claims' owners whose change the cluster with the data has yet to carry out."""
+
+
 @dataclass(slots=True)
 class Checks:
     """The results of reading the members. They are not stored, so a new leader begins without any."""
@@ -135,6 +149,9 @@ class Situation:
     healthy: Collection[str]
     deleted_claims: Collection[str] = ()
     """Patterns of the claims whose deletion can be undone."""
+    deleted_generation: int = 0
+    """The highest one that the application had at a deletion that can be undone."""
+    ownership: Ownership = field(default_factory=Ownership)
     keep_deleted_command: str = ""
     """Set if the policy does not say whether deletions are kept."""
     members: Collection[str] = ()
@@ -225,7 +242,7 @@ class Situation:
 
     def source(self, state: DataState) -> Source | None:
         source = self.checks.source
-        return source if source is not None and source.origin == state.origin else None
+        return source.without_deleted(state) if source is not None and source.origin == state.origin else None
 
     def silence(self, state: DataState) -> Silence:
         return self.checks.silence if self.checks.silence.origin == state.origin else Silence()
@@ -234,11 +251,16 @@ class Situation:
         """Return whether nothing is left of the data. If only a part is gone, a restore would lose more."""
         source = self.source(state)
         is_gone = source is not None and bool(source.lost) and not source.intact
-        return state.is_incomplete or (is_gone and self.condition("Current").get("status") != "False")
+        return state.is_incomplete or (is_gone and not self.is_superseded)
 
     def has_changed_repository(self, state: DataState) -> bool:
         """Return whether the last backup is in a repository that the schedule no longer names."""
         return bool(state.repository and self.repository) and state.repository != self.repository
+
+    @property
+    def is_superseded(self) -> bool:
+        """Whether the last backup found that another origin is current in the repository."""
+        return self.condition("Current").get("status") in ("False", "Unknown")
 
     def condition(self, kind: str) -> Object:
         return next((entry for entry in self.status.get("conditions") or () if entry.get("type") == kind), {})
@@ -248,3 +270,19 @@ class Situation:
 
     def command(self, verb: str, *options: str) -> str:
         return " ".join(("federate data", verb, self.key.name, "-n", self.key.namespace, *options))
+
+
+def status_for(state: DataState, status: Object) -> Object:
+    """Return the schedule's status as far as it is about the current data."""
+    if status.get("origin") != state.origin:
+        return {}
+    found = (status.get(field) or {} for field in ("lastBackup", "currentLine"))
+    if "lastBackup" not in status or state.generation <= max(each.get("generation", 0) for each in found):
+        return status
+    # The generation was raised after the last backup, so only the next one shows which origin is current.
+    unknown = {"status": "Unknown", "message": "the next backup takes over from the repository's earlier origins"}
+    conditions = [
+        each | unknown if (each.get("type"), each.get("status")) == ("Current", "False") else each
+        for each in status.get("conditions") or ()
+    ]
+    return {**status, "conditions": conditions}

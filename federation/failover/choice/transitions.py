@@ -14,13 +14,18 @@ from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.failover.choice.availability import has_lost_node, waits_for_node, with_inventory
+from federation.failover.choice.deleted_claims import (
+    has_only_deleted_data,
+    with_deleted_claims,
+    with_returned_claims,
+    without_acceptance,
+)
 from federation.failover.choice.drills import with_drills
 from federation.failover.choice.objectives import with_measurements
 from federation.failover.choice.points import with_points
 from federation.failover.choice.replicas import with_replicas
 from federation.failover.choice.situation import Situation
 from federation.failover.choice.standby import next_standby
-from federation.failover.inventory.patterns import matches
 from federation.failover.records.operation import Operation, Result, Type
 from federation.failover.records.orders import Order, Switch
 from federation.failover.records.requests import requested, with_requests, with_restore_as_request, without_requests
@@ -35,10 +40,13 @@ def next_state(before: DataState | None, situation: Situation) -> DataState:
     state = _begun(state, "", situation.now) if not state.origin else state
     state = replace(state, is_new=True) if before is None or not before.origin else state
     state = with_restore_as_request(state, situation.schedule)
-    state = replace(state, claims=situation.claims, max_age_seconds=situation.max_age_seconds)
+    if state.is_new:  # the repository still has the backups of a deleted application
+        state = replace(state, generation=max(state.generation, situation.deleted_generation))
+    state = replace(without_acceptance(state), claims=situation.claims, max_age_seconds=situation.max_age_seconds)
     state = _with_order(_with_kept_claims(_with_backup(state, situation), situation), situation)
     if not state.cluster and state.is_new and not situation.operations:
         state = _first_cluster(state, situation)
+    state = with_deleted_claims(state, situation)
     state = _with_requests(with_inventory(_with_forgotten_restore(state, situation), situation), situation)
     state = replace(state, message=state.why_paused, standby=next_standby(state, situation))
     state = with_points(with_drills(with_replicas(state, situation), situation), situation)
@@ -47,12 +55,7 @@ def next_state(before: DataState | None, situation: Situation) -> DataState:
 
 def needs_failover(state: DataState, situation: Situation) -> bool:
     is_lost = state.cluster in situation.lost or has_lost_node(state, situation)
-    source = situation.source(state)
-    # The volumes of deleted claims have later writes than any backup.
-    is_kept = (
-        not state.is_incomplete and source and any(matches(name, situation.deleted_claims) for name in source.lost)
-    )
-    return bool(state.cluster) and (is_lost or (situation.has_lost_claims(state) and not is_kept))
+    return bool(state.cluster) and (is_lost or situation.has_lost_claims(state))
 
 
 def recovered(
@@ -189,6 +192,7 @@ def _with_order(state: DataState, situation: Situation) -> DataState:
 
 def _switched(state: DataState, operation: Operation, switch: Switch, situation: Situation) -> DataState:
     before, restored, move = state, switch.restored, operation.spec.move or {}
+    restored = restored and with_returned_claims(restored, before, switch.backup.contents if switch.backup else {})
     lines = [found.line for found in situation.checks.first.values() if found.line and not before.cluster]
     generation = max(state.generation, switch.generation, *(line.generation for line in lines))
     state = replace(state, generation=generation, is_new=False, is_incomplete=False)
@@ -260,6 +264,7 @@ def _with_requests(state: DataState, situation: Situation) -> DataState:
         state = replace(state, request=None)
     state = with_requests(state, situation.schedule)
     must_wait = state.request or state.why_paused or situation.operations or situation.evidence.is_alive
+    must_wait = must_wait or has_only_deleted_data(state, situation)
     if not must_wait and needs_failover(state, situation) and not waits_for_node(state, situation):
         state = requested(state, situation.schedule, Type.FAILOVER)
     last = situation.ended[-1] if situation.ended and not situation.operations else None

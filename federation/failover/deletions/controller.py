@@ -87,6 +87,11 @@ class DeletionController:
                     claims.setdefault(application.origin, []).extend(entry.destroys)
         return claims
 
+    def deleted_generation(self, schedule: Key) -> int:
+        """Return the highest generation that an application had at a deletion."""
+        applications = (each for deletion in self._deletions_of(schedule.namespace) for each in deletion.applications)
+        return max((each.generation for each in applications if each.schedule == schedule.name), default=0)
+
     def _changed(self, secret: Object) -> None:
         if namespace := labels_of(secret).get(DELETED_FROM):
             self._deletions.pop(namespace, None)

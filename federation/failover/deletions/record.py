@@ -55,6 +55,7 @@ class Application(Stored, frozen=True):
     origin: str = ""
     standby: str = ""
     claims: tuple[str, ...] = ()
+    generation: int = 0
 
 
 class Entry(Stored, frozen=True):

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 from cluster.api.resources import NAMESPACES, SECRETS, Resource
 from cluster.backups.finished_jobs import is_finished_job
+from cluster.backups.history.contents import contents_of
 from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.backups.selection import list_all
 from cluster.client.discovery import preferred_resources
@@ -23,7 +24,6 @@ from federation.failover.applications.data import ApplicationData
 from federation.failover.deletions.objects import in_restore_order, is_policy, later_metadata, to_create
 from federation.failover.deletions.record import Application, Deletion, Entry
 from federation.failover.deletions.volumes import end_pods_of, rebind, restore_secrets
-from federation.failover.inventory.source import has_lost_data
 from federation.failover.members.access import FAILURES, Members, describe_failure
 from federation.failover.operations.context import Refusal
 from federation.failover.records.operation import Result, Spec, Type, operation_of
@@ -95,7 +95,7 @@ class Restoring:
             if state is None or not state.cluster:
                 continue
             where = f"the data of BackupSchedule {application.schedule} is in {state.cluster}"
-            if self.spec.target not in ("", state.cluster):
+            if self.spec.target not in ("", state.cluster) and self._is_settled(state):
                 raise Refusal(f"{where}; leave out --cluster, and move it afterwards")
             if has_claims and application.cluster not in ("", state.cluster) and not self.spec.force:
                 raise Refusal(
@@ -103,6 +103,11 @@ class Restoring:
                     "--force to get them back as retained claims there"
                 )
         return ""
+
+    def _is_settled(self, state: DataState) -> bool:
+        """Return whether a cluster has the data and keeps it. One that is down gives it up to the chosen cluster."""
+        is_left = self.spec.target not in ("", state.cluster) and bool(self._why_unusable(state.cluster))
+        return bool(state.cluster) and not is_left
 
     def _why_unusable(self, cluster: str) -> str:
         member = self.data.fleet.members.get(cluster)
@@ -238,12 +243,12 @@ class Restoring:
             if status.result is None:
                 details = "; ".join(hold.message for hold in status.holds) or status.message
                 return f"{operation.title} is {status.stage or 'Pending'}{': ' * bool(details)}{details}"
-            if not state.cluster:
+            if not self._is_settled(state):
                 raise Refusal(f"{operation.title} has ended with the result {status.result}: {status.message}")
             if status.switch_time and (operation.spec.type == Type.RESTORE or status.result != Result.SUCCEEDED):
                 self.notes.append(status.message)
                 return ""
-        if state.cluster:
+        if self._is_settled(state):
             if state.cluster == application.cluster and await self._is_reading_outdated(key, state):
                 return f"waiting until the federation has read the claims in {state.cluster}"
             if state.cluster != application.cluster:
@@ -260,14 +265,12 @@ class Restoring:
         return f"DataOperation {name} is Pending"
 
     async def _is_reading_outdated(self, key: Key, state: DataState) -> bool:
-        """Return whether a restored claim still counts as lost, so that it would be replaced from a backup."""
-        source = situation.source(state) if (situation := self.data.situation(key)) else None
-        if source is None or not source.lost or state.backup is None:
+        """Return whether a claim that is back still counts as deleted, so that its loss would not be noticed."""
+        if not self.may_wait or not state.deleted or (situation := self.data.situation(key)) is None:
             return False
         claims = await list_all(self.members.client(state.cluster), CLAIMS, key.namespace)
-        return self.may_wait and any(
-            name_of(claim) in source.lost and not has_lost_data(claim, state.backup, {}) for claim in claims
-        )
+        back = {(name_of(claim), contents_of(claim).id) for claim in claims}
+        return any((each.name, each.contents) in back and situation.declared.uses(each.name) for each in state.deleted)
 
     async def _operation_for(self, application: Application) -> Mapping[str, str] | str:
         """Return the spec that continues on the kept claims, or else from a copy or a backup, or what it waits for."""

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from cluster.backups.expected_pods import reduced
 from cluster.backups.history.contents import Contents, contents_of, is_lost, is_retained
 from cluster.backups.history.continuity import Break
-from cluster.backups.inventory import Inventory, Workload, is_ordinary, why_not_ready
+from cluster.backups.inventory import Inventory, Owner, Workload, is_ordinary, why_not_ready
 from cluster.backups.kinds import RESTORED, RESTORING
 from cluster.backups.standby.images import Pull, pull_for
 from cluster.backups.standby.record import STANDBY
@@ -16,7 +16,7 @@ from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, is_ready, labels_of, name_of
 from federation.failover.inventory.dead_nodes import node_losses
 from federation.failover.inventory.patterns import Declared, is_excluded, matches
-from federation.failover.records.state import DataState, DeadNode, ReportedBackup
+from federation.failover.records.state import DataState, DeadNode, DeletedClaim, ReportedBackup
 
 
 class Pods(NamedTuple):
@@ -59,6 +59,14 @@ class Source:
     intact: tuple[str, ...] = ()
     contents: tuple[Contents, ...] = ()
     """Of the intact claims."""
+    present: dict[str, Contents] = field(default_factory=dict)
+    """Of all claims in the namespace that have a volume and are not being deleted."""
+    usable: frozenset[str] = frozenset()
+    """Those of them that are bound, and neither being restored nor known to have lost their files."""
+    operated_by: dict[str, Owner] = field(default_factory=dict)
+    """The custom resource whose Pods mount each claim."""
+    undeleted: tuple[DeletedClaim, ...] = ()
+    """Those that were wanted again before this reading began, and still have their files."""
     unused: tuple[str, ...] = ()
     """The claims that have never had a volume or a Pod, such as that of a CronJob which has not run yet."""
     restoring: tuple[str, ...] = ()
@@ -72,6 +80,20 @@ class Source:
     """The names of the backups that the claims were restored from."""
     needs: Needs = Needs()
     why_no_last_backup: str = ""
+
+    def has(self, claim: str, identity: str) -> bool:
+        return claim in self.present and self.present[claim].has(identity, 0)
+
+    def without_deleted(self, state: DataState) -> "Source":
+        """Return the reading in which a claim is not lost for lacking only files that a user has deleted."""
+        deleted = {(each.name, each.contents) for each in state.deleted if each.is_gone}
+        if not (excused := {name for name, _ in deleted if name in self.lost}):
+            return self
+        for name, identity in set(state.saved_contents()) - deleted:
+            excused -= set() if name in self.usable and self.has(name, identity) else {name}
+        lost, new = tuple(name for name in self.lost if name not in excused), sorted(excused & self.usable)
+        contents = (*self.contents, *(self.present[name] for name in new))
+        return replace(self, lost=lost, intact=(*self.intact, *new), contents=contents)
 
     def unsaved(self, backup: ReportedBackup) -> Iterator[str]:
         """Yield the claims whose contents the backup lacks, because they are new or were restored since."""
@@ -113,8 +135,24 @@ def assess(
     others = [claim for claim in inventory.other_claims if is_ordinary(claim) and not _is_deleted(claim)]
     operated, serving = list(_operated_pods(inventory, declared)), _serving(inventory, declared)
     losses = node_losses(inventory, serving, declared)
+    bound = [claim for claim in (*claims.values(), *inventory.other_claims) if claim["spec"].get("volumeName")]
+    present = {name_of(claim): contents_of(claim) for claim in bound if not _is_deleted(claim)}
     return Source(
         origin=state.origin,
+        present=present,
+        usable=frozenset(map(name_of, filter(_is_usable, bound))),
+        operated_by={
+            name: workload.owner
+            for workload in serving
+            if workload.owner is not None and workload.owner in declared.operated
+            for name in _claims_of(workload)
+            if not declared.has(name)
+        },
+        undeleted=tuple(
+            each
+            for each in state.deleted
+            if each.is_wanted and each.name in present and present[each.name].has(each.contents, 0)
+        ),
         nodes={name: claim.node for name, claim in inventory.claims.items()},
         found=tuple(sorted(name for name in {*claims, *lost} if declared.operated and not declared.has(name))),
         lost=lost,
@@ -168,6 +206,8 @@ def has_lost_data(claim: Object | None, backup: ReportedBackup, schedule: Object
 def _gone_claims(claims: dict[str, Object], state: DataState, schedule: Object) -> set[str]:
     """A claim that only the standby's copy has is known data too."""
     records = [state.backup] if state.backup else []
+    if state.backup and state.replaces == state.backup.name:  # only the deleted claims are meant to be replaced
+        schedule = {**schedule, "spec": {}}
     if (standby := state.standby) and standby.origin == state.origin and state.replaces is None:
         records.append(ReportedBackup("", standby.time, tuple(standby.contents), contents=standby.contents))
     return {
@@ -180,6 +220,11 @@ def _gone_claims(claims: dict[str, Object], state: DataState, schedule: Object) 
 
 def _is_deleted(obj: Object) -> bool:
     return bool(obj["metadata"].get("deletionTimestamp"))
+
+
+def _is_usable(claim: Object) -> bool:
+    is_bound = (claim.get("status") or {}).get("phase") == "Bound"
+    return is_bound and not (_is_deleted(claim) or is_lost(claim) or RESTORING in annotations_of(claim))
 
 
 def _is_only_excluded(claim: Object) -> bool:

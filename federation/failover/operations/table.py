@@ -16,7 +16,7 @@ class Event(Enum):
     FAILED = auto()
     CANCEL = auto()
     """Someone has set `spec.cancel` or deleted the operation. A stage without this event runs to its end."""
-    RESUMED = for_releases_until("0.2.0")(auto())
+    RESUMED = for_releases_until("0.4.0")(auto())
     """The step has found the record of an earlier release, and has saved its stage."""
     SOURCE_READY = auto()
     """The source can take a last backup."""

@@ -21,6 +21,7 @@ class Reason(StrEnum):
     REPOSITORY_NOT_READ = "RepositoryNotRead", "The first start waits until a cluster has read the repository."
     MOVE_UNFINISHED = "MoveUnfinished", "An unfinished move of an earlier release pauses the failover."
     CANNOT_LOG_IN = "CannotLogIn", "The federation's credentials for the cluster with the data are missing or rejected."
+    DATA_DELETED = "DataDeleted", "The last backup has only claims that a user has deleted, so no failover begins."
     FAILOVER_SUSPENDED = "FailoverSuspended", "A ClusterRemedy suspends the failover."
     FEDERATION_ISOLATED = "FederationIsolated", "The federation assumes that it has lost its own connection."
     SOURCE_SILENT = "SourceSilent", "The cluster with the data is unreachable, and the policy still tolerates that."

@@ -175,6 +175,8 @@ class Restored(Stored, frozen=True):
     """Set if the data began with the warm standby's copy from this time, which continues the backup."""
     lost_claims: tuple[str, ...] = ()
     """Set if only these claims lack writes, because the others were saved after the application had stopped."""
+    deleted_claims: tuple[str, ...] = ()
+    """These claims have come back with files that a user had deleted."""
     is_in_place: bool = False
     requested_time: str = ""
     """Set if a person has asked to go back to this time."""
@@ -287,6 +289,31 @@ class Unmerged(Stored, frozen=True):
     """When it became a member again. Its tombstones ended when it left, so it needs new ones."""
 
 
+class ClaimOwner(Stored, frozen=True):
+    """The federated object that a claim is, or that has it."""
+
+    group: str
+    kind: str
+    name: str
+    uid: str
+    deletes_claim: bool = False
+    """Its deletion is known to delete the claim."""
+
+
+class DeletedClaim(Stored, frozen=True):
+    """A claim whose owner a user has deleted or scaled down, while a backup or a copy may still have its files."""
+
+    name: str
+    contents: str
+    """The identity of those files."""
+    owner: ClaimOwner
+    time: str
+    is_gone: bool = False
+    """The files were deleted too. Otherwise the claim may only be retained."""
+    is_wanted: bool = False
+    """The claim has an owner again, and the member has carried out the deletion."""
+
+
 class LockOwner(Stored, frozen=True):
     """The DataOperation that has locked the data. No other one may act on it."""
 
@@ -327,7 +354,7 @@ class DataState(Stored, frozen=True):
     takes_over: bool = False
     """The repository may know later origins than the federation does. Ends with the first backup."""
     replaces: str | None = None
-    """Set while a person's choice of claims awaits its first backup: the origin that they need not continue."""
+    """Set while chosen or reinstalled claims await their first backup: the origin or backup they need not continue."""
     claims: tuple[str, ...] = ()
     """The application's claims. Those of a StatefulSet end in `-*`. Empty if they are not known."""
     found_claims: tuple[str, ...] = ()
@@ -338,6 +365,9 @@ class DataState(Stored, frozen=True):
     """The namespace has no other claims in the cluster with the data, so any new one of an operator is its own."""
     claim_nodes: dict[str, str] = msgspec.field(default_factory=dict)
     """The claims of the inventory, each with the node of its volume."""
+    claim_owners: dict[str, ClaimOwner] | None = None
+    """None until the cluster with the data has been read."""
+    deleted: tuple[DeletedClaim, ...] = ()
     operated: tuple[str, ...] = ()
     """The custom resources that have had Pods."""
     dead_nodes: tuple[DeadNode, ...] = ()
@@ -420,6 +450,16 @@ class DataState(Stored, frozen=True):
     def spare_claims(self) -> set[str]:
         """The stranded claims that the application has kept running without."""
         return {name for node in self.missing_nodes for name in node.claims}
+
+    def saved_contents(self) -> list[tuple[str, str]]:
+        """Return the name and the identity of each claim in the last backup and in the standby's copy."""
+        return [entry for record in (self.backup, self.standby) if record for entry in record.contents.items()]
+
+    @property
+    def deleted_in_backup(self) -> set[str]:
+        """The claims whose files in the last backup are those that a user has deleted."""
+        saved = self.backup.contents if self.backup else {}
+        return {each.name for each in self.deleted if each.is_gone and saved.get(each.name) == each.contents}
 
     @property
     def is_busy(self) -> bool:

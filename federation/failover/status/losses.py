@@ -43,6 +43,8 @@ def describe_restore(restored: Restored) -> str:
     else:
         text += f"writes after {since} may be missing"
     text += f"; these claims began empty: {', '.join(restored.empty_claims)}" if restored.empty_claims else ""
+    if restored.deleted_claims:
+        text += f"; these claims have the files from before their deletion: {', '.join(restored.deleted_claims)}"
     text += f"; to undo this, run `{restored.undo}`" if restored.undo else ""
     return text + (f"; the replaced files are in backup {restored.previous_data}" if restored.previous_data else "")
 

@@ -19,7 +19,7 @@ from federation.failover.records.state import DataState
 from federation.failover.upkeep.drills import delete_drill
 from federation.failover.upkeep.job import CLAIMS_SECONDS, STANDBY_SECONDS, TICK, Job
 from federation.membership.retention.marks import is_retained
-from federation.membership.retention.unmerged import is_unmerged, mark_unmerged, unmerged_since
+from federation.membership.retention.unmerged import is_unmerged, is_unmerged_for, mark_unmerged, unmerged_since
 
 _MAX_CLAIMS = 500
 """So many names of one member fit into the Placement."""
@@ -71,7 +71,7 @@ class MarkKeptClaims(Job):
             if claim["metadata"].get("deletionTimestamp") or (is_own and self.cluster == state.cluster and patterns):
                 continue
             has_writes = is_own and is_open and not is_target and bool(claim["spec"].get("volumeName"))
-            if (is_unmerged(claim) and is_set_aside) or has_writes:
+            if (is_unmerged(claim) and is_set_aside) or is_unmerged_for(claim, self.key.name) or has_writes:
                 await mark_unmerged(self.member, claim, self.key.name, since)
                 marked[name] = unmerged_since(claim) if is_unmerged(claim) else since
         return dict(sorted(marked.items())[:_MAX_CLAIMS])

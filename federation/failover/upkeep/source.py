@@ -61,7 +61,7 @@ class ReadSource(Job):
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
         """The member's reports are prompt, so a change in them is a reason to read it immediately."""
         ready = [each.ready for each in situation.workloads]
-        return [(state.cluster, (state.origin, state.claims, ready, situation.silence(state).dead))]
+        return [(state.cluster, (state.origin, state.claims, state.deleted, ready, situation.silence(state).dead))]
 
     async def run(self, state: DataState, situation: Situation) -> float:
         (before, until), self._basis = self._basis, (None, 0.0)
@@ -73,7 +73,7 @@ class ReadSource(Job):
                 return CLAIMS_SECONDS
             async with asyncio.timeout(READ_TIMEOUT):
                 source = await self._read_and_unmark(state, situation)
-                if source.lost and self.is_routine:  # this can start a failover
+                if (source.lost or source.undeleted) and self.is_routine:  # this can start a failover
                     self.is_routine = False
                     source = await self._read_and_unmark(state, situation)
         except FAILURES as error:

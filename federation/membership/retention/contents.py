@@ -11,6 +11,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, labels_of
 from cluster.machinery.status_errors import ApiError, Forbidden
 from federation.membership.retention.marks import DATA_KINDS, is_managed, is_retained
+from federation.membership.retention.unmerged import is_unmerged
 
 PAGE = 500
 CONCURRENCY = 8
@@ -52,6 +53,8 @@ async def namespace_content(member: ApiClient, name: str, *, requested: bool, is
     async def search(resource: Resource) -> str:
         def keeps(obj: Object) -> bool:
             is_passing = is_kept and not _OWN_LABELS.isdisjoint(labels_of(obj))
+            if is_unmerged(obj) and not is_kept and not obj["metadata"].get("deletionTimestamp"):
+                return True  # with a kept deletion, its volume stays instead
             return not is_passing and keeps_namespace(resource, obj, requested=requested)
 
         async with slots:

@@ -20,11 +20,12 @@ from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.retention.kept_objects import KEPT_FOR, packed, unpacked
 from federation.membership.retention.marks import is_managed, is_retained, retain_patch, reuse_patch
+from federation.membership.retention.unmerged import is_unmerged
 
 RECLAIM_POLICY = "federation.hanse.io/reclaim-policy"
 """Annotation of a kept volume: the policy that it had."""
 STAYS = "federation.hanse.io/stays-retained"
-"""Annotation of a kept volume whose claim the deletion would have retained. It never expires."""
+"""Annotation of a kept volume whose claim has unmerged writes, or would have been retained. It never expires."""
 _POLICY_FIELD = "persistentVolumeReclaimPolicy"
 
 
@@ -44,7 +45,7 @@ class Keeper:
         metadata = patch["metadata"]
         metadata["labels"] = {KEPT_FOR: self._uid, **({} if is_managed(volume) else metadata["labels"])}
         policy = annotations_of(volume).get(RECLAIM_POLICY) or volume["spec"].get(_POLICY_FIELD) or "Retain"
-        metadata["annotations"] |= {RECLAIM_POLICY: policy, **({STAYS: "true"} if stays else {})}
+        metadata["annotations"] |= {RECLAIM_POLICY: policy, **({STAYS: "true"} if stays or is_unmerged(claim) else {})}
         await self._member.patch(VOLUMES, name_of(volume), {**patch, "spec": {_POLICY_FIELD: "Retain"}})
 
     async def keep_object(self, obj: Object) -> None:

@@ -3,10 +3,12 @@
 import contextlib
 import re
 
-from cluster.backups.kinds import CLAIMS
-from cluster.client.rest import ApiClient
+from cluster.backups.history.contents import ClaimSet
+from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.backups.selection import list_all
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object, annotations_of, key_of
+from cluster.machinery.objects import Object, annotations_of, key_of, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time
 
@@ -19,6 +21,10 @@ def is_unmerged(claim: Object) -> bool:
     return UNMERGED in annotations_of(claim)
 
 
+def is_unmerged_for(claim: Object, schedule: str) -> bool:
+    return annotations_of(claim).get(UNMERGED, "").endswith(f" BackupSchedule {schedule} lacks")
+
+
 def unmerged_since(claim: Object) -> str:
     """Return the time in a claim's mark, if it has one."""
     time = re.search(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", annotations_of(claim).get(UNMERGED, ""))
@@ -26,10 +32,21 @@ def unmerged_since(claim: Object) -> str:
 
 
 async def mark_unmerged(member: ApiClient, claim: Object, schedule: str, since: str = "") -> None:
-    """Can be repeated. Raises ApiError."""
+    """Mark the claim, unless it has a mark. Raises ApiError."""
     writes = f"writes after {since}" if since else "writes"
     message = f"it may have {writes} that the application of BackupSchedule {schedule} lacks"
     await _mark(member, claim, annotations_of(claim).get(UNMERGED) or message)
+
+
+async def mark_claims_of(member: ApiClient, namespace: str, schedule: str, since: str) -> None:
+    """Mark the claims that the member's own BackupSchedule names or has backed up. Raises ApiError."""
+    if (live := await get_or_none(member, SCHEDULES, schedule, namespace)) is None:
+        return
+    named, saved = ClaimSet.of(live["spec"]), ((live.get("status") or {}).get("lastBackup") or {}).get("claims") or ()
+    for claim in await list_all(member, CLAIMS, namespace):
+        has_files = claim["spec"].get("volumeName") and not claim["metadata"].get("deletionTimestamp")
+        if has_files and (name_of(claim) in named or name_of(claim) in saved):
+            await mark_unmerged(member, claim, schedule, since)
 
 
 async def unmark(member: ApiClient, claim: Object) -> None:

@@ -1,0 +1,256 @@
+"""A deletion that a user requested is not a loss, and takes no protection from what remains."""
+
+import asyncio
+
+import pytest
+
+from cluster.api.resources import DEPLOYMENTS, NAMESPACES
+from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.machinery.objects import name_of
+from federation.failover.deletions.controller import DeletionController
+from federation.host.deletions import discard, find_deletion, list_deletions, restore
+from federation.host.retained import choose_all, delete_retained
+from federation.membership.retention.unmerged import is_unmerged
+from tests.fakes.member.controllers import STATEFUL_SETS
+from tests.federations.simulated import data_applications as manifests
+from tests.federations.simulated.data_history import NAMES
+from tests.federations.simulated.data_scenarios import scenario
+from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
+from tests.federations.simulated.data_workloads import DATABASES
+from tests.long_runs import long_run
+
+WITH_CLAIM = (manifests.claim(CLAIM), manifests.deployment(NAME, claims=[CLAIM]))
+WITH_BOTH = (manifests.stateful_set(NAME), manifests.claim("files"), manifests.deployment("web", claims=["files"]))
+
+
+def protected(*workloads, schedule="@every 30s", **data):
+    application = manifests.protected(*workloads, schedule=schedule, **data)
+    options = {"names": NAMES[:2], "pulls": False, "is_checked": False, "every_claim": True}
+    return scenario(manifests=application, warm="warmStandby" in data, nodes={"east": 1, "west": 1}, **options)
+
+
+def deleting_its_claims():
+    kind, stateful_set = manifests.stateful_set(NAME)
+    stateful_set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] = "Delete"
+    return kind, stateful_set
+
+
+async def delete(app, *objects):
+    for kind, name in objects:
+        await app.tenant.delete(kind, name, namespace=NAMESPACE)
+    await asyncio.sleep(15)
+
+
+async def reinstall(app):
+    """Return the number of the first write after that."""
+    first = len(app.history.writes)
+    await app.history.apply_manifests()
+    await app.until(lambda _: app.east.has_database and len(app.history.writes) > first, 60)
+    return first
+
+
+async def assert_has_only_writes_from(first, app):
+    await app.protected()
+    assert app.east.volume == tuple(range(first, len(app.history.writes)))
+    assert await app.results() == []
+
+
+async def undo(app, **options):
+    async with asyncio.timeout(100):
+        return await restore(app.api, await find_deletion(app.api, NAMESPACE), lambda _: None, **options)
+
+
+@protected(*WITH_CLAIM, warmStandby={}, keepDeletedSeconds=90)
+async def test_a_reinstalled_application_keeps_its_new_data_through_the_expiry_and_a_site_loss(app, before):
+    await app.until(lambda status: (status["standby"] or {}).get("time"))
+    await delete(app, (DEPLOYMENTS, NAME), (CLAIMS, CLAIM))
+    first = await reinstall(app)
+    await assert_has_only_writes_from(first, app)
+    assert await list_deletions(app.api)
+
+    await asyncio.sleep(90)
+
+    assert await list_deletions(app.api) == []
+    await assert_has_only_writes_from(first, app)
+    await app.history.lose_power()
+    status = await app.runs_in(app.west, before)
+    assert (app.west.volume[0], bool(status["lastRestore"]["copyTime"])) == (first, True)
+
+
+@long_run
+@protected(deleting_its_claims(), keepDeletedSeconds=0, schedule="@every 24h")
+async def test_a_deletion_that_is_not_kept_starts_no_restore_but_a_later_loss_does(app, before):
+    await delete(app, (STATEFUL_SETS, NAME))
+    first = await reinstall(app)
+    await assert_has_only_writes_from(first, app)
+
+    app.east.destroy_volume()
+
+    await app.runs_in(app.east, before)
+    assert app.east.volume[0] == first
+
+
+@long_run
+@protected(manifests.database(NAME))
+async def test_a_discarded_deletion_of_an_operators_database_starts_no_restore(app, before):
+    await delete(app, (DATABASES, NAME))
+    for claim in app.east.member.objects(CLAIMS, NAMESPACE):
+        app.east.nodes.delete(CLAIMS, claim)
+    await discard(app.api, await find_deletion(app.api, NAMESPACE))
+    await asyncio.sleep(40)
+
+    await assert_has_only_writes_from(await reinstall(app), app)
+
+
+@long_run
+@protected(manifests.stateful_set(NAME))
+async def test_a_retained_claim_is_protected_again_unless_the_user_has_deleted_it_too(app, before):
+    await delete(app, (STATEFUL_SETS, NAME))
+    await delete_retained(app.history.commands.members["east"], await app.retained(app.east))
+    await asyncio.sleep(10)
+    first = await reinstall(app)
+    await assert_has_only_writes_from(first, app)
+    await delete(app, (STATEFUL_SETS, NAME))
+    await reinstall(app)
+    await asyncio.sleep(3)
+
+    app.east.destroy_volume()
+
+    await app.runs_in(app.east, before)
+    assert app.east.volume[0] == first
+
+
+@long_run
+@protected(*WITH_CLAIM)
+async def test_a_claim_whose_deletion_was_undone_is_restored_after_a_loss(app, before):
+    await delete(app, (DEPLOYMENTS, NAME), (CLAIMS, CLAIM))
+    await undo(app)
+
+    app.east.destroy_volume()
+
+    await app.runs_in(app.east, before)
+    assert app.east.volume[0] == 0
+
+
+@long_run
+@protected(*WITH_CLAIM, schedule="@every 24h")
+async def test_a_site_loss_before_the_first_backup_of_the_new_data_waits_for_a_person(app, before):
+    await delete(app, (DEPLOYMENTS, NAME), (CLAIMS, CLAIM))
+    app.history.bucket.cut_off_nodes.add("east")
+    await app.history.apply_manifests()
+    await app.history.lose_power()
+    await asyncio.sleep(90)
+
+    assert "federate data use" in (await app.held_by("DataDeleted"))["command"]
+    assert (await app.results(), app.writers()) == ([], [])
+    await app.operate("Restore")
+    assert f"the files from before their deletion: {CLAIM}" in (await app.runs_in(app.west, before))["message"]
+
+
+@long_run
+@protected(*WITH_CLAIM, warmStandby={})
+async def test_a_deletion_can_be_undone_in_the_standby_after_its_site_is_lost(app, before):
+    await app.until(lambda status: (status["standby"] or {}).get("time"))
+    await delete(app, (DEPLOYMENTS, NAME), (CLAIMS, CLAIM))
+    await app.history.lose_power()
+    await asyncio.sleep(60)
+
+    await undo(app, cluster="west")
+
+    await app.runs_in(app.west, before)
+    assert app.west.volume[0] == 0
+
+
+@long_run
+@protected(manifests.stateful_set(NAME, 2, when_scaled="Delete"), warmStandby={}, schedule="@every 24h")
+async def test_scaling_down_and_up_again_raises_no_alarm(app, before):
+    reasons = set()
+
+    def is_protected(status):
+        reasons.update(hold["reason"] for hold in status["holds"])
+        return status["state"] == "Protected"
+
+    await app.until(lambda status: (status["standby"] or {}).get("time"))
+    for down in (1, 0):
+        for replicas in (down, 2):
+            await app.tenant.patch(STATEFUL_SETS, NAME, {"spec": {"replicas": replicas}}, namespace=NAMESPACE)
+            await asyncio.sleep(6)
+        await app.until(is_protected, 90)
+
+    assert ("ClaimsChanged" in reasons, await app.results()) == (False, [])
+
+
+def unmerged(site):
+    return {name_of(claim) for claim in site.member.objects(CLAIMS, NAMESPACE) if is_unmerged(claim)}
+
+
+async def fail_over(app, before):
+    await app.history.lose_power()
+    await app.runs_in(app.west, before)
+
+
+@long_run
+@protected(*WITH_BOTH)
+async def test_writes_that_were_left_behind_are_marked_although_the_application_was_uninstalled(app, before):
+    await fail_over(app, before)
+    await delete(app, (STATEFUL_SETS, NAME), (DEPLOYMENTS, "web"))
+
+    await app.east.change(power=True)
+
+    await app.until(lambda status: [each["claims"] for each in status["unmergedWrites"]] == [[CLAIM, "files"]], 90)
+    await delete(app, (SCHEDULES, NAME))
+    assert (unmerged(app.east), choose_all(await app.retained(app.east))) == ({CLAIM, "files"}, [])
+
+
+async def assert_outlasts_its_namespace(app, before):
+    await fail_over(app, before)
+    left = app.east.volume
+    await app.api.delete(NAMESPACES, NAMESPACE)
+    await asyncio.sleep(30)
+
+    await app.east.change(power=True)
+
+    await asyncio.sleep(150)
+    assert await list_deletions(app.api) == []
+    assert any(numbers[: len(left)] == left for numbers in app.east.volumes())
+    retained = await app.retained(app.east)
+    assert retained
+    assert choose_all(retained) == []
+
+
+test_left_writes_outlast_a_namespace_whose_deletion_expires = long_run(
+    protected(manifests.stateful_set(NAME), keepDeletedSeconds=100)(assert_outlasts_its_namespace)
+)
+test_left_writes_outlast_a_namespace_whose_deletion_is_not_kept = long_run(
+    protected(manifests.stateful_set(NAME), keepDeletedSeconds=0)(assert_outlasts_its_namespace)
+)
+
+
+async def assert_standby_survives_the_undo(app, before):
+    await app.operate("Restore", to="west")
+    await app.operate("Restore", to="east")
+    await app.until(lambda status: status["state"] == "Protected" and (status["standby"] or {}).get("time"))
+    await asyncio.sleep(130)
+    points = [point["name"] for point in app.history.data["points"] if point["source"] == "Copy"]
+    await app.api.delete(NAMESPACES, NAMESPACE)
+    await asyncio.sleep(30)
+
+    await undo(app)
+
+    await app.until(lambda status: status["state"] == "Protected" and (status["standby"] or {}).get("time"), 90)
+    assert points
+    assert set(points) <= {point["name"] for point in app.history.data["points"]}
+
+
+test_the_standby_and_its_points_survive_the_undone_deletion_of_a_restored_application = long_run(
+    protected(manifests.stateful_set(NAME), warmStandby={}, schedule="@every 24h")(assert_standby_survives_the_undo)
+)
+
+
+@long_run
+@protected(manifests.stateful_set(NAME), warmStandby={}, schedule="@every 24h")
+async def test_the_standby_also_survives_if_the_deletion_has_no_generation(app, before):
+    with pytest.MonkeyPatch.context() as earlier_release:
+        earlier_release.setattr(DeletionController, "deleted_generation", lambda *_: 0)
+        await app.history.restart()
+        await assert_standby_survives_the_undo(app, before)
