@@ -264,6 +264,7 @@ POOL = {
     "short-timers": _soak(15, "short_timers", on_hosts=True),
     "deletions": _soak(5, "deletions", on_hosts=True),
     "several-workers": _soak(10, "several_workers", on_hosts=True),
+    "quorum": _soak(12, "quorum", on_hosts=True),
     "operator-fencing": _soak(5, "operator_fencing", on_hosts=True),
     "upgrade-with-data": _soak(20, "upgrade_with_data", on_hosts=True),
     "moving-volumes": _soak(5, "moving_volumes", on_hosts=True),
