@@ -355,7 +355,8 @@ async def test_recovery_points_stay_within_their_bound_and_never_fail_an_update(
     await transfer(west, east, "data", kept[0], kept[-1])
     assert described(east, kept[0]) == described(west, kept[0])
     await west.activate("data", kept[1], replace=True)
-    assert await west.names("data") == [kept[1], kept[-1]]
+    assert await west.names("data") == kept
+    assert [copy.name for copy in await west.copies("data") if not copy.space_percent] == [kept[1], kept[-1]]
 
 
 async def test_recovery_points_give_way_when_the_disk_is_short(east, west):

@@ -61,7 +61,8 @@ class InstantCopier(Copier):
     async def _send_history(self) -> int:
         relay = Relay(self._source, self._target, self._rate)
         for claim, target in self.claims.items():
-            names = [name for name in await self._source.names(claim) if name.startswith(STANDBY_PREFIX)]
+            lasting = [copy.name for copy in await self._source.copies(claim) if not copy.space_percent]
+            names = [name for name in lasting if name.startswith(STANDBY_PREFIX)]
             for name in names:
                 try:
                     await relay.send(claim, target, name)

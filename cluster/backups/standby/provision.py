@@ -91,7 +91,7 @@ class _Provision:
         allowed = current | {
             name: sorted({*free[name], *current.get(name, ()), *started.get(name, ())}) for name in free
         }
-        seeds = await self._seeds(new - bound.keys())
+        seeds = await self._seeds(new)  # also for a claim that has stayed for its recovery points
         preferred = {name: seed.node for name, seed in seeds.items()}
         preferred |= {name: nodes[0] for name, nodes in (*current.items(), *started.items()) if nodes}
         layout = arrange(site, self._namespace, wanted.pods, allowed, preferred)
@@ -104,7 +104,10 @@ class _Provision:
         for name, node in nodes.items():
             is_misplaced = bool(node) and name in bound and node not in started.get(name, ())
             await self._ensure(manifests[name], begun.get(name), is_misplaced=is_misplaced)
-        await self._bind({name: node for name, node in nodes.items() if name not in bound}, staying, seeds)
+        await self._bind({name: node for name, node in nodes.items() if name not in bound}, staying)
+        for name in nodes.keys() & seeds.keys():
+            if seeds[name].claim != self._names[name]:
+                await begin_with(self._storage.copies, seeds[name], self._names[name])
         present = await self._storage.claims()
         return {name: present[self._names[name]] for name in nodes}
 
@@ -164,15 +167,13 @@ class _Provision:
         metadata = {"uid": claim["metadata"]["uid"], "annotations": {_MISPLACED_SINCE: time}}
         await self._client.patch(CLAIMS, name_of(claim), {"metadata": metadata}, namespace=self._namespace)
 
-    async def _bind(self, nodes: Mapping[str, str], staying: Mapping[str, Object], seeds: Mapping[str, Seed]) -> None:
+    async def _bind(self, nodes: Mapping[str, str], staying: Mapping[str, Object]) -> None:
         if all(nodes.values()):
             for name, node in nodes.items():
                 await select_node(self._client, self._namespace, [self._names[name]], node)
             await for_each(nodes, lambda name: wait_until_bound(self._client, self._namespace, self._names[name]))
         else:
             await self._bind_with_pods(self._names | {name: name_of(claim) for name, claim in staying.items()}, nodes)
-        for name in nodes.keys() & seeds.keys():
-            await begin_with(self._storage.copies, seeds[name], self._names[name])
 
     async def _bind_with_pods(self, names: Mapping[str, str], new: Collection[str]) -> None:
         """The node autoscaler adds a node only for a pending Pod."""

@@ -13,16 +13,17 @@ _COARSE_POINTS, _ENDS = 12, 3
 
 
 def with_point(
-    series: Sequence[StandbyCopy], previous: StandbyCopy, current: StandbyCopy, span: dt.timedelta
+    series: Sequence[StandbyCopy], previous: StandbyCopy | None, current: StandbyCopy, span: dt.timedelta
 ) -> list[StandbyCopy]:
     """
     Return the points to keep, oldest first, now that `current` has replaced the copy `previous`.
 
     That copy becomes a point if the gap would otherwise exceed a minute, or if it undoes a restore.
     """
-    is_due = not series or (current.until or current.time) - series[-1].time > _GAP or previous.origin != current.origin
-    is_new = previous.until is not None and all(point.name != previous.name for point in series)
-    points = [*series, previous] if is_due and is_new else list(series)
+    points = list(series)
+    if previous is not None and previous.until is not None and all(point.name != previous.name for point in series):
+        is_due = not series or (current.until or current.time) - series[-1].time > _GAP
+        points += [previous] if is_due or previous.origin != current.origin else []
     points = [point for point in points if current.time - point.time < span]
     following = [*points[1:], current][: len(points)]
     ends = [point.name for point, later in zip(points, following, strict=True) if point.origin != later.origin]

@@ -16,7 +16,7 @@ from typing import TypeVar
 from cluster.api.resources import SECRETS
 from cluster.api.storage.claims import is_bound_to
 from cluster.backups.backup import Report
-from cluster.backups.claims import former_name, set_aside, set_contents, volume_of
+from cluster.backups.claims import delete_claim, former_name, retained_copy, set_aside, set_contents, volume_of
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import Contents, contents_of, copy_of, is_lost
 from cluster.backups.instant.copies import InstantCopies
@@ -25,6 +25,7 @@ from cluster.backups.kinds import CLAIMS, RETAINED, RETAINED_REASON, RETAINED_SI
 from cluster.backups.layout import Site, Storage, possible_nodes
 from cluster.backups.objects import cleaned
 from cluster.backups.owners import return_to_owners
+from cluster.backups.rebinding import rebind, rebindable_volume
 from cluster.backups.saved_secrets import restore_secret
 from cluster.backups.selection import list_all
 from cluster.backups.standby.arrangement import arrange, at_its_best
@@ -37,12 +38,13 @@ from cluster.backups.standby.record import (
     encode_series,
     standby_metadata,
     standby_name,
+    standby_names,
 )
 from cluster.backups.standby.scheduling import SiteReader
 from cluster.backups.standby.seeds import SELECTED_NODE
-from cluster.backups.stopping import wait_until_unused
+from cluster.backups.stopping import pods_using, wait_until_unused
 from cluster.backups.waiting import for_each, wait_until
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, is_ready, key_of, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, NotFound
@@ -115,21 +117,57 @@ class StandbyStorage:
         return await self._read(_RECORD, decode_copy)
 
     async def series(self) -> list[StandbyCopy]:
-        """Return the recovery points before that copy, oldest first. A kubelet may have deleted some."""
+        """Return the recovery points, oldest first. They outlast that record, but a kubelet may have deleted some."""
         return await self._read(_SERIES, decode_series) or []
 
     async def existing(self, points: Sequence[StandbyCopy]) -> list[StandbyCopy]:
-        """Return those of these recovery points that the standby's claims still have."""
-        standby_claims = {claim["spec"].get("volumeName"): name for name, claim in (await self.claims()).items()}
-        volumes = sorted({volume for point in points for volume in point.volumes.values()} & standby_claims.keys())
-        names = dict(
-            zip(volumes, await for_each(map(standby_claims.__getitem__, volumes), self.copies.names), strict=True)
-        )
+        """Return those of these recovery points that the cluster still has, or may have on a node that is down."""
+        claims = await self._claims_by_volume(points)
+
+        async def read_names(claim: Object) -> list[str] | None:
+            try:
+                return await self._point_names(claim)
+            except BackupError:
+                if self._is_own(claim):
+                    raise
+                return None
+
+        names = dict(zip(claims, await for_each(claims.values(), read_names), strict=True))
+
+        def may_have(volume: str, copy: str) -> bool:
+            return (listed := names.get(volume, [])) is None or copy in listed
+
         return [
-            point
-            for point in points
-            if all(point.copy_of(claim) in names.get(volume, ()) for claim, volume in point.volumes.items())
+            each for each in points if all(may_have(each.volumes[name], each.copy_of(name)) for name in each.claims)
         ]
+
+    async def claims_with_point(self, point: StandbyCopy) -> dict[str, Object]:
+        """Return the claims from which a recovery point can be read, by the name of the application's claim."""
+        by_volume = await self._claims_by_volume([point])
+        return {
+            name: claim
+            for name, volume in point.volumes.items()
+            if (claim := by_volume.get(volume))
+            if self._is_own(claim) or point.copy_of(name) in await self._point_names(claim)
+        }
+
+    async def drop_points(self, points: Sequence[StandbyCopy], kept: Sequence[StandbyCopy]) -> None:
+        """Delete the expendable copies from the volumes of `points`, except for those that `kept` need."""
+        needed = {point.copy_of(name) for point in kept for name in point.claims}
+        for claim in map(name_of, (await self._claims_by_volume(points)).values()):
+            for copy in await self.copies.copies(claim):
+                if copy.space_percent and copy.name not in needed:
+                    await self.copies.drop(claim, copy.name)
+
+    async def _claims_by_volume(self, points: Sequence[StandbyCopy]) -> dict[str, Object]:
+        """Return the claims with the points' volumes. A failover gives those to the application, with the points."""
+        claims, _ = await self._claims_with({volume: volume for point in points for volume in point.volumes.values()})
+        return {volume: each for volume, each in claims.items() if self._is_own(each) or STANDBY not in labels_of(each)}
+
+    async def _point_names(self, claim: Object) -> list[str]:
+        """Return the copies that can be points. No record is trusted, so in other claims only expendable ones are."""
+        copies = await self.copies.copies(name_of(claim))
+        return [copy.name for copy in copies if copy.space_percent or self._is_own(claim)]
 
     async def staged(self, restore: str) -> StandbyCopy | None:
         """Return the record of the claims that `write_staged` has named for this restore."""
@@ -222,11 +260,13 @@ class StandbyStorage:
                 leftovers.append((claim, decode_copy(text.encode(), f"claim {name}") if text else None))
         return leftovers
 
-    async def remove(self) -> None:
-        """Delete the record, and then all claims."""
-        if secret := await self._record():
+    async def remove(self, points: Sequence[StandbyCopy] = ()) -> None:
+        """Delete the record, and then the claims. Only the list of `points` stays, with the claims that have them."""
+        if points:
+            await self._write({_SERIES: encode_series(points)}, [])
+        elif secret := await self._record():
             await self.client.delete(SECRETS, name_of(secret), namespace=self.namespace)
-        await for_each((await self.claims()).values(), self.delete)
+        await for_each([claim for claim in (await self.claims()).values() if not has_any(claim, points)], self.delete)
 
     async def delete(self, claim: Object) -> None:
         options = {"preconditions": {"uid": claim["metadata"]["uid"]}}
@@ -274,6 +314,28 @@ class StandbyStorage:
         if not contents_of(claim).ancestors:
             await set_contents(self.client, claim, contents)
 
+    async def promoted(self, copy: StandbyCopy) -> list[Object]:
+        """Return the claims to which `promote` has given the copy's volumes, if `demote` can take those back."""
+        claims = {name_of(claim): claim for claim in await list_all(self.client, CLAIMS, self.namespace)}
+
+        def is_promoted(name: str, volume: str) -> bool:
+            own = claims.get(standby_names(name)[name in copy.renamed])
+            is_free = own is None or (self._is_own(own) and own["spec"].get("volumeName") == volume)
+            return is_free and name in claims and claims[name]["spec"].get("volumeName") == volume
+
+        found = [claims[name] for name, volume in copy.volumes.items() if is_promoted(name, volume)]
+        return [claim for claim in found if not await pods_using(self.client, self.namespace, [name_of(claim)])]
+
+    async def demote(self, copy: StandbyCopy, claim: Object) -> None:
+        """Give the standby the volume of a promoted claim again. The application must never have used it."""
+        name = standby_names(name_of(claim))[name_of(claim) in copy.renamed]
+        own = await get_or_none(self.client, CLAIMS, name, self.namespace)
+        if await rebindable_volume(self.client, claim, own) is not None:
+            spec = retained_copy(claim, name, "")["spec"]
+            manifest = {"metadata": standby_metadata(name, self.namespace, self.schedule), "spec": spec}
+            await rebind(self.client, claim, own or await self.client.create(CLAIMS, manifest), _WAIT_SECONDS)
+            await delete_claim(self.client, claim, _WAIT_SECONDS)
+
     async def retire(self, copy: StandbyCopy) -> None:
         """Keep the files of the copy in retained claims, which nothing updates."""
         for name, claim in (await self.claims_with(copy)).items():
@@ -289,10 +351,16 @@ class StandbyStorage:
         await set_aside(self.client, claim, why, _WAIT_SECONDS, to)
 
 
+def has_any(claim: Object, points: Sequence[StandbyCopy]) -> bool:
+    """Return whether one of the recovery points is in the claim's volume."""
+    return any(claim["spec"].get("volumeName") in point.volumes.values() for point in points)
+
+
 async def read_copy(client: ApiClient, namespace: str, schedule: str, name: str = "") -> StandbyCopy | None:
     """Return the record of the warm standby's last complete copy or of a recovery point, if this cluster has it."""
     storage = StandbyStorage(client, namespace, schedule)
-    if (copy := await storage.read()) is None or name in ("", copy.name):
+    copy = await storage.read()
+    if not name or (copy is not None and copy.name == name):
         return copy
     return next((point for point in await storage.series() if point.name == name), None)
 
@@ -312,7 +380,7 @@ async def _clone(storage: StandbyStorage, into: str, point: str) -> StandbyCopy 
         return None
     if why := await storage.why_unusable(copy):
         raise BackupError(f"the application cannot start from the standby's copy: {why}")
-    standby_claims, volumes = await storage.own_claims_with(dict.fromkeys(copy.claims, copy)), copy.volumes
+    standby_claims, volumes = await storage.claims_with_point(copy), copy.volumes
     if standby_claims.keys() != copy.claims.keys():
         raise BackupError("the record of the standby's copy names a volume that is not the standby's")
     manifests = copy.claims

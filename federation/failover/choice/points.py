@@ -19,9 +19,10 @@ _MAX_IMAGE_CHANGES, _MAX_IMAGE_TEXT = 20, 512
 
 def with_points(state: DataState, situation: Situation) -> DataState:
     """The list outlasts the clusters that have reported its entries."""
-    standby, copies = state.standby, situation.checks.points
-    copies = tuple(point for point in state.points if point.source == Kind.COPY) if copies is None else copies
-    points = [point for point in copies if standby and point.cluster == standby.cluster != state.cluster]
+    standby, reported = state.standby, situation.checks.points
+    copies = [point for point in state.points if point.source == Kind.COPY and point.cluster not in reported]
+    copies += [point for points in reported.values() for point in points]
+    points = [point for point in copies if standby and point.cluster in (standby.cluster, *situation.reachable)]
     if "backups" in situation.status:
         listed = msgspec.convert(situation.status["backups"], list[ListedBackup])
         points += [Point(Kind.BACKUP, each.name, each.time, each.until, each.bytes) for each in listed]
@@ -56,6 +57,13 @@ def all_points(state: DataState) -> list[Point]:
 def point_at(points: Iterable[Point], time: str) -> Point | None:
     """Return the point that has the most writes, and none from after `time`."""
     return max((point for point in points if point.until <= time), key=_order, default=None)
+
+
+def undoing_cluster(state: DataState, point: Point) -> str:
+    """Return the standby that gets a last copy before the application goes back to a point, if one is warm."""
+    standby = state.standby
+    is_warm = standby is not None and (standby.time or standby.cluster == point.cluster)
+    return standby.cluster if standby and is_warm and standby.cluster != state.cluster else ""
 
 
 def why_no_point(points: Iterable[Point], time: str) -> str:

@@ -130,8 +130,8 @@ class Checks:
     images: Problem | None = None
     """Why the warm standby lacks an image."""
     silence: Silence = field(default_factory=Silence)
-    points: tuple[Point, ...] | None = None
-    """The warm standby's earlier copies."""
+    points: dict[str, tuple[Point, ...]] = field(default_factory=dict)
+    """The earlier copies in each cluster that is or was the warm standby."""
     needs: Needs = field(default_factory=Needs)
     """From the last reading of the source, which may be lost by now."""
 

@@ -24,6 +24,7 @@ from federation.failover.choice.places import (
     places,
     worth_trying,
 )
+from federation.failover.choice.points import undoing_cluster
 from federation.failover.choice.situation import Situation
 from federation.failover.choice.transitions import needs_failover
 from federation.failover.inventory.patterns import matches, missing_claims
@@ -318,7 +319,9 @@ class Decider:
             refusal = Outcome(Event.FAILED, f"{problem.message}; to continue anyway, run `{self._force}`")
             return replace(problem, command=self._force) if self._is_automatic else refusal
         if point := self.operation.copy:  # in place, the standby's last copy is the way to undo it
-            return Place(Kind.COPY, target, point.time, uses_copy=target == state.cluster)
+            return Place(
+                Kind.COPY, target, point.time, uses_copy=target == state.cluster and bool(undoing_cluster(state, point))
+            )
         if backup := self.operation.backup:
             return Place(Kind.BACKUP, target, backup=backup)
         if not (place := hand_over(state, situation, target)).uses_copy or place.cluster in targets:

@@ -12,7 +12,7 @@ from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.standby.storage import read_copy
 from cluster.machinery.objects import name_of
 from cluster.machinery.timestamps import format_time, parse_time
-from federation.failover.choice.points import describe_point, point_at, why_no_point
+from federation.failover.choice.points import describe_point, point_at, undoing_cluster, why_no_point
 from federation.failover.inventory.patterns import matches, missing_claims
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_failure
 from federation.failover.operations.context import Refusal
@@ -35,20 +35,23 @@ class FromPoint:
         """Return the last point that has no write from after `time`. Raises Refusal."""
         decider, time = self._decisions.now(), format_time(parse_time(time))
         state, spec = decider.state, decider.operation.spec
-        points, copies, silence = list(state.points), dict[str, StandbyCopy](), ""
-        if state.standby is not None and (cluster := state.standby.cluster) not in ("", state.cluster):
+        points, copies, silence = list(state.points), dict[str, StandbyCopy](), dict[str, str]()
+        clusters = {*(point.cluster for point in points), state.standby.cluster if state.standby else ""}
+        for cluster in sorted(clusters - {""}):
             try:
-                copies = await self._copies_in(cluster)
-                points = [point for point in points if point.source == Kind.BACKUP]
-                points += [as_point(copy, list(copies.values())[-1], cluster) for copy in copies.values()]
+                found = await self._copies_in(cluster)
             except FAILURES as error:
-                silence = describe_failure(error)
+                silence[cluster] = describe_failure(error)
+                continue
+            copies |= {copy.name: copy for copy in found}
+            points = [point for point in points if point.cluster != cluster]
+            points += [as_point(copy, found[-1], cluster) for copy in found]
         if (point := point_at(points, time)) is None:
             raise Refusal(why_no_point(points, time))
-        if point.source == Kind.COPY and silence:
+        if point.cluster in silence:
             backup = point_at((each for each in points if each.source == Kind.BACKUP), time)
             other = f"; the last backup before that time is {backup.name}, from {backup.time}" if backup else ""
-            raise Refusal(f"{describe_point(point)} cannot be read: {silence}{other}")
+            raise Refusal(f"{describe_point(point)} cannot be read: {silence[point.cluster]}{other}")
         if point.source == Kind.COPY and (
             missing := missing_claims(spec.claims or decider.situation.required, copies[point.name].claims)
         ):
@@ -56,14 +59,13 @@ class FromPoint:
             raise Refusal(f"{describe_point(point)} lacks claim {missing[0]}{advice}")
         return point
 
-    async def _copies_in(self, cluster: str) -> dict[str, StandbyCopy]:
-        """The newest one is last."""
+    async def _copies_in(self, cluster: str) -> list[StandbyCopy]:
+        """Return the cluster's recovery points and its current copy, oldest first."""
         storage = self._standbys.storage(self._key, cluster)
         async with asyncio.timeout(READ_TIMEOUT):
-            if (current := await storage.read()) is None:
-                return {}
-            existing = await storage.existing([*await storage.series(), current])
-        return {copy.name: copy for copy in existing if copy.until}
+            current = await storage.read()
+            existing = await storage.existing([*await storage.series(), *filter(None, [current])])
+        return [copy for copy in existing if copy.until]
 
     async def stage(self, point: Point, cluster: str) -> StandbyCopy:
         """Prepare claims with the point's files in a cluster. The application keeps running. Raises one of FAILURES."""
@@ -91,9 +93,11 @@ class FromPoint:
     async def replaced_copy(self, point: Point, cluster: str) -> StandbyCopy | None:
         """Return the standby's current copy if the restore keeps all its writes, so that updates may follow it."""
         operation = self._context.operation
+        if not (standby := undoing_cluster(self._decisions.now().state, point)):
+            return None
         try:
             async with asyncio.timeout(READ_TIMEOUT):
-                copy = await self._standbys.storage(self._key, point.cluster).read()
+                copy = await self._standbys.storage(self._key, standby).read()
         except FAILURES as error:
             log.info("%s cannot read the standby: %s", operation.title, describe_failure(error))
             return None

@@ -13,6 +13,7 @@ from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref
 from federation.failover.choice.availability import describe_node
+from federation.failover.choice.points import undoing_cluster
 from federation.failover.members.access import FAILURES, describe_failure
 from federation.failover.members.requests import why_running
 from federation.failover.members.site import Site
@@ -84,7 +85,7 @@ class LastWrites:
         if decider.situation.has_lost_claims(state) or not operation.status.is_source_stopped:
             return DONE
         if choice is not None and choice.uses_copy and (point := operation.copy):
-            return await self._save_for_undoing(point.cluster)
+            return await self._save_for_undoing(cluster) if (cluster := undoing_cluster(state, point)) else DONE
         if choice is not None and choice.uses_copy:
             return await self._hand_over_copy(choice.cluster)
         if source is not None and source.why_no_last_backup:

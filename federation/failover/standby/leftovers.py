@@ -2,10 +2,11 @@
 
 import datetime as dt
 import logging
+from collections.abc import Sequence
 
 from cluster.backups.errors import BackupError
 from cluster.backups.standby.record import StandbyCopy, standby_names
-from cluster.backups.standby.storage import StandbyStorage
+from cluster.backups.standby.storage import StandbyStorage, has_any
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.timestamps import parse_time
@@ -29,7 +30,12 @@ async def retire(storage: StandbyStorage, copy: StandbyCopy) -> None:
 
 
 async def dispose_of_leftovers(
-    storage: StandbyStorage, copy: StandbyCopy | None, source: SourceClaims, state: DataState, situation: Situation
+    storage: StandbyStorage,
+    copy: StandbyCopy | None,
+    points: Sequence[StandbyCopy],
+    source: SourceClaims,
+    state: DataState,
+    situation: Situation,
 ) -> dict[str, StandbyCopy]:
     """Delete or retain the leftover claims, except those that the application may still need. Return their copies."""
     waiting = {}
@@ -37,7 +43,8 @@ async def dispose_of_leftovers(
         if part is None:
             # An update that is to give it its first copy continues with it.
             is_next = any(name_of(claim) in standby_names(name) for name in source.intact)
-            if not is_next or (copy is not None and copy.time > _created(claim)):
+            is_unneeded = not is_next or (copy is not None and copy.time > _created(claim))
+            if is_unneeded and not has_any(claim, points):
                 await storage.delete(claim)
             continue
         (name,) = part.claims

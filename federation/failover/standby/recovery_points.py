@@ -2,6 +2,7 @@
 
 import contextlib
 import datetime as dt
+import logging
 from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
@@ -14,10 +15,13 @@ from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.standby.series import difference, with_point
 from cluster.backups.standby.storage import StandbyStorage
 from cluster.backups.waiting import for_each
+from cluster.clock import utc_now
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.timestamps import format_time
 from federation.failover.records.state import Kind, Point
 from federation.placement.policies import WarmStandby
+
+log = logging.getLogger(__name__)
 
 
 def as_point(copy: StandbyCopy, current: StandbyCopy, cluster: str) -> Point:
@@ -37,9 +41,8 @@ async def record_copy(
     settings: WarmStandby | None,
 ) -> list[StandbyCopy]:
     """Complete an update, and return the recovery points. A copy becomes expendable only once it is not the newest."""
-    wanted = []
-    if previous is not None and settings is not None and settings.recovery_hours:
-        wanted = with_point(series, previous, copy, dt.timedelta(hours=settings.recovery_hours))
+    span = _span(settings)
+    wanted = with_point(series, previous, copy, span) if span else []
     if wanted == list(series):
         await storage.write(copy)
         return wanted
@@ -58,7 +61,35 @@ async def record_copy(
     with contextlib.suppress(BackupError):  # a node that is down may still have them
         wanted = await storage.existing(wanted)
     await storage.write(copy, wanted)
+    if elsewhere := [point for point in series if point not in wanted and point.volumes != copy.volumes]:
+        await _drop(storage, elsewhere, wanted)
     return wanted
+
+
+async def reduce_to_points(storage: StandbyStorage, settings: WarmStandby | None) -> list[StandbyCopy]:
+    """
+    Remove a standby except for the recovery points that have not expired, and return those.
+
+    The caller has seen to it that the standby's last copy has no writes that exist nowhere else.
+    """
+    series, earliest = await storage.series(), utc_now() - _span(settings)
+    kept = [point for point in series if _span(settings) and point.time > earliest]
+    with contextlib.suppress(BackupError):  # a node that is down may still have them
+        kept = await storage.existing(kept)
+    await _drop(storage, [point for point in series if point not in kept], kept)
+    await storage.remove(kept)
+    return kept
+
+
+def _span(settings: WarmStandby | None) -> dt.timedelta:
+    return dt.timedelta(hours=settings.recovery_hours if settings else 0)
+
+
+async def _drop(storage: StandbyStorage, points: Sequence[StandbyCopy], kept: Sequence[StandbyCopy]) -> None:
+    try:
+        await storage.drop_points(points, kept)
+    except BackupError as error:  # their kubelet deletes them when it needs the space
+        log.warning("cannot delete expired recovery points in namespace %s: %s", storage.namespace, error)
 
 
 async def stage(
@@ -69,7 +100,7 @@ async def stage(
 
     `staying` are claims of the target that the application's Pods will use too, or that have the point now.
     """
-    standby_claims = await standby.own_claims_with(dict.fromkeys(point.claims, point))
+    standby_claims = await standby.claims_with_point(point)
     names = dict(
         zip(standby_claims, await for_each(map(name_of, standby_claims.values()), standby.copies.names), strict=True)
     )

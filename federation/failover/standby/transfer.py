@@ -25,8 +25,9 @@ from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.records.state import DataState, ReportedBackup
 from federation.failover.standby.leftovers import dispose_of_leftovers, retire
-from federation.failover.standby.recovery_points import record_copy
+from federation.failover.standby.recovery_points import record_copy, reduce_to_points
 from federation.failover.standby.source import SourceClaims, pods_to_place, saved_secrets, sort_claims
+from federation.membership.retention.unmerged import is_unmerged
 
 log = logging.getLogger(__name__)
 
@@ -68,21 +69,22 @@ class Transfer:
         )
         secrets = await saved_secrets(self.source, self.data.rendered(key, self.cluster))
         is_same = msgspec.json.encode((pods, secrets)) == msgspec.json.encode((last.pods, last.secrets))
-        return is_same and not await self.storage.leftovers(last)
+        return is_same and not (await self.storage.leftovers(last) or await self.storage.promoted(last))
 
     async def run(
         self, last: StandbyCopy | None, on_complete: Callable[[StandbyCopy], Awaitable[None]], *, may_move: bool
     ) -> None:
         """Give the standby a new copy. With `may_move`, the claims that are on unsuitable nodes get successors."""
         state, storage, key = self.state, self.storage, self.situation.key
+        if last is not None:
+            await self._undo_promotion(last)
         source = await self._compare(last)
         claims = source.intact
         is_kept = last is not None and state.restored is not None and state.restored.replaced_copy == last.name
         if last is not None and last.origin != state.origin and not (is_kept or last.is_contained_in(claims)):
             await retire(storage, last)
-            await storage.remove()
-            last, self.series[:] = None, []
-        parts = await dispose_of_leftovers(storage, last, source, state, self.situation) | _parts_of(last)
+            last, self.series[:] = None, await reduce_to_points(storage, self.situation.warm_standby)
+        parts = await dispose_of_leftovers(storage, last, self.series, source, state, self.situation) | _parts_of(last)
         standby_claims = await storage.own_claims_with(parts)
         self._require_copies(source.broken, {name: parts[name] for name in standby_claims})
         schedule = self.data.rendered(key, self.cluster)
@@ -121,9 +123,21 @@ class Transfer:
         await on_complete(copy)
         await self._prune({name: name_of(targets[name]) for name in claims.keys() - copy.earlier.keys()}, {copy.name})
         if copy.volumes != (last.volumes if last else {}):
-            await dispose_of_leftovers(storage, copy, source, state, self.situation)
+            await dispose_of_leftovers(storage, copy, self.series, source, state, self.situation)
         if why_not_moved:
             raise BackupError(f"in {self.cluster}, the copy cannot move to other nodes: {why_not_moved}")
+
+    async def _undo_promotion(self, last: StandbyCopy) -> None:
+        """Take back the volumes that a canceled failover has promoted, with their copies and recovery points."""
+        key = self.situation.key
+        for claim in await self.storage.promoted(last):
+            state, situation = self.data.state_of(key), self.data.situation(key)
+            # A switch begins another origin. Only a restored store can have forgotten one.
+            if state is None or situation is None or situation.acting or state.origin != last.origin:
+                return
+            is_unsettled = any(entry.cluster == self.cluster and not entry.until for entry in state.unmerged)
+            if not (is_unsettled or is_unmerged(claim)):
+                await self.storage.demote(last, claim)
 
     async def _provide(self, wanted: Wanted, *, may_move: bool) -> tuple[dict[str, Object], str]:
         """Provide the standby's claims. If they cannot move to other nodes, return the present ones and the reason."""
@@ -230,18 +244,18 @@ class Transfer:
         await self._prune(names, kept)
 
     async def _prune(self, targets: Mapping[str, str], kept: Collection[str]) -> None:
-        """Delete the other copies. The source keeps those of a running move, and of a third cluster's old claims."""
+        """Delete the other copies. The source keeps its points, and what a running move or a third cluster needs."""
         state, source = self.state, self.copies
         points = {point.copy_of(name) for point in self.series for name in point.claims}
         await self.storage.copies.prune(targets.values(), "", kept, points)
-        names = dict(zip(targets, await for_each(targets, source.names), strict=True))
+        copies = dict(zip(targets, await for_each(targets, source.copies), strict=True))
         is_busy = (self.data.state_of(self.situation.key) or state).operation is not None
         keeps_others = is_busy or any(entry.cluster not in (self.cluster, state.cluster) for entry in state.unmerged)
         unwanted = _prefix(state) if keeps_others else (STANDBY_PREFIX, MOVE_PREFIX)
         for claim in targets:
-            for name in names[claim]:
-                if name.startswith(unwanted) and name not in kept:
-                    await source.drop(claim, name)
+            for copy in copies[claim]:
+                if copy.name.startswith(unwanted) and copy.name not in kept and not copy.space_percent:
+                    await source.drop(claim, copy.name)
 
 
 def _parts_of(copy: StandbyCopy | None) -> dict[str, StandbyCopy]:

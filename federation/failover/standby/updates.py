@@ -36,9 +36,10 @@ from federation.failover.members.access import FAILURES, Members, describe_failu
 from federation.failover.records.state import DataState, Standby
 from federation.failover.standby.confirmations import Confirmations
 from federation.failover.standby.leftovers import retire
-from federation.failover.standby.recovery_points import as_point, until_of
+from federation.failover.standby.recovery_points import as_point, reduce_to_points, until_of
 from federation.failover.standby.source import sort_claims
 from federation.failover.standby.transfer import Transfer
+from federation.placement.policies import WarmStandby
 
 log = logging.getLogger(__name__)
 
@@ -63,6 +64,8 @@ class WarmStandbys:
         """The copy that was recorded last, and the recovery points before it."""
         self._compared: dict[Key, tuple[object, float, StandbyCopy]] = {}
         """What a copy's record and fitness were last compared with, until when that counts, and the copy."""
+        self._with_points: dict[Key, set[str]] = defaultdict(set)
+        """The clusters that have had recovery points."""
         self._sites: dict[Key, tuple[str, str]] = {}
         """The source and the standby of each application, so that its claims can be removed after it."""
 
@@ -153,7 +156,7 @@ class WarmStandbys:
         last = last and self.current(last, state)
         recorded, series = self._series.pop(key, ("", []))
         if last is None or recorded != last.name:
-            series = await storage.series() if last else []
+            series = await storage.series()
             self._report_points(key, cluster, series, last)
         self._series[key] = last.name if last else "", series
         if known is None or known.cluster != cluster or (last and self._fitness.get(key, ("",))[0] != last.name):
@@ -221,9 +224,11 @@ class WarmStandbys:
 
     def _report_points(self, key: Key, cluster: str, series: Sequence[StandbyCopy], copy: StandbyCopy | None) -> None:
         """Report the points if they are other ones. Their sizes change with every copy, which does not count."""
-        checks, points = self._data.checks_of(key), tuple(as_point(each, copy, cluster) for each in series if copy)
-        if checks.points is None or [each.name for each in checks.points] != [each.name for each in points]:
-            checks.points = points
+        known = self._data.checks_of(key).points
+        if series:
+            self._with_points[key].add(cluster)
+        if cluster not in known or [each.name for each in known[cluster]] != [each.name for each in series]:
+            known[cluster] = tuple(as_point(each, copy or series[-1], cluster) for each in series)
 
     def _report(self, key: Key, standby: Standby) -> None:
         if (checks := self._data.checks_of(key)).warm != standby:
@@ -231,25 +236,29 @@ class WarmStandbys:
             self._data.replan(key)
 
     async def clean(self, key: Key, cluster: str, state: DataState, situation: Situation) -> float:
-        """Remove the claims of a cluster that is not the warm standby, once nothing depends on them."""
+        """Remove the claims of a cluster that is not the warm standby once they are unneeded, and expire its points."""
         storage, standby = self.storage(key, cluster), state.standby or Standby(state.origin)
         async with self.lock(key, cluster):
-            copy = await storage.read()
+            copy, points = await storage.read(), list[StandbyCopy]()
             if await storage.exists():
                 has_successor = standby.cluster != cluster and standby.time and not standby.obstacle
                 is_replaced = situation.warm_standby is None or has_successor or cluster == state.cluster
                 if not is_replaced or cluster == warm_cluster(state, situation):
+                    if cluster not in self._data.checks_of(key).points:
+                        self._report_points(key, cluster, await storage.series(), copy)
                     return RETRY
                 self._require_writable(state.cluster, cluster)
                 inventory = await self._data.inventory(key, self._members.client(state.cluster), state, situation)
                 copied = dict.fromkeys(copy.claims, copy) if copy and copy.origin == state.origin else {}
                 source = sort_claims(inventory, state, situation, copied)
-                await self._remove(key, cluster, copy, source.intact, source.broken)
-            if situation.warm_standby is None and cluster == standby.cluster:
-                inventory = await self._data.inventory(key, self._members.client(state.cluster), state, situation)
-                await self._drop_copies(key, state.cluster, sort_claims(inventory, state, situation, {}).intact)
-                self._sites.pop(key, None)
-                self._report(key, Standby(state.origin))
+                points = await self._remove(key, cluster, copy, source.intact, source.broken, situation.warm_standby)
+            self._report_points(key, cluster, points, None)
+        if situation.warm_standby is None and cluster == standby.cluster:  # its report ends the jobs in all clusters
+            inventory = await self._data.inventory(key, self._members.client(state.cluster), state, situation)
+            await self._drop_copies(key, state.cluster, sort_claims(inventory, state, situation, {}).intact)
+            await self._remove_points(key, self._with_points.get(key, set()) | {state.cluster})
+            self._sites.pop(key, None)
+            self._report(key, Standby(state.origin))
         return CLEAN_SECONDS
 
     async def _remove(
@@ -259,8 +268,9 @@ class WarmStandbys:
         copy: StandbyCopy | None,
         claims: Mapping[str, Object],
         broken: Collection[str] = (),
-    ) -> None:
-        """Keep the copies that have writes which the application's intact `claims` lack."""
+        settings: WarmStandby | None = None,
+    ) -> list[StandbyCopy]:
+        """Remove a standby, and return the points that stay. Copies with writes that `claims` lack are retained."""
         storage = self.storage(key, cluster)
         released = [part for _, part in await storage.leftovers(copy) if part is not None]
         doubtful = {*broken, *self._emptied.get(key, ())}
@@ -268,7 +278,16 @@ class WarmStandbys:
             is_intact = not (each.earlier or doubtful & each.claims.keys()) and each.is_contained_in(claims)
             if not is_intact or (each is copy and not claims.keys() & each.claims.keys()):
                 await retire(storage, each)
-        await storage.remove()
+        return await reduce_to_points(storage, settings)
+
+    async def _remove_points(self, key: Key, clusters: Collection[str]) -> None:
+        """Remove what former standbys in these clusters have left, if that is only recovery points."""
+        for cluster in sorted(clusters):
+            member = self._data.fleet.members.get(cluster)
+            if member and member.reachable and not self._members.why_read_only(cluster):
+                async with self.lock(key, cluster):
+                    if await (storage := self.storage(key, cluster)).read() is None and await storage.series():
+                        await self._remove(key, cluster, None, {})
 
     async def _drop_copies(self, key: Key, cluster: str, claims: Collection[str]) -> None:
         source = InstantCopies(self._members.client(cluster), key.namespace)
@@ -306,7 +325,8 @@ class WarmStandbys:
                 await self._remove(
                     key, cluster, copy, {name: claim for name, claim in claims.items() if not is_lost(claim)}
                 )
-        for known in (self._sites, self._emptied, self._fitness, self._series, self._compared):
+        await self._remove_points(key, self._with_points.get(key, set()) | {source})
+        for known in (self._with_points, self._sites, self._emptied, self._fitness, self._series, self._compared):
             known.pop(key, None)
 
 

@@ -74,11 +74,10 @@ class Kubelets:
                 self._copies[volume][name] = self._get(params["source"], name)
             case "DELETE", ["volumes", volume, "copies", name]:
                 self._copies[volume].pop(name, None)
+                self._percents.pop((volume, name), None)
             case "PUT", ["volumes", volume, "copies", name, "activate"]:
                 self._activate(volume, self._get(volume, name)[1], replace=params["replace"] == "yes")
                 self._percents.pop((volume, name), None)
-                for other in [other for other in self._copies[volume] if self._percents.pop((volume, other), 0)]:
-                    del self._copies[volume][other]
             case "GET", ["volumes"]:
                 return {"btrfs": False}
             case unknown:
@@ -92,7 +91,8 @@ class Kubelets:
 
     def _take(self, volume: str, name: str) -> Files:
         folder = self._storage.volume(volume)
-        assert len(self._copies[volume]) < 8, f"copies pile up: {list(self._copies[volume])}"
+        lasting = [each for each in self._copies[volume] if (volume, each) not in self._percents]
+        assert len(lasting) < 8, f"copies pile up: {lasting}"
         _, files = self._copies[volume].setdefault(name, (format_micro_time(utc_now()), read_files(folder)))
         sizes = tuple((number, len(data)) for number, data in enumerate(files.values()))
         return Files(len(files), sum(size for _, size in sizes), sizes=sizes)

@@ -238,7 +238,8 @@ class Site:
     def copies(self, claim: str = CLAIM, schedule: str = NAME) -> list[Volume]:
         """Return the instant copies of the warm standby's claim."""
         record = self.member.get(SECRETS, standby_name(schedule), NAMESPACE)
-        volume = record and decode_copy(base64.b64decode(record["data"]["record"]), "the record").volumes.get(claim)
+        encoded = record and record["data"].get("record")
+        volume = encoded and decode_copy(base64.b64decode(encoded), "the record").volumes.get(claim)
         return [numbers_in(files.get(FILE, b"")) for _, files in self._storage.instant_copies[volume].values()]
 
     def tick(self) -> None:

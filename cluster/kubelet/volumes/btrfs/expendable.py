@@ -1,7 +1,7 @@
 """
 Delete the copies that a volume keeps only while there is room, the oldest first. Blocking.
 
-They are a standby's recovery points. Functions raise VolumeError or OSError.
+They are recovery points. Functions raise VolumeError or OSError.
 """
 
 import logging

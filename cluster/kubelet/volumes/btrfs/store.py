@@ -243,7 +243,7 @@ class Store:
         return (current / _RECORD).exists() and _read(current).id == self.record(volume, name).id
 
     def activate(self, volume: str, name: str, *, replace: bool) -> None:
-        """No Pod may use the volume. Its other expendable copies are deleted, because nothing lists them any more."""
+        """Give the volume the files of a copy, which then lasts. Its other copies stay. No Pod may use the volume."""
         files = self.files(volume)
         if not replace and any(files.iterdir()):
             raise HasFiles(f"volume {volume} already has files")
@@ -254,9 +254,6 @@ class Store:
                 subvolumes.exchange(work, files.parent)
         self.make_expendable(volume, name, 0)
         self.replace_checkpoint(volume, None)
-        for copy in self.copies(volume):
-            if copy.space_percent:
-                self.drop(volume, copy.name)
         subvolumes.sync(self.pool.path)
 
     def sweep(self) -> None:

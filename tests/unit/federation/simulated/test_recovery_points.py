@@ -2,23 +2,27 @@
 
 import asyncio
 import datetime as dt
+from unittest import mock
 
 import pytest
 
-from cluster.api.resources import NAMESPACES
+from cluster.api.resources import NAMESPACES, SECRETS
 from cluster.backups.kinds import CLAIMS
+from cluster.backups.standby.storage import StandbyStorage
 from cluster.clock import unix_time, utc_now
 from cluster.machinery.objects import Key, name_of
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.resources import DATA_OPERATIONS
 from federation.errors import WrongInputError
 from federation.failover.choice.points import all_points
+from federation.failover.standby import recovery_points
 from federation.failover.status.points import restore_plan
 from federation.host.data import chosen_point, read_state
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import claim, deployment, protected, stateful_set
 from tests.federations.simulated.data_scenarios import scenario
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE, numbers_on
+from tests.long_runs import long_run
 
 WORKLOADS = stateful_set(NAME), claim("files"), deployment("web", claims=["files"], apart=[NAME])
 TWO_NODES = {"pulls": False, "every_claim": True, "nodes": {"east": 2, "west": 2}}
@@ -113,6 +117,86 @@ async def test_it_goes_back_in_the_standby_while_its_site_is_lost(app, status):
     check_point(app, app.west, before, at, began)
     copies = [*app.west.copies(), *app.west.claims().values()]
     assert any(len(numbers) >= len(before[CLAIM]) - 7 for numbers in copies)
+
+
+async def copy_points(app):
+    return {point.name for point in (await state_of(app)).points if point.source == "Copy"}
+
+
+@scenario(**WARM)
+async def test_the_points_outlast_a_failover_and_a_restart_until_they_expire(app, status):
+    west = app.west
+    await asyncio.sleep(130)
+    before, began, at, points = snapshot(app.east), unix_time(), ago(40), await copy_points(app)
+    await app.history.lose_power()
+    await app.runs_in(west, status)
+    volume = west.claim()["spec"]["volumeName"]
+    await app.history.restart()
+    await asyncio.sleep(20)
+    assert await copy_points(app) >= points > set()
+    later = west.volume
+
+    operation = await app.operate("Restore", at=at)
+
+    check_point(app, west, before, at, began)
+    await app.history.reconnect()
+    await app.until(is_warm)
+    assert await copy_points(app) >= points
+    await undo(app, operation)
+    assert west.volume[: len(later)] == later
+
+    with mock.patch.object(recovery_points, "utc_now", return_value=utc_now() + dt.timedelta(days=1)):
+        await app.history.restart()
+        await app.until(lambda _: not west.member.get(SECRETS, f"{NAME}-standby", NAMESPACE))
+    await asyncio.sleep(5)
+    assert not points & {*await copy_points(app), *app.history.bucket.instant_copies[volume]}
+
+
+@long_run
+@scenario(**WARM)
+async def test_the_new_standby_undoes_the_restore_of_a_point_from_before_a_failover(app, status):
+    west = app.west
+    await asyncio.sleep(130)
+    before, began, at = snapshot(app.east), unix_time(), ago(40)
+    await app.history.lose_power()
+    await app.runs_in(west, status)
+    await app.history.reconnect()
+    await app.until(is_warm)
+    await asyncio.sleep(15)
+    later = west.volume
+    await app.operate("Preview", at=at, keepSeconds=60)
+
+    operation = await app.operate("Restore", at=at)
+
+    check_point(app, west, before, at, began)
+    assert "--at" in operation["status"]["restored"]["undo"]
+    await undo(app, operation)
+    assert west.volume[: len(later)] == later
+
+
+@scenario(**WARM)
+async def test_a_canceled_failover_leaves_the_standby_warm_with_its_points(app, status):
+    async def promote_until_the_source_is_back(*arguments):
+        await promote(*arguments)
+        await app.history.reconnect()
+        await asyncio.sleep(10)
+
+    west, promote, transfers = app.west, StandbyStorage.promote, app.history.kubelets.transfers
+    await asyncio.sleep(130)
+    before, began, at, points = snapshot(app.east), unix_time(), ago(40), await copy_points(app)
+    volumes = {name: west.claim(name)["spec"]["volumeName"] for name in west.claims()}
+    transfers.clear()
+    with mock.patch.object(StandbyStorage, "promote", promote_until_the_source_is_back):
+        await app.history.cut_off()
+        await app.until(lambda _: CLAIM in west.claims())
+        await app.until(lambda now: not now["operation"])
+
+    now = await app.until(lambda now: is_warm(now) and now["standby"]["ageSeconds"] < 5)
+    assert (now["origin"], all(base for _, base, _ in transfers)) == (status["origin"], True)
+    assert {name: west.claim(name)["spec"]["volumeName"] for name in west.claims()} == volumes
+    assert await copy_points(app) >= points > set()
+    await app.operate("Restore", at=at)
+    check_point(app, app.east, before, at, began)
 
 
 @scenario(**WARM)

@@ -78,13 +78,15 @@ async def test_a_failover_starts_from_the_copy_and_the_way_back_sends_only_the_d
         assert [node for node, base, _ in history.kubelets.transfers if not base] == ["west"]
         (kept,) = status_of(history)["unmergedWrites"]
         assert [east.claims()[name] for name in kept["claims"]] == [diverged]
-        assert f"{CLAIM}-standby" not in east.claims()
+        assert "record" not in east.member.get(SECRETS, f"{NAME}-standby", NAMESPACE)["data"]  # only its points stay
         copies = history.bucket.instant_copies[east.claim()["spec"]["volumeName"]]
         assert not [name for name in copies if name.startswith("move-")]
 
         await put(history.stack.tenant, PROPAGATION_POLICIES, NAMESPACE, NAME, spec=POLICY)
         await until_true(lambda: "standby" not in history.data, "the standby is removed")
         await until_true(lambda: f"{CLAIM}-standby" not in west.claims(), "its claim is deleted")
+        assert f"{CLAIM}-standby" not in east.claims()
+        assert not any(site.member.get(SECRETS, f"{NAME}-standby", NAMESPACE) for site in (east, west))
         assert not history.bucket.instant_copies[east.claim()["spec"]["volumeName"]]
 
 
