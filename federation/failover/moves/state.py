@@ -1,5 +1,6 @@
 """What the steps of one Move share: its clusters, and its record in the operation's status."""
 
+import asyncio
 import contextlib
 from collections.abc import Callable
 from typing import Any
@@ -20,6 +21,8 @@ from federation.placement.members import member_of
 from federation.placement.waits import SLOW_MEMBER_SECONDS
 
 _LOG_LINES = 50
+_SLOW_SOURCE_SECONDS = 10
+"""Replaces SLOW_MEMBER_SECONDS for the cluster with protected data, whose failover waits for the move to end."""
 
 
 class MoveState:
@@ -58,15 +61,23 @@ class MoveState:
         return None
 
     async def is_reachable(self, site: Site) -> bool:
-        return (cluster := await self.cluster(site)) is not None and member_of(cluster).reachable
+        """Return whether the cluster responds. If it does not, wait for that for as long as the move tolerates it."""
+        return not await self.wait_for(site)
 
-    async def is_lost(self, site: Site) -> bool:
-        """Return whether the cluster has left, or has been Unreachable for longer than the policies tolerate."""
-        if (cluster := await self.cluster(site)) is None:
-            return True
-        if not (since := outage_start(cluster)):
-            return not member_of(cluster).reachable
+    async def wait_for(self, site: Site) -> str:
+        """Wait until the cluster responds, and return "", or until the move gives it up, and return why."""
+        while (cluster := await self.cluster(site)) is None or not member_of(cluster).reachable:
+            if cluster is None or not (since := outage_start(cluster)):
+                return f"{site.name} is {'not a member' if cluster is None else member_of(cluster).phase.lower()}"
+            if (utc_now() - parse_time(since)).total_seconds() >= self.patience(site):
+                return f"{site.name} has not responded since {since}"
+            await asyncio.sleep(1)
+        return ""
+
+    def patience(self, site: Site) -> int:
+        """Return the seconds for which the move waits for a cluster that does not respond."""
         environment = self.context.environment
-        schedules = (Key(self.request.namespace, name) for name in self.record.templates.schedules)
-        tolerations = (environment.toleration(key) for key in schedules if environment.data(key) is not None)
-        return (utc_now() - parse_time(since)).total_seconds() >= max((SLOW_MEMBER_SECONDS, *tolerations))
+        schedules = [Key(self.request.namespace, name) for name in self.record.templates.schedules]
+        tolerations = [environment.toleration(key) for key in schedules if environment.data(key) is not None]
+        delays_failover = tolerations and site is self.source and not self.record.has_handed_over
+        return max((_SLOW_SOURCE_SECONDS if delays_failover else SLOW_MEMBER_SECONDS, *tolerations))

@@ -5,6 +5,7 @@ A move during which the workloads keep running has no claims and no workloads to
 See federation/decisions/0031-moves-with-data.md.
 """
 
+import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
@@ -16,13 +17,14 @@ from cluster.backups.copying.ends import End
 from cluster.backups.copying.restic import ResticCopier
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.expected_pods import expected_pods
+from cluster.backups.instant.copies import Unreachable
 from cluster.backups.placing import placed_groups
 from cluster.backups.session import Session, open_session
 from cluster.backups.stopping import start_workloads, stop_workloads, wait_until_unused
 from cluster.backups.waiting import wait_until
 from cluster.backups.workloads import is_using
 from cluster.clock import monotonic
-from cluster.machinery.status_errors import ApiError
+from cluster.machinery.status_errors import ApiError, ServiceUnavailable, Timeout, TooManyRequests
 from cluster.waiting import Wait
 from federation.api.refs import Ref, ref_of
 from federation.failover.members.site import Site
@@ -51,6 +53,9 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 FAILURES = (Refused, Unfinished, BackupError, ApiError, MemberError, OSError)
 _BEFORE_HANDOVER = (Stage.CLEARING, Stage.PREPARING, Stage.COPYING, Stage.STOPPING)
+_SILENCE = (ServiceUnavailable, Timeout, TooManyRequests, TimeoutError, Unreachable)
+_REPEATS = 3
+"""How often a step begins again because a cluster did not answer, before the move is rolled back."""
 
 
 class Delayed(Exception):
@@ -113,7 +118,9 @@ class _Move:
         except FAILURES as error:
             raise Refusal(describe(error)) from error
 
-    async def _run(self, step: Callable[[], Awaitable[None]], *, is_last: bool = False) -> Outcome:
+    async def _run(
+        self, step: Callable[[], Awaitable[None]], *, is_last: bool = False, repeats: int = _REPEATS
+    ) -> Outcome:
         """Run a step. After a Refusal, the table rolls the move back, or repeats a step that is past that point."""
         await self._require_current_store()
         if self._is_first_step and self._record.journal_stage:
@@ -137,8 +144,34 @@ class _Move:
             await self.release()
             if stage == Stage.STARTING and await self._may_have_new_data():
                 raise Delayed(describe(error)) from error
+            if repeats and stage in (*_BEFORE_HANDOVER, Stage.STARTING) and await self._outlast_silence(error):
+                self._is_target_unused = False  # it was not watched meanwhile
+                return await self._run(step, is_last=is_last, repeats=repeats - 1)
             raise Refusal(describe(error)) from error
         return DONE
+
+    async def _outlast_silence(self, error: Exception) -> bool:
+        """If a cluster that does not answer may have caused the error, wait for it. Return whether it answers again."""
+        is_explained, began = isinstance(error, _SILENCE), monotonic()
+        for site in () if self._state.request.keeps_running else (self._source, self._target):
+            while await self._why_silent(site):
+                if await self._state.wait_for(site):
+                    return False
+                # Its probes may succeed although these requests fail.
+                if monotonic() - began > self._state.patience(site) and await self._why_silent(site):
+                    return False
+                is_explained = True
+                await asyncio.sleep(1)
+        if is_explained:
+            await self._state.report(f"Repeating a step, because both clusters answer again after: {describe(error)}.")
+        return is_explained
+
+    async def _why_silent(self, site: Site) -> str:
+        try:
+            await site.find_namespace()
+        except FAILURES as error:
+            return f"{site.name} does not answer: {describe(error)}"
+        return ""
 
     async def _has_outlived_its_move(self) -> bool:
         """Return whether the claims show that the move has ended. Its record may be from a backup of the federation."""
@@ -161,10 +194,8 @@ class _Move:
     async def _why_unreachable(self) -> str:
         """Return which cluster does not answer. The previous leader's host may have had its tunnel."""
         for site in () if self._state.request.keeps_running else (self._source, self._target):
-            try:
-                await site.find_namespace()
-            except FAILURES as error:
-                return f"{site.name} does not answer: {describe(error)}"
+            if why := await self._why_silent(site):
+                return why
         return ""
 
     async def _require_current_store(self) -> None:
@@ -271,10 +302,8 @@ class _Move:
     async def _watched(self, copy: Awaitable[T], *sites: Site) -> T:
         async def why_end() -> str:
             for site in sites:
-                if not await self._state.is_reachable(site):
-                    if await self._state.is_lost(site):
-                        return f"{site.name} has become unreachable"
-                    continue
+                if why := await self._state.wait_for(site):
+                    return why
                 if why := await self._end_in(site).why_lost():
                     return f"in {site.name}, {why}"
             await self._require_room()
@@ -400,10 +429,10 @@ class _Move:
         if record.request.keeps_running:
             await self._federated.finish()
             return
-        if await self._state.is_reachable(source):
-            await self._leave_source()
+        if why := await self._state.wait_for(source):
+            await report(f"Warning: {why}, so its stopped objects were not labeled.")
         else:
-            await report(f"Warning: {source.name} is lost, so its stopped objects were not labeled.")
+            await self._leave_source()
         await self._federated.finish()
         if await self._state.is_reachable(self._target):
             await claims.use_claims(self._target, record)
@@ -487,10 +516,13 @@ class _Move:
         await self._federated.hand_back()
         if not self._state.request.keeps_running:
             await self._start_source()
-            if await self._state.is_reachable(target) or (self._record.has_handed_over and not self._leaves_data):
-                await self._clean_target()
+            must_clean = self._record.has_handed_over and not self._leaves_data
+            if not must_clean and (why := await self._state.wait_for(target)):
+                await report(
+                    f"Warning: {why}. If it returns, delete the objects and claims that this move created there."
+                )
             else:
-                await report(f"Warning: {target.name} is lost. If it returns, delete its copy of the application.")
+                await self._clean_target()
         await self._federated.release()
         if not self._record.returned:
             await self.staging.remove()

@@ -324,7 +324,7 @@ async def test_a_source_that_is_lost_during_a_copy_ends_the_move_and_fails_over(
             await asyncio.Event().wait()
 
         monkeypatch.setattr(Volumes, "restore", go_silent)
-        with pytest.raises(FederateError, match=r"(?s)was rolled back.*east has become unreachable"):
+        with pytest.raises(FederateError, match=r"(?s)was rolled back.*east has not responded since"):
             await history.commands.command("east", "west", objects=MOVED, seconds=60).move()
         await until(lambda: history.sites["west"].has_database, "the failover", timeout=300)
         history.check()

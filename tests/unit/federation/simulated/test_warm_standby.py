@@ -13,13 +13,16 @@ from cluster.backups.instant.copies import Listing, Unavailable
 from cluster.backups.instant.relay import Relay
 from cluster.backups.kinds import SCHEDULES
 from cluster.backups.standby.record import StandbyCopy, decode_copy
+from cluster.client.informer import Informer
 from cluster.clock import monotonic, utc_now
-from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
+from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLICIES
+from federation.errors import FederateError
 from federation.failover.choice.places import MAX_WAIT
 from federation.failover.status.summary import data_summary
 from federation.host.deletions import discard, find_deletion
 from tests.federations.simulated.data_history import MOVED, POLICY, SCHEDULE, application, running_application
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
+from tests.federations.simulated.stack import background
 from tests.federations.simulated.staged_application import put
 from tests.long_runs import long_run
 
@@ -88,6 +91,34 @@ async def test_a_failover_starts_from_the_copy_and_the_way_back_sends_only_the_d
         assert f"{CLAIM}-standby" not in east.claims()
         assert not any(site.member.get(SECRETS, f"{NAME}-standby", NAMESPACE) for site in (east, west))
         assert not history.bucket.instant_copies[east.claim()["spec"]["volumeName"]]
+
+
+@pytest.mark.parametrize(
+    ("stage", "seconds"),
+    [("Stopping", 20), *(pytest.param(*each, marks=long_run) for each in (("Preparing", 20), ("Stopping", 90)))],
+)
+async def test_a_move_outlasts_a_target_that_is_silent_for_a_while(tmp_path, stage, seconds):
+    async with running_application(tmp_path, warm=True, pulls=False) as history:
+        west, is_due = history.sites["west"], asyncio.Event()
+        await warm_in(history, "west")
+        operations = Informer(history.stack.api, DATA_OPERATIONS)
+        operations.add_handler(None, lambda _, new: new.get("status", {}).get("stage") == stage and is_due.set())
+        async with background(operations.run()):
+            move = asyncio.create_task(history.commands.command("east", "west", objects=MOVED).move())
+            await is_due.wait()
+        await west.change(link=False)
+        await asyncio.sleep(seconds)
+        await west.change(link=True)
+
+        if seconds < 30:
+            await move
+        else:
+            with pytest.raises(FederateError):
+                await move
+            (operation,) = (await history.stack.api.list(DATA_OPERATIONS))["items"]
+            assert "Warning: west has not responded since" in "".join(operation["status"]["move"]["log"])
+        await taken_over_by(history, "west" if seconds < 30 else "east")
+        history.check()
 
 
 @long_run
