@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from cluster.api.resources import NAMESPACES, PODS, SECRETS
+from cluster.api.resources import DEPLOYMENTS, NAMESPACES, PODS, SECRETS
 from cluster.backups.errors import BackupError
 from cluster.backups.instant.copies import InstantCopies
 from cluster.backups.kinds import CLAIMS, RESTORES, SCHEDULES
@@ -21,7 +21,7 @@ from cluster.machinery.timestamps import format_time
 from federation.api.resources import PLACEMENTS
 from federation.failover.standby import updates
 from tests.fakes.member.controllers import STATEFUL_SETS
-from tests.federations.simulated.data_applications import database, protected, stateful_set
+from tests.federations.simulated.data_applications import claim, database, deployment, protected, stateful_set
 from tests.federations.simulated.data_history import HOME
 from tests.federations.simulated.data_scenarios import scenario
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE, numbers_in
@@ -232,6 +232,32 @@ async def test_the_only_copy_of_a_claim_outlasts_the_claim_and_its_site(app, bef
     await app.history.lose_power()
     await app.runs_in(app.west, before)
     assert app.west.numbers(SECOND)[: len(first)] == first
+
+
+@long_run
+@pytest.mark.parametrize("lost", [CLAIM, "files"])
+def test_a_restore_takes_a_claim_that_was_created_again_from_the_newer_copy(tmp_path, lost):
+    @warm(stateful_set("db"), claim("files"), deployment("web", claims=["files"]), schedule="@daily")
+    async def live(app, before):
+        await asyncio.sleep(120)
+        await updated(app)
+        rows, uid = {name: copied(app, name) for name in (CLAIM, "files")}, app.east.claim(lost)["metadata"]["uid"]
+        if lost == CLAIM:
+            app.east.destroy_volume(lost)
+        else:  # as `helm uninstall` and `helm install` do
+            for kind, name in ((DEPLOYMENTS, "web"), (CLAIMS, lost)):
+                await app.tenant.delete(kind, name, namespace=NAMESPACE)
+            await asyncio.sleep(30)
+            await app.history.apply_manifests()
+        await app.until(lambda _: lost in app.east.claims() and app.east.claim(lost)["metadata"]["uid"] != uid)
+        await asyncio.sleep(30)
+
+        await app.operate("Restore")
+
+        site = app.history.sites[(await app.status())["cluster"]]
+        assert {name: site.numbers(name)[: len(rows[name])] for name in rows} == rows
+
+    live(tmp_path)
 
 
 @long_run
