@@ -230,11 +230,14 @@ def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
         home.require()
         with home.lock():
             password = ["--ask-become-pass"] if ask_become_pass else []
-            stopped = deployment_of(home, progress_printer(as_json), password).stop()
+            deployment = deployment_of(home, progress_printer(as_json), password)
+            warnings = asyncio.run(control_plane.stop_warnings(home)) if deployment.may_be_running() else []
+            stopped = deployment.stop()
         if as_json:
-            print_json({"federation": name, "stopped": stopped})
+            print_json({"federation": name, "stopped": stopped, "warnings": warnings})
         else:
             click.echo(f"Stopped {', '.join(stopped)}." if stopped else "No services were running.")
+            _warn(warnings)
 
 
 @click.command()
@@ -372,6 +375,7 @@ def format_status(report: dict[str, Any], now: dt.datetime, *, details: bool = F
         facts = filter(None, (data["cluster"] and f"in {data['cluster']}", backup, data["state"]))
         yield f"Data of {data['namespace']}/{data['name']}: {'; '.join(facts)}"
         yield from (f"  {line}" for line in (detailed_status(data) if details else brief_status(data, now)))
+    yield from (f"Warning: {warning}" for warning in report.get("dataWarnings") or ())
     dns = report["dns"]
     yield (
         f"DNS: {pluralize(dns['records'], 'record')} of {pluralize(dns['recordSets'], 'Service')}; "

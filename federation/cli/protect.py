@@ -14,8 +14,10 @@ from cluster.backups.repository import CA, PASSWORD
 from cluster.backups.times import parse_age
 from cluster.machinery.objects import Object
 from federation.cli.frame import FEDERATION, JSON, YES, confirm, print_json, report_errors
+from federation.errors import FederateError
 from federation.host import home as homes
 from federation.host.fleet import fleet
+from federation.host.lifecycle.choose import deployment_of
 from federation.host.protection.bucket import bucket_at
 from federation.host.protection.command import Protector
 from federation.host.protection.conversion import VolumeMoves
@@ -54,6 +56,15 @@ def _receivers(_context: click.Context, _parameter: click.Parameter, texts: Sequ
     if not all(name and path for name, path in pairs):
         raise click.BadParameter("expected TYPE=FILE, such as webhook=webhook.url")
     return {name: _text(path).strip() for name, path in pairs}
+
+
+def _host_addresses(home: homes.Home, report: Callable[[str], None]) -> dict[str, str] | None:
+    home.require()
+    try:
+        return deployment_of(home).state().addresses
+    except FederateError as error:
+        report(f"Warning: it is not checked whether the federation would be lost with the data, because {error.what}.")
+        return None
 
 
 @click.command()
@@ -165,10 +176,12 @@ def protect(
             consistency=(consistency or "").capitalize(),
             **settings,
         )
-        async with fleet(homes.select_home(federation)) as found:
+        home = homes.select_home(federation)
+        hosts = None if remove else await asyncio.to_thread(_host_addresses, home, report)
+        async with fleet(home) as found:
             members = {name: member.client for name, member in found.members.items()}
             protector = Protector(
-                federation=Federation(found.federation, found.clusters, members),
+                federation=Federation(found.federation, found.clusters, members, hosts),
                 converter=VolumeMoves(members, report),
                 report=report,
                 confirm=confirm if is_interactive else lambda _: None,

@@ -16,7 +16,7 @@ from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.earlier_releases import for_releases_until
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.pki.authority import PkiError
 from cluster.problems import Problem, most_urgent_first, reported_fields
@@ -34,6 +34,7 @@ from federation.host.home import FederationConfig, Home
 from federation.host.host_problems import ControlPlaneState
 from federation.host.processes import Processes, Service
 from federation.host.services import APISERVER, DNS_SERVICE, SERVICES, expected, prepare, processes, url
+from federation.host.shared_fate import shared_fate_warnings, single_host_warnings
 from federation.host.supervisor import SUPERVISOR, supervisor_of
 from federation.membership.cluster_status import credential_problem
 from federation.membership.isolation.holds import failover_holds
@@ -253,6 +254,7 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
         for placement in placements
         if "data" in placement["spec"]
     ]
+    report["dataWarnings"] = await _data_warnings(home, state, clusters, placements)
     report["deletions"] = [summary_of(deletion) for deletion in deletions if deletion.is_kept]
     report["dns"] = _dns(records)
     report["dnsWarnings"] = warnings_in(records)
@@ -262,6 +264,41 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
         for problem in most_urgent_first([*state.problems, *find_problems(observed, utc_now())])
     ]
     return report
+
+
+async def _data_warnings(
+    home: Home, state: ControlPlaneState, clusters: Sequence[Object], placements: Sequence[Object]
+) -> list[str]:
+    """Return what no application's state includes: that a failover could be lost with the federation or the bucket."""
+    repositories: dict[str, set[str]] = {}
+    for data in (placement["spec"]["data"] for placement in placements if "data" in placement["spec"]):
+        repositories.setdefault(data.get("cluster", ""), set()).add(data.get("repository", ""))
+    if not repositories:
+        return []
+    async with client(home) as api:
+        with_data = (cluster for cluster in clusters if name_of(cluster) in repositories)
+        found = await asyncio.gather(
+            *(shared_fate_warnings(api, state.addresses, each, repositories[name_of(each)]) for each in with_data)
+        )
+    return [*single_host_warnings(state.addresses), *(warning for warnings in found for warning in warnings)]
+
+
+async def stop_warnings(home: Home) -> list[str]:
+    """Say what a stop of the federation means for the applications that fail over with their data."""
+    try:
+        async with asyncio.timeout(5), client(home) as api:
+            specs = [placement["spec"] for placement in await _list(api, "Placement")]
+        names = ", ".join(
+            f"{each['template']['namespace']}/{each['template']['name']}" for each in specs if "data" in each
+        )
+    except (ApiError, TimeoutError, FederateError):
+        names = "any protected application"
+    if not names:
+        return []
+    return [
+        f"until `federate init {home.name}`, there are no failovers, warm standby updates or notifications for "
+        f"{names}. Backups continue. An application with fencing runs only while its nodes reach the bucket."
+    ]
 
 
 _KIND_NOT_SERVED = for_releases_until("0.1.0")(NotFound)

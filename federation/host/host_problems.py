@@ -27,6 +27,10 @@ class ControlPlaneState:
     hosts: Sequence[Mapping[str, Any]] = ()
     """The name, the address and the faults of each dedicated host."""
 
+    @property
+    def addresses(self) -> dict[str, str]:
+        return {host["name"]: host["address"] for host in self.hosts}
+
 
 def _problem(reason: HostReason, subject: str, message: str, command: str) -> Problem:
     """`subject` is a host or a local service, or empty for all. `message` includes what a person must do first."""

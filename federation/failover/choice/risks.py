@@ -94,11 +94,7 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
     if situation.login_problem is not None:
         yield from _login_risks(situation)
     elif cluster in situation.suspended:
-        yield Problem(
-            Reason.FAILOVER_SUSPENDED,
-            f"a ClusterRemedy suspends the failover from {cluster}",
-            restore * (cluster in situation.silent),
-        )
+        yield Problem(Reason.FAILOVER_SUSPENDED, f"a ClusterRemedy suspends the failover from {cluster}")
     elif cluster in situation.silent and situation.is_isolated:
         why = f"{cluster} is unreachable, and the federation assumes that it is isolated itself"
         yield Problem(Reason.FEDERATION_ISOLATED, why, f"federate confirm-lost {cluster}")
@@ -128,6 +124,13 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
         continuous = {}
     if source is None and cluster not in situation.silent:
         yield Problem(Reason.CLAIMS_NOT_READ, f"the federation has not yet read the claims in {cluster}")
+    if source is not None and (master := source.only_master) and cluster not in situation.silent:
+        why = (
+            f"claim {', '.join(master.claims)} is on {master.name}, the only master of {cluster}; "
+            "if that node is lost, the Pods on other nodes keep a failover from starting"
+        )
+        claims = " ".join(f"{situation.key.namespace}/{claim}" for claim in master.claims)
+        yield Problem(Reason.ON_ONLY_MASTER, why, f"provision nodes move-volume {cluster} {claims} --to WORKER")
     if source is not None and source.restoring:
         yield Problem(
             Reason.CLAIMS_RESTORING, f"in {cluster}, a restore of claim {source.restoring[0]} has not finished"

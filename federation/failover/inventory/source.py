@@ -76,6 +76,8 @@ class Source:
     pods: tuple[Pods, ...] = ()
     dead_nodes: tuple[DeadNode, ...] = ()
     missing_nodes: tuple[DeadNode, ...] = ()
+    only_master: DeadNode | None = None
+    """Set if the application needs the cluster's only master, and other Pods would hold back a failover without it."""
     restored_from: frozenset[str] = frozenset()
     """The names of the backups that the claims were restored from."""
     needs: Needs = Needs()
@@ -189,6 +191,15 @@ def why_outdated(cluster: str) -> str:
     """Say what a cluster lacks that does not know the history of data."""
     lacks = "it cannot take a last backup before a restore, and backs up an empty claim like any other"
     return f"{cluster} or its agent runs an earlier release: {lacks}"
+
+
+def loss_of_master(inventory: Inventory, declared: Declared, master: str) -> DeadNode | None:
+    """Return what the loss of the master would take down, if that needs a failover and leaves Pods on other nodes."""
+    serving = _serving(inventory, declared)
+    if not {pod["spec"].get("nodeName") for workload in serving for pod in workload.pods} - {master, None}:
+        return None
+    losses = node_losses(replace(inventory, dead_nodes={master: True}), serving, declared)
+    return next((node for node in losses.dead if node.claims), None)
 
 
 def has_lost_data(claim: Object | None, backup: ReportedBackup, schedule: Object) -> bool:

@@ -37,6 +37,7 @@ class Reason(StrEnum):
     CANNOT_FENCE = "CannotFence", "The federation could not prove that the cluster has stopped the application."
     NOT_FENCED = "NotFenced", "The cluster's lease has not expired, so the application may still run there."
     LOSES_MORE = "LosesMore", "The failover would lose more than it has to, or than is accepted, and waits first."
+    ON_ONLY_MASTER = "OnOnlyMaster", "A claim is on the only master, whose loss would look like an outage of the API."
     NO_STANDBY = "NoStandby", "No other cluster can take the application."
     STANDBY_LACKS_SECRET = "StandbyLacksSecret", "A standby lacks the repository's Secret."
     STANDBY_LACKS_STORAGE_CLASS = "StandbyLacksStorageClass", "A standby lacks the StorageClass of a claim."

@@ -5,19 +5,23 @@ import contextlib
 from collections.abc import Iterable
 from dataclasses import replace
 
-from cluster.api.resources import SECRETS
+from cluster.api.gateway_api.kinds import HTTP_ROUTES
+from cluster.api.resources import NODES, SECRETS
 from cluster.backups.history.continuity import Break
+from cluster.backups.inventory import Inventory
 from cluster.backups.kinds import SCHEDULES
+from cluster.backups.selection import list_all
 from cluster.clock import monotonic
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import parse_time
+from cluster.settings import CONTROL_PLANE_LABEL
 from federation.failover.choice.situation import Checks, Inspection, Situation
 from federation.failover.inventory.patterns import matches
-from federation.failover.inventory.source import Source, assess, why_outdated
+from federation.failover.inventory.source import Source, assess, loss_of_master, why_outdated
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_failure
 from federation.failover.members.requests import inspect_repository
-from federation.failover.records.state import DataState
+from federation.failover.records.state import DataState, DeadNode
 from federation.failover.upkeep.job import CLAIMS_SECONDS, STANDBY_SECONDS, TICK, Job
 from federation.membership.retention.marks import is_retained
 from federation.membership.retention.unmerged import is_unmerged, unmark
@@ -99,7 +103,24 @@ class ReadSource(Job):
             is_current = not (is_retained(claim) or state.stopped or claim["metadata"].get("deletionTimestamp"))
             if is_unmerged(claim) and is_current:
                 await unmark(member, claim)
-        return assess(inventory, state, situation.declared, schedule, self.data.claims_in(self.key.namespace))
+        source = assess(inventory, state, situation.declared, schedule, self.data.claims_in(self.key.namespace))
+        return replace(source, only_master=await self._read_only_master(inventory, situation))
+
+    async def _read_only_master(self, inventory: Inventory, situation: Situation) -> DeadNode | None:
+        """Return what the only master has. Its loss looks like an outage of the API while other Pods show life."""
+        if len({pod["spec"].get("nodeName") for pod in inventory.pods} - {None}) < 2:
+            return None
+        if self.data.failover_of(self.key).lease is None and not self._is_published():
+            return None
+        masters = await list_all(self.member, NODES, selector=CONTROL_PLANE_LABEL)
+        return loss_of_master(inventory, situation.declared, name_of(masters[0])) if len(masters) == 1 else None
+
+    def _is_published(self) -> bool:
+        """Return whether the namespace has an address that the federation would probe."""
+        namespace, listed = self.key.namespace, self.data.templates.list_kind
+        routes = (("networking.k8s.io", "Ingress"), (HTTP_ROUTES.group, HTTP_ROUTES.kind))
+        has_route = any(any(listed(group, kind, namespace)) for group, kind in routes)
+        return has_route or any(each["spec"].get("type") == "LoadBalancer" for each in listed("", "Service", namespace))
 
     def forget(self, checks: Checks) -> None:
         checks.source = None

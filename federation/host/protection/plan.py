@@ -25,6 +25,7 @@ from federation.host.protection.claims import ClaimPlan, Converter, MissingClass
 from federation.host.protection.contents import operated_objects, sort_contents
 from federation.host.protection.options import Options, rejected
 from federation.host.protection.takeover import Takeover, pin_name, plan_takeover
+from federation.host.shared_fate import shared_fate_warnings, single_host_warnings
 from federation.membership.abilities import abilities_of
 from federation.migration.pinned_policies import is_pin, title_of
 from federation.migration.promote import Promoter
@@ -41,6 +42,8 @@ class Federation:
     clusters: Mapping[str, Object]
     members: Mapping[str, ApiClient]
     """Those for which there is a client."""
+    hosts: Mapping[str, str] | None = None
+    """The address of each dedicated host. Empty for a federation on this machine, and None if they are not known."""
 
     @property
     def ready(self) -> dict[str, ApiClient]:
@@ -178,6 +181,9 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
         if options.drills is None and not (stored.schedule or check or any(map(is_service_workload, workloads))):
             limits[-1] = f"There is no drill, because it would not start {', '.join(operated)}. --check adds one."
             settings = replace(options, drills=False)
+    if (hosts := federation.hosts) is not None:
+        limits += single_host_warnings(hosts)
+        limits += await shared_fate_warnings(client, hosts, federation.clusters[primary], [repository.url])
     notifications, receivers = await plan_receivers(client, options)
     return Plan(
         options=options,

@@ -24,7 +24,12 @@ from federation.host.protection.plan import Federation, Plan
 from federation.placement.record import record_of
 
 POLL_SECONDS = 1
-_TIMEOUTS: dict[str, int] = {Reason.BACKUPS_EXIST: 0, Reason.SEVERAL_COPIES: 10, Reason.BACKUP_FAILED: 180}
+_TIMEOUTS: dict[str, int] = {
+    Reason.BACKUPS_EXIST: 0,
+    Reason.SEVERAL_COPIES: 10,
+    Reason.ON_ONLY_MASTER: 10,
+    Reason.BACKUP_FAILED: 180,
+}
 """The seconds after which these reasons count as lasting until the user acts."""
 _SERVERS = frozenset({"Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController"})
 _WAITING, _QUIET_SECONDS = "Waiting", 10

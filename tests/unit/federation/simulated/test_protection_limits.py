@@ -1,12 +1,13 @@
-"""What `federate protect` promises about the loss, a new bucket and its own removal."""
+"""What `federate protect` promises about the loss, a new bucket, the only master and its own removal."""
 
 import asyncio
 from dataclasses import replace
 
 import pytest
 
-from cluster.api.resources import CONFIG_MAPS
+from cluster.api.resources import CONFIG_MAPS, NODES
 from cluster.fencing import fences
+from cluster.settings import CONTROL_PLANE_LABEL
 from federation.api.resources import PROPAGATION_POLICIES
 from federation.errors import FederateError, WrongInputError
 from federation.host.protection.bucket import bucket_at
@@ -101,3 +102,27 @@ async def test_a_removal_follows_a_failover_during_its_question_and_waits_for_th
     app.west.member.behaves.throttled = 0
     await command.remove(NAMESPACE, dry_run=False)
     assert not has_fence(app.west)
+
+
+@protected_scenario(DATABASE, manifests.deployment("web", apart=[NAME]), nodes=2, warm=False, drills=False)
+async def test_a_claim_on_the_only_master_is_at_risk_because_its_loss_would_not_fail_over(app, first):
+    east = app.history.commands.members["east"]
+    [node] = (claim["node"] for claim in first["claims"])
+    [other] = {"east-1", "east-2"} - {node}
+
+    async def label(name, value):
+        await east.patch(NODES, name, {"metadata": {"labels": {CONTROL_PLANE_LABEL: value}}})
+
+    await label(node, "")
+    assert "move-volume east" in (await app.held_by("OnOnlyMaster"))["command"]
+    await label(other, "")
+    await app.protected()
+    await label(other, None)
+    await app.held_by("OnOnlyMaster")
+    with pytest.raises(FederateError, match="the only master of east"):
+        await protect(app.history)
+
+    await app.east.change_node(node, power=False)
+    await app.east.change(api=False)
+    await asyncio.sleep(120)
+    assert ((await app.status())["cluster"], app.writers()) == ("east", [])
