@@ -64,6 +64,8 @@ class ClusterAssignment:
     """The cluster with the data that the object follows or backs up."""
     claims: tuple[str, ...] = ()
     """Patterns of the claims that must exist before the object is created."""
+    stale_claims: tuple[str, ...] = ()
+    """For a StatefulSet after a failover: the claims whose replicas must not be the first majority."""
     restore: Restore | None = None
     """For a BackupSchedule: the restore that this cluster runs instead."""
 
@@ -99,6 +101,7 @@ def cluster_assignment(placement: Object, cluster: str) -> ClusterAssignment:
         is_location_unknown=is_data_unknown,
         data_cluster=(data or follows).get("cluster") or "",
         claims=() if cluster in (follows.get("replicas") or ()) else tuple(follows.get("claims") or ()),
+        stale_claims=tuple(follows.get("staleClaims") or ()) if cluster == follows.get("cluster") else (),
         restore=msgspec.convert(restore, Restore) if restore.get("cluster") == cluster else None,
     )
 

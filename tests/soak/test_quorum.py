@@ -11,7 +11,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from cluster.machinery.timestamps import parse_time
 from tests.machines.conftest import Operator, operator as operator
 from tests.package_layers import Debian
 from tests.soak.guestbook import IN_PARALLEL, PAGE, Guestbook, Site, described_on_failure, tutorial, wait_until
@@ -21,6 +20,7 @@ pytestmark = pytest.mark.timeout(1200)
 NAMESPACE, IN_NAMESPACE = "records", "--namespace=records"
 ETCD = Debian("bookworm", ("etcd-server", "etcd-client"))
 THREE_WORKERS = {"cluster east --nodes 1": "cluster east --nodes 4 --masters 1 --etcd 1", **IN_PARALLEL}
+HEALTH = ("etcdctl", "endpoint", "health", "--command-timeout=2s")
 WRITE = """
 while sleep 1; do
   for member in 0 1 2; do
@@ -111,20 +111,23 @@ def test_the_loss_of_one_node_stops_nothing(guestbook: Guestbook, worker: int) -
     wait_until_ready(east)
 
 
-def test_without_two_nodes_it_fails_over_with_the_last_files_of_the_third(guestbook: Guestbook) -> None:
+def test_without_two_nodes_it_fails_over_and_loses_nothing_that_the_third_had(guestbook: Guestbook) -> None:
     east, west = guestbook.east, guestbook.west
     guestbook.wait_until_protected(east, NAMESPACE)
     lost = {node: f"data-{pod['metadata']['name']}" for node, pod in sorted(members(east).items())[:2]}
 
     for node in lost:
         switch(guestbook, "kill", node)
+    wait_until(
+        lambda: not west.try_kubectl("exec", "statefulset/etcd", IN_NAMESPACE, "--", *HEALTH).code, "west serves"
+    )
+    serving = time.time()
     wait_until_ready(west)
 
     print(guestbook.status())
     restore, written = guestbook.summary(NAMESPACE)["lastRestore"], acknowledged(east)
     listed = west.kubectl("exec", "etcd-0", IN_NAMESPACE, "--", "etcdctl", "get", "", "--prefix", "--keys-only")
     missing = sorted(set(written) - set(map(int, listed.split())))
-    print(f"Down for {time.time() - written[-1]:.0f} s; {len(missing)} of {len(written)} records are missing")
+    print(f"Down for {serving - written[-1]:.0f} s; {len(missing)} of {len(written)} records are missing")
     assert restore["lostClaims"] == sorted(lost.values())
-    # The two older members are a majority, and may elect one of them, which drops what only the third has.
-    assert [key for key in missing if key < parse_time(restore["lostSince"]).timestamp() - 2] == []
+    assert missing == []

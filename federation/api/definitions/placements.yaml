@@ -410,6 +410,7 @@ spec:
                       skip: {type: array, items: {type: string}, description: Damaged backups.}
                       promotes: {type: boolean, description: Whether the cluster's replica provides the other claims.}
                       unmerged: {type: boolean, description: Whether the claims that it sets aside have writes that the backup lacks.}
+                  staleClaims: {type: array, items: {type: string}, description: 'The claims that a failover has older files of, until all replicas may start.'}
                   restored:
                     type: object
                     description: The failover with which the current data began.
@@ -448,6 +449,7 @@ spec:
                   hasMoved: {type: boolean, description: Whether another cluster may have older data.}
                   claims: {type: array, items: {type: string}, description: The claims that must exist before the object is created.}
                   replicas: {type: array, items: {type: string}, description: The standbys that run the object too.}
+                  staleClaims: {type: array, items: {type: string}, description: The claims whose replicas must not be the first majority to start.}
                   returns: {type: array, items: {type: string}, description: Former clusters whose copies were deleted when they joined again.}
               tombstones:
                 type: array

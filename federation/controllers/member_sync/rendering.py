@@ -10,7 +10,8 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from federation.controllers.member_sync.copies import ADOPTED, FIELD_MANAGER, HANDED_OVER, TEMPLATE_GENERATION
 from federation.controllers.member_sync.decide import Rendered
-from federation.failover.choice.stopping import as_stopped
+from federation.failover.choice.start_order import with_first_replicas
+from federation.failover.choice.stopping import BEFORE_START, as_stopped
 from federation.membership.retention.stateful_sets import POLICY, POLICY_FIELD, users_policy, with_claims_retained
 from federation.placement.assignments import ClusterAssignment
 from federation.placement.finished_jobs import shows_result
@@ -39,6 +40,7 @@ OWN_ANNOTATIONS = (
     "federation.hanse.io/last-applied",
     POLICY,
     BEFORE_STOP,
+    BEFORE_START,
     *(key for keys in CARRIED.values() for key in keys),
 )
 OWN_LABELS = (MANAGED,)
@@ -79,6 +81,8 @@ def render_for_member(
         result = replace(result, obj=without_pods(result.obj))
     elif part.stopped:
         result = replace(result, obj=as_stopped(result.obj, part.paths))
+    elif part.stale_claims:
+        result = replace(result, obj=with_first_replicas(result.obj, part.stale_claims))
     result = replace(result, obj=with_claims_retained(result.obj, template))
     path = replicas_path(template, part.paths)
     if part.assignment.replicas is not None or value_at(result.obj, path) is not None:

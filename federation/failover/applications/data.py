@@ -78,7 +78,7 @@ RECHECK_SECONDS = 2.0
 """Seconds between decisions while the cluster with the data is not healthy."""
 _REGATHER_SECONDS = 5.0
 """Some facts change only with time, such as whether a cluster counts as lost."""
-_FOLLOWED = ("cluster", "origin", "stopped", "message", "unmerged", "deleted")
+_FOLLOWED = ("cluster", "origin", "stopped", "message", "unmerged", "deleted", "staleClaims")
 """The fields of the data's state that other objects' Placements depend on, besides its backup and its replicas."""
 
 
@@ -309,7 +309,7 @@ class ApplicationData:
             # An orphaned replica would keep its claims in use after the policy has been restored.
             replicas = before.follows.replicas if is_deletion_kept else None
             return (
-                msgspec.structs.replace(before.follows, claims=(), replicas=replicas)
+                msgspec.structs.replace(before.follows, claims=(), replicas=replicas, stale_claims=())
                 if (before.follows.has_moved or is_deletion_kept) and not is_released
                 else None
             )
@@ -350,7 +350,7 @@ class ApplicationData:
         state = with_risks(state, situation)
         result = schedule_plan(state, assigned_before, reasons | dict.fromkeys(situation.candidates, "it is a standby"))
         staying = tuple(assignment for assignment in result.assignments if assignment.cluster not in self.fleet.leaving)
-        follows_reports = state.replicas or (state.measurements and state.measurements.down_since)
+        follows_reports = state.replicas or state.stale_claims or (state.measurements and state.measurements.down_since)
         is_settled = state.cluster in situation.healthy and not (follows_reports or state.dead_nodes or state.outage)
         return replace(result, assignments=staying), state, None if is_settled else RECHECK_SECONDS
 

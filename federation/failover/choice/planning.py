@@ -7,6 +7,7 @@ from msgspec import structs
 
 from cluster.backups.kinds import SCHEDULES
 from cluster.machinery.objects import Object
+from federation.failover.choice.start_order import stale_claims_of
 from federation.failover.inventory.patterns import claims_of, is_opaque, matches, may_have_data, missing_claims
 from federation.failover.records.state import DataState, Following
 from federation.placement.affinity import Affinity
@@ -115,7 +116,8 @@ def next_following(
         missing_claims(own, set(state.backup.claims if state.backup else ()) - state.deleted_in_backup)
     )
     replicas = tuple(replica.cluster for replica in state.replicas if replica.is_running) if is_replicated else None
-    return Following(schedule, state.origin, state.cluster, has_moved, tuple(sorted(saved)), state.returns, replicas)
+    claims, stale = tuple(sorted(saved)), stale_claims_of(template, state)
+    return Following(schedule, state.origin, state.cluster, has_moved, claims, state.returns, replicas, stale)
 
 
 def local_secrets(templates: Iterable[Object], schedule: Object, federated: Collection[str]) -> list[str]:

@@ -19,8 +19,8 @@ from federation.failover.records.requests import STOPPED_IN, annotation
 from federation.failover.records.state import DataState
 from federation.placement.kind_rules import NO_PATHS, KindPaths, Path, value_at, with_value
 
-_MARK = ("metadata", "annotations", BEFORE_STOP)
-"""It has the path that was changed and its earlier value, so that a recovery does not adopt the stop."""
+BEFORE_START = f"{FEDERATION}before-start"
+"""Like BEFORE_STOP, it has a path that was changed and its earlier value, so that a recovery does not adopt that."""
 _NO_NODE_HAS = f"{FEDERATION}stopped"
 
 
@@ -50,10 +50,20 @@ def stopped_clusters(
 def as_stopped(rendered: Object, paths: KindPaths) -> Object:
     """Return the workload with its switch set, or unchanged if its kind has none."""
     path, value = _switch(rendered, paths)
-    if not path:
-        return rendered
-    mark = msgspec.json.encode((path, value_at(rendered, path))).decode()
-    return with_value(with_value(rendered, path, value), _MARK, mark)
+    return _with_change(rendered, path, value, BEFORE_STOP) if path else rendered
+
+
+def with_replica_range(stateful_set: Object, ordinals: range) -> Object:
+    """Return the StatefulSet with only these of its replicas."""
+    changed = _with_change(stateful_set, ("spec", "replicas"), len(ordinals), BEFORE_STOP)
+    if ordinals.start == (value_at(stateful_set, ("spec", "ordinals", "start")) or 0):
+        return changed
+    return _with_change(changed, ("spec", "ordinals"), {"start": ordinals.start}, BEFORE_START)
+
+
+def _with_change(rendered: Object, path: Path, value: object, mark: str) -> Object:
+    before = msgspec.json.encode((path, value_at(rendered, path))).decode()
+    return with_value(with_value(rendered, path, value), ("metadata", "annotations", mark), before)
 
 
 def is_stopped(live: Object, paths: KindPaths = NO_PATHS) -> bool:
@@ -62,12 +72,16 @@ def is_stopped(live: Object, paths: KindPaths = NO_PATHS) -> bool:
 
 
 def without_stop(applied: Object) -> Object:
-    """Return the workload as it was before `as_stopped`."""
+    """Return the workload as it was before `as_stopped` or `with_replica_range`."""
+    return _without_change(_without_change(applied, BEFORE_STOP), BEFORE_START)
+
+
+def _without_change(applied: Object, mark: str) -> Object:
     try:
-        path, before = msgspec.json.decode(annotations_of(applied).get(BEFORE_STOP, ""), type=tuple[Path, Any])
+        path, before = msgspec.json.decode(annotations_of(applied).get(mark, ""), type=tuple[Path, Any])
     except msgspec.DecodeError:
         return applied
-    applied = _without(applied, _MARK)
+    applied = _without(applied, ("metadata", "annotations", mark))
     if not path[1:] or value_at(applied, path) is None:
         return applied
     return _without(applied, path) if before is None else with_value(applied, path, before)

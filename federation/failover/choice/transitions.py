@@ -26,6 +26,7 @@ from federation.failover.choice.points import with_points
 from federation.failover.choice.replicas import with_replicas
 from federation.failover.choice.situation import Situation
 from federation.failover.choice.standby import next_standby
+from federation.failover.choice.start_order import without_stale_claims
 from federation.failover.records.operation import Operation, Result, Type
 from federation.failover.records.orders import Order, Switch
 from federation.failover.records.requests import requested, with_requests, with_restore_as_request, without_requests
@@ -46,7 +47,7 @@ def next_state(before: DataState | None, situation: Situation) -> DataState:
     state = _with_order(_with_kept_claims(_with_backup(state, situation), situation), situation)
     if not state.cluster and state.is_new and not situation.operations:
         state = _first_cluster(state, situation)
-    state = with_deleted_claims(state, situation)
+    state = without_stale_claims(with_deleted_claims(state, situation), situation)
     state = _with_requests(with_inventory(_with_forgotten_restore(state, situation), situation), situation)
     state = replace(state, message=state.why_paused, standby=next_standby(state, situation))
     state = with_points(with_drills(with_replicas(state, situation), situation), situation)
@@ -196,7 +197,9 @@ def _switched(state: DataState, operation: Operation, switch: Switch, situation:
     lines = [found.line for found in situation.checks.first.values() if found.line and not before.cluster]
     generation = max(state.generation, switch.generation, *(line.generation for line in lines))
     state = replace(state, generation=generation, is_new=False, is_incomplete=False)
-    state = replace(_begun(state, switch.cluster, situation.now), restored=restored)
+    choice = operation.status.choice
+    stale = {*restored.lost_claims, *(choice.earlier if choice else ())} if restored and not operation.goes_back else ()
+    state = replace(_begun(state, switch.cluster, situation.now), restored=restored, stale_claims=tuple(sorted(stale)))
     left = {before.cluster} if before.cluster else set(situation.selected)
     left |= set(situation.with_claims) - {switch.cluster}
     if switch.backup and (not before.cluster or (before.takes_over and switch.backup.origin != before.origin)):

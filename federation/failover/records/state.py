@@ -409,6 +409,8 @@ class DataState(Stored, frozen=True):
     is_incomplete: bool = False
     """A restore has begun to replace the claims in the current cluster, so the application must not start on them."""
     restored: Restored | None = None
+    stale_claims: tuple[str, ...] = ()
+    """The claims that the failover has older files of than of the others, until all replicas may start."""
     unmerged: tuple[Unmerged, ...] = ()
     data_in: str = ""
     restore_in: str = ""
@@ -488,6 +490,8 @@ class Following(Stored, frozen=True):
     """Those of the DataState for which the object has been given tombstones."""
     replicas: tuple[str, ...] | None = None
     """The standbys that run the object too. None unless the policy's replication selects it."""
+    stale_claims: tuple[str, ...] = ()
+    """The object's part of those of the DataState."""
 
 
 class RestoreReport(Stored, frozen=True):

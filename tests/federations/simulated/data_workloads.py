@@ -13,6 +13,7 @@ from cluster.controller_manager.policy.disruption import BUDGETS, budget_status,
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, annotations_of, copy_object, key_of, labels_of, name_of
 from cluster.machinery.timestamps import parse_time
+from federation.membership.retention.stateful_sets import ordinals_of
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.controllers import JOBS, STATEFUL_SETS
 from tests.fakes.virtual_time import stamp
@@ -116,13 +117,13 @@ class Workloads(StoreUser):
         policy, templates = spec.get("persistentVolumeClaimRetentionPolicy") or {}, spec.get("volumeClaimTemplates", ())
         pods = {int(name_of(pod).rpartition("-")[2]): pod for pod in self._owned(PODS, workload)}
         revision = f"{name}-{_hash(spec['template'])}"
-        for ordinal in sorted({*range(spec["replicas"]), *pods}):
+        for ordinal in sorted({*(wanted := ordinals_of(workload)), *pods}):
             pod = pods.get(ordinal)
             claims = {name_of(entry): f"{name_of(entry)}-{name}-{ordinal}" for entry in templates}
             owners = [reference(workload)] if policy.get("whenDeleted") == "Delete" else []
             if pod is None:
                 pod = self._create_replica(workload, f"{name}-{ordinal}", claims, revision)
-            elif ordinal >= spec["replicas"]:
+            elif ordinal not in wanted:
                 owners = [reference(pod)] if policy.get("whenScaled") == "Delete" else owners
                 self.delete(PODS, pod)
             elif labels_of(pod).get(_REVISION) != revision:

@@ -4,9 +4,12 @@ import pytest
 
 from cluster.backups.inventory import Claim, Inventory, Owner, Workload
 from federation.dns.probes.targets import Probe
+from federation.failover.choice.start_order import with_first_replicas
+from federation.failover.choice.stopping import without_stop
 from federation.failover.fencing.application import probe_of_workloads
 from federation.failover.inventory.dead_nodes import node_losses
 from federation.failover.inventory.patterns import NEEDED_REPLICAS, declared_by
+from federation.membership.retention.stateful_sets import ordinals_of
 from tests.federations.templates import stateful_set
 
 DB = Owner("apps", "StatefulSet", "db")
@@ -65,6 +68,26 @@ def test_a_workload_that_keeps_its_budget_or_a_majority_is_not_down(replicas, de
 def test_members_that_are_unready_during_an_election_leave_the_claim_to_its_node():
     (dead,), (missing,) = losses(3, 1, unready=2)
     assert (dead.claims, dead.workloads, missing.claims) == ((), ("StatefulSet db",), ("data-db-0",))
+
+
+@pytest.mark.parametrize(
+    ("replicas", "start", "stale", "first"),
+    [
+        (3, 0, [0, 1], [1, 2]),
+        (3, 0, [0, 2], [0, 1]),
+        (3, 1, [1, 2], [2, 3]),
+        (5, 0, [0, 1, 2], [2, 3, 4]),
+        (3, 0, [1], [0, 1, 2]),
+        (2, 0, [0], [0, 1]),
+        (3, 0, [0, 1, 2], [0, 1, 2]),
+    ],
+)
+def test_replicas_with_stale_claims_are_never_the_first_majority(replicas, start, stale, first):
+    whole = stateful_set("db", replicas)
+    whole["spec"] |= {"ordinals": {"start": start}} if start else {}
+    partial = with_first_replicas(whole, [f"data-db-{number}" for number in stale])
+    assert list(ordinals_of(partial)) == first
+    assert without_stop(partial)["spec"] == whole["spec"]
 
 
 def ingress(*paths, host="shop.test", default=None):

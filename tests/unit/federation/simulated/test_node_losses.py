@@ -34,10 +34,14 @@ async def test_a_quorum_runs_without_one_node_and_keeps_the_writes_of_the_third_
 
     await switch_off(app.east, "data-db-1")
     third, began = app.east.numbers("data-db-2"), unix_time()
+    await app.until(lambda _: app.west.has_database)
+    await asyncio.sleep(10)
+    first = sorted(claim for process in app.west.processes() for claim in process.folders)
+    assert unix_time() < began + 90, "the age of the first lost claim is no reason to wait"
     status = await app.runs_in(app.west, before)
 
-    assert unix_time() < began + 90, "the age of the first lost claim is no reason to wait"
-    assert set(third) <= set(app.west.numbers("data-db-2"))
+    assert (first, len(list(app.west.processes()))) == (["data-db-1", "data-db-2"], 3), "the stale ones are no majority"
+    assert set(third) <= set(app.west.numbers("data-db-0"))
     assert status["lastRestore"]["lostClaims"] == ["data-db-0", "data-db-1"]
 
 
