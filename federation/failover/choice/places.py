@@ -89,7 +89,9 @@ def hand_over(state: DataState, situation: Situation, cluster: str) -> Place:
         # A backup of the claim's replacement does not have its data.
         has_files = backup and name in backup.claims and identity in (None, backup.contents.get(name, identity))
         saved[name] = backup.earlier.get(name, state.backup_time) if backup and has_files else ""
-    is_newer = any(not saved[name] or _between(saved[name], time) > _PREFERENCE for name, time in copied.items())
+    # A few seconds of writes are no reason to hand over to another cluster than the wanted one.
+    margin = dt.timedelta() if standby is not None and standby.cluster == cluster else _PREFERENCE
+    is_newer = any(not saved[name] or _between(saved[name], time) > margin for name, time in copied.items())
     if standby is not None and is_newer:
         return Place(Kind.SOURCE, standby.cluster, earlier=saved | copied, uses_copy=True)
     return Place(Kind.SOURCE, cluster, earlier=saved)

@@ -215,6 +215,18 @@ def test_nothing_is_stopped_for_a_cluster_that_could_not_start_the_application()
     assert decider(COLD, op=request).before_restoring() == Place(Kind.SOURCE, "west")
 
 
+def test_lost_claim_comes_from_a_copy_that_is_only_seconds_newer_in_the_wanted_cluster():
+    state, source = (
+        replace(WARM, backup_time=ago(95)),
+        Source(origin="east-1", lost=("data-db-1",), intact=("data-db-0",)),
+    )
+    for target, uses_copy in (("west", True), ("east", False)):
+        assert (
+            decider(state, op=operation(Type.RESTORE, target=target), source=source).before_restoring().uses_copy
+            == uses_copy
+        )
+
+
 def test_lost_claim_comes_from_the_copy_if_that_is_newer_and_its_loss_is_stated():
     source = Source(origin="east-1", lost=("data-db-1",), intact=("data-db-0",))
     place = decider(WARM, op=operation(Type.RESTORE), source=source).before_restoring()
