@@ -15,6 +15,11 @@ def monotonic() -> float:
     return time.monotonic()
 
 
+def boot_time() -> float:
+    """Return the seconds since the machine has started, including those for which it was suspended."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
 def unix_time() -> float:
     """Return the seconds since 1970 on the wall clock."""
     return time.time()

@@ -28,6 +28,9 @@ SNAPSHOT_DIR = PurePosixPath("/var/lib/hanse/etcd-snapshots")
 """The encrypted snapshots that etcd hosts take automatically."""
 LOCAL_VOLUMES_DIR = PurePosixPath("/var/lib/hanse/volumes")
 KUBELET_DIR = PurePosixPath("/var/lib/kubelet")
+KUBELET_LEASES_NAME = "hanse_fences.json"
+"""In the kubelet's directory. The lease guard reads it, and the kubelet reads LEASE_GUARD_FILE."""
+LEASE_GUARD_FILE = PurePosixPath("/run/hanse-lease-guard/leases.json")
 CONTAINERD_DIR = PurePosixPath("/var/lib/containerd")
 CONTAINERD_SOCKET = PurePosixPath("/run/containerd/containerd.sock")
 POD_STARTS_VARIABLE = "HANSE_POD_STARTS_SOCKET"

@@ -15,6 +15,7 @@ import aiohttp
 from aiohttp.abc import ResolveResult
 from yarl import URL
 
+from cluster.machinery.memo import KIB, Memo
 from cluster.net.buckets import REGION
 from cluster.net.connection_errors import why
 from cluster.net.destinations import may_contact
@@ -23,6 +24,8 @@ from cluster.net.proxy_environment import proxy_for
 from cluster.net.server_verification import verifying_context
 
 TIMEOUT = 5.0  # seconds
+LOOKUP_SECONDS = 0.3
+"""How long a request waits for a name server, if it knows an earlier answer."""
 MAX_BYTES = 1024
 _VERSION = "X-Amz-Version-Id"
 _WRONG_KEYS = "the keys in the repository's Secret are wrong, or were replaced"
@@ -37,6 +40,10 @@ _PERMISSIONS = {
     "PUT": "s3:PutObject, also for an object that exists",
     "DELETE": "s3:DeleteObject",
 }
+_Question = tuple[str, int, socket.AddressFamily]
+_addresses: Memo[_Question, list[ResolveResult]] = Memo("bucket_addresses", 256 * KIB, expires=False)
+_lookups: dict[tuple[asyncio.AbstractEventLoop, _Question], asyncio.Task[list[ResolveResult] | OSError]] = {}
+"""Each occupies a thread, so a name has only one at a time."""
 
 
 class BucketError(Exception):
@@ -62,13 +69,31 @@ def is_permitted(address: str) -> bool:
 
 
 class _Resolver(aiohttp.ThreadedResolver):
+    """Falls back to the last addresses, because the C library waits 5 s for a dead name server."""
+
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
     ) -> list[ResolveResult]:
-        results = await super().resolve(host, port, family)
+        question = host, port, family
+        if (lookup := _lookups.get(key := (asyncio.get_running_loop(), question))) is None:
+            lookup = _lookups[key] = asyncio.create_task(self._look_up(question))
+            lookup.add_done_callback(lambda _: _lookups.pop(key))
+        known = _addresses.get(question)
+        await asyncio.wait([lookup], timeout=LOOKUP_SECONDS if known else None)  # it outlasts a request that times out
+        results = lookup.result() if lookup.done() else known or []
+        if isinstance(results, OSError):
+            if not known:
+                raise results
+            results = known
         for result in results:
             _require_permitted(result["host"])
         return results
+
+    async def _look_up(self, question: _Question) -> list[ResolveResult] | OSError:
+        try:
+            return _addresses.put(question, await super().resolve(*question))
+        except OSError as error:
+            return error
 
 
 def _require_permitted(host: str) -> None:

@@ -5,7 +5,7 @@ See federation/decisions/0036-fencing-and-maintenance.md.
 """
 
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Annotated
 
@@ -26,6 +26,10 @@ ANSWERS = "hanse.io/fence-answers"
 """Node annotation: for each term, the challenge since which the node has renewed its lease. Hanse 0.3.0 has none."""
 SHORT_LEASES = for_releases_until("0.3.0")("hanse.io/short-leases")
 """Node annotation that is "true" if the kubelet enforces short leases. Hanse 0.3.0 gives each term a standard one."""
+GUARDED = "hanse.io/lease-guard"
+"""Node annotation that is "true" while the lease guard runs, so that the leases are enforced without the kubelet."""
+PAUSED = "hanse.io/paused-pods"
+"""Node annotation: the UIDs of the Pods that are frozen, because their lease has lapsed."""
 _KEY = "fences"
 
 
@@ -36,6 +40,7 @@ class Witness(msgspec.Struct, frozen=True, rename="camel"):
     put_fixed_lease: str = ""
     get_lease: str = ""
     get_revocation: str = ""
+    get_seal: str = ""
     ca: str = ""
 
 
@@ -54,12 +59,16 @@ class Fence(msgspec.Struct, frozen=True, rename="camel", kw_only=True):
     selectors: tuple[str, ...] = ()
     claims: tuple[str, ...] = ()
     """Names or patterns. A Pod that mounts one belongs to the application, unless it has `exempt_label`."""
+    owners: tuple[str, ...] = ()
+    """The owners of the Pods that operators have created, each as "KIND NAME"."""
     exempt_label: str = ""
     repository: str = ""
     secret_name: str = ""
     region: str = ""
     """The region that the bucket's server has asked for."""
     witness: Witness = Witness()
+    seal: str = ""
+    """Identifies the seal that the federation has written for this term. While it is intact, nothing was revoked."""
     challenge: str = ""
     """A random text, with which the stand-in asks the nodes whether they still have the lease."""
     nodes: tuple[str, ...] = ()
@@ -80,11 +89,21 @@ class Fence(msgspec.Struct, frozen=True, rename="camel", kw_only=True):
             return False
         volumes = (volume.get("persistentVolumeClaim") for volume in pod["spec"].get("volumes") or ())
         mounts_claim = any(fnmatchcase(claim["claimName"], name) for claim in volumes if claim for name in self.claims)
-        return mounts_claim or any(Selector.parse(selector).matches(labels) for selector in self.selectors)
+        if mounts_claim or any(Selector.parse(selector).matches(labels) for selector in self.selectors):
+            return True
+        return any(owner in self.owners for owner in owners_of(pod))
 
     def hosts(self, pods: Iterable[Object]) -> set[str]:
         """Return the nodes that have a Pod of the application."""
         return {pod["spec"]["nodeName"] for pod in pods if pod["spec"].get("nodeName") and self.covers(pod)}
+
+
+def owners_of(pod: Object) -> Iterator[str]:
+    """Yield the Pod's owners. A Deployment and a CronJob add one part to the names of their ReplicaSets and Jobs."""
+    for owner in pod["metadata"].get("ownerReferences") or ():
+        yield f"{owner['kind']} {owner['name']}"
+        if parent := {"ReplicaSet": "Deployment", "Job": "CronJob"}.get(owner["kind"]):
+            yield f"{parent} {owner['name'].rpartition('-')[0]}"
 
 
 def fences_in(config_map: Object | None) -> dict[Key, Fence]:
@@ -112,6 +131,14 @@ def enforced_by(node: Object) -> Mapping[str, str]:
 @for_releases_until("0.3.0")
 def has_short_leases(node: Object) -> bool:
     return annotations_of(node).get(SHORT_LEASES) == "true"
+
+
+def is_guarded(node: Object) -> bool:
+    return annotations_of(node).get(GUARDED) == "true"
+
+
+def is_paused_on(node: Object, pod: Object) -> bool:
+    return f'"{pod["metadata"]["uid"]}"' in annotations_of(node).get(PAUSED, "")
 
 
 def answers_of(node: Object) -> Mapping[str, str]:

@@ -15,14 +15,24 @@ class Lease(msgspec.Struct):
     """The UIDs of the Pods that the fence covers."""
     seen: dict[int, float] = {}
     """For recent values of `renewals`, the start of the last request that returned the value."""
+    started: set[str] = set()
+    """The Pods that have been allowed to start containers since they were last killed."""
+    revoked: str = ""
+    """The term whose revocation was found in the bucket."""
+    paused_at: float = 0.0
+    """When the Pods were last paused."""
 
     def is_valid(self, now: float) -> bool:
         return self.deadline is not None and now < self.deadline
 
+    @property
+    def is_revoked(self) -> bool:
+        return self.revoked == self.fence.term
+
     def needs_bucket(self, now: float) -> bool:
         timers = self.fence.timers
         is_confirmed = self.confirmed is not None and now < self.confirmed + timers.bucket_after
-        return self.is_valid(now) and not is_confirmed and not self.is_valid(now + timers.lease - timers.renewal)
+        return not is_confirmed and not self.is_valid(now + timers.lease - timers.renewal)
 
     def record_read(self, fence: Fence, requested: float) -> None:
         """
@@ -41,14 +51,24 @@ class Lease(msgspec.Struct):
             self.extend(self.confirmed)
         self.seen[fence.renewals] = requested
 
-    def record_bucket_renewal(self, began: float, now: float) -> None:
+    def record_bucket_renewal(self, term: str, began: float, now: float, *, is_sealed: bool = False) -> None:
         """
         Extend the lease with a write of its object by anyone after `began`, after which the node found no revocation.
 
-        It cannot revive an expired lease: the federation may have seen the object unchanged, and failed over.
+        That revives a lapsed lease only if the node also found the seal intact. Without the seal, the federation may
+        have failed over, and the bucket may have lost the revocation.
         """
-        if self.is_valid(now):
+        if term == self.fence.term and (is_sealed or self.is_valid(now)):
             self.extend(began)
+
+    def merge(self, other: "Lease") -> None:
+        """Take what the node's other program has learned about the same term."""
+        if other.fence.term != self.fence.term:
+            return
+        self.deadline = max(filter(None, (self.deadline, other.deadline)), default=None)
+        self.confirmed = max(filter(None, (self.confirmed, other.confirmed)), default=None)
+        self.paused_at = max(self.paused_at, other.paused_at)
+        self.revoked = other.revoked if other.is_revoked else self.revoked
 
     def extend(self, confirmed: float) -> None:
         self.deadline = max(confirmed + self.fence.timers.lease, self.deadline or 0.0)

@@ -1,13 +1,10 @@
-"""
-Enforces the fences on one node: it renews their leases, and stops the Pods of one that has expired.
-
-The leases are kept in a file, so that a restarted kubelet enforces them without its API server.
-"""
+"""The kubelet's part of fencing: it matches the node's Pods with the fences, lets them start, and reports on them."""
 
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+import math
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 import msgspec
@@ -16,98 +13,130 @@ from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
-from cluster.fencing.fences import ANSWERS, ENFORCED, NAME, NAMESPACE, SHORT_LEASES, Fence, fences_in
+from cluster.fencing.enforcement import PodProcesses
+from cluster.fencing.fences import ANSWERS, ENFORCED, GUARDED, NAME, NAMESPACE, PAUSED, SHORT_LEASES, Fence
 from cluster.fencing.lease import Lease
-from cluster.fencing.renewal import Renewal
+from cluster.fencing.node_leases import REQUEST_SECONDS, TICK_SECONDS, NodeLeases, Saved
 from cluster.fencing.timers import STANDARD
 from cluster.machinery.objects import Key, Object
-from cluster.machinery.status_errors import ApiError, Forbidden, NotFound
-from cluster.process.atomic_file import write_atomically
+from cluster.machinery.status_errors import ApiError, Forbidden
 from cluster.process.supervision import restart_on_error
 
 log = logging.getLogger(__name__)
 
-TICK_SECONDS = 1.0
 READ_SECONDS = STANDARD.renewal
 """Seconds between reads of the fences while the watch reports no change."""
-REQUEST_SECONDS = 5.0
 FORBIDDEN_SECONDS = 30.0
 """Seconds between reads from an API server that does not let nodes read the fences."""
-FREEZE_SECONDS = 30.0
-"""After the kubelet has started or a fence has changed, Pods without a lease are only frozen for this long."""
 REPORT_SECONDS = 60.0
-"""Seconds after which the annotation is written again, because the Node may have been recreated."""
+"""Seconds after which the annotations are written again, because the Node may have been recreated."""
+GUARD_SECONDS = 10.0
+"""How long the lease guard may need to start."""
+_ANNOTATIONS = (ENFORCED, ANSWERS, SHORT_LEASES, GUARDED, PAUSED)
 
 
-class _Saved(msgspec.Struct):
-    boot_id: str
-    leases: list[Lease]
-    frozen: set[str] = set()
-
-
-class NodeFences:
+class NodeFences(NodeLeases):
     """
     Call `run` in a task, and start no Pod from the API before `synced` is set.
 
     Args:
         pods: returns the node's Pods, as far as they are known.
-        running: returns the UIDs of the Pods that have a running container.
-        stop: kills the containers of these Pods.
-        freeze: freezes or thaws the processes of these Pods, or raises OSError.
-        boot_id: changes when the machine starts, and with it the origin of `clock`.
+        is_ending: returns whether the kubelet is stopping the Pod with this UID.
+        is_ready: returns whether the kubelet reports the Node as ready.
     """
 
     def __init__(
         self,
         client: ApiClient,
         node_name: str,
-        state_file: Path,
+        own_file: Path,
+        guard_file: Path,
         *,
         pods: Callable[[], Iterable[Object]],
-        running: Callable[[], Awaitable[set[str]]],
-        stop: Callable[[set[str]], Coroutine[None, None, None]],
-        freeze: Callable[[set[str], bool], Awaitable[None]] | None = None,
+        processes: PodProcesses,
+        is_ending: Callable[[str], bool] = lambda _: False,
+        is_ready: Callable[[], bool] = lambda: True,
         boot_id: str,
         clock: Callable[[], float] = monotonic,
     ) -> None:
-        self._client, self._node_name, self._state_file = client, node_name, state_file
-        self._pods, self._running, self._stop, self._freeze = pods, running, stop, freeze
-        self._boot_id, self._clock = boot_id, clock
+        super().__init__(client, (own_file, guard_file), processes, boot_id, clock)
+        self._node_name, self._pods, self._is_pod_ending, self._is_ready = node_name, pods, is_ending, is_ready
         self.synced = asyncio.Event()
-        self._leases, self._frozen = self._load()
-        self._freeze_until = dict.fromkeys(self._leases, clock() + FREEZE_SECONDS)
         self._admitted: set[str] = set()
         """The UIDs of the Pods whose containers were allowed to start."""
-        self._has_leases, self._changed, self._is_readable = asyncio.Event(), asyncio.Event(), asyncio.Event()
-        self._renewals: dict[str, Renewal] = {}
-        """By term, for the leases that have Pods here."""
+        self._changed, self._is_readable = asyncio.Event(), asyncio.Event()
         self._challenged: dict[str, float] = {}
         """When each challenge was first read."""
         self._reported: tuple[float, dict[str, str | None] | None]
-        self._reported = (0.0, None if self._leases else dict.fromkeys((ENFORCED, ANSWERS, SHORT_LEASES)))
-        self._api_error, self._is_unsaved = "", False
-        if self._leases or self._frozen:
-            self._has_leases.set()
+        self._reported = (0.0, None if self._leases else dict.fromkeys(_ANNOTATIONS))
+        self._guard_due = clock() + GUARD_SECONDS if self._leases else -math.inf
+        self._api_error = ""
 
     def refusal(self, pod: Object) -> str:
         """Return why no container of the Pod may start now, or an empty string."""
-        for lease in self._leases.values():
-            if not lease.fence.covers(pod):
-                continue
-            self._remember(lease, lease.pods | {pod["metadata"]["uid"]})
-            if not lease.is_valid(self._clock()):
-                return (
-                    f"the federation has not confirmed that this cluster has the current data of BackupSchedule "
-                    f"{lease.fence.name} (ConfigMap {NAMESPACE}/{NAME})"
-                )
-        self._admitted = (self._admitted & self._uids()) | {pod["metadata"]["uid"]}
-        return ""
+        uid, covering = pod["metadata"]["uid"], [lease for lease in self._leases.values() if lease.fence.covers(pod)]
+        lapsed = next((lease for lease in covering if not lease.is_valid(self._clock())), None)
+        for lease in covering:
+            if uid not in (lease.pods if lapsed else lease.started):
+                lease.pods.add(uid)
+                lease.started |= set() if lapsed else {uid}
+                self._save()
+        if lapsed is None:
+            self._admitted = (self._admitted & self._uids()) | {uid}
+            return ""
+        renewal = self._renewals.get(lapsed.fence.term)
+        return (
+            f"the federation has not confirmed that this cluster has the current data of BackupSchedule "
+            f"{lapsed.fence.name} (ConfigMap {NAMESPACE}/{NAME})"
+        ) + (f"; {renewal.obstacle}" if renewal and renewal.obstacle else "")
+
+    def is_paused(self, uid: str) -> bool:
+        """Return whether the Pod may be frozen, by either program."""
+        now = self._clock()
+        is_lapsed = any(uid in lease.pods and not lease.is_valid(now) for lease in self._leases.values())
+        return is_lapsed or uid in self._enforcer.paused
 
     async def run(self) -> None:
         """Run until cancelled."""
-        async with asyncio.TaskGroup() as tasks:
-            for work in (self._watch, self._follow, self._renew, self._enforce):
-                tasks.create_task(restart_on_error("fencing", work, TICK_SECONDS), name="fencing")
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                for work in (self._keep, self._watch, self._follow):
+                    tasks.create_task(restart_on_error("fencing", work, TICK_SECONDS), name="fencing")
+        finally:
+            if self._leases:
+                self._save(is_running=False)
+
+    # What the lease guard does differently.
+
+    def _merge(self, other: Saved) -> None:
+        """Take what the guard knows, except for new fences, whose Pods it cannot know."""
+        known = [lease for lease in other.leases if lease.fence.key in self._leases]
+        super()._merge(msgspec.structs.replace(other, leases=known))
+
+    def _update_pods(self) -> None:
+        by_namespace: dict[str, list[Object]] = {}
+        for pod in self._pods():
+            by_namespace.setdefault(pod["metadata"]["namespace"], []).append(pod)
+        known, now = self._uids(), self._clock()
+        for lease in self._leases.values():
+            pods = by_namespace.get(lease.fence.namespace, ())
+            kept = {uid for uid in lease.pods if uid in known or self._enforcer.has_processes(uid)}
+            lease.pods = kept | {pod["metadata"]["uid"] for pod in pods if lease.fence.covers(pod)}
+            lease.started = set(lease.pods) if lease.is_valid(now) else lease.started & lease.pods
+
+    def _renews(self, _lease: Lease) -> bool:
+        return True
+
+    def _is_node_silent(self) -> bool:
+        return not self._is_ready() or self._clock() > self._read_at + READ_SECONDS + REQUEST_SECONDS
+
+    def _is_ending(self, uid: str) -> bool:
+        return self._is_pod_ending(uid)
+
+    def _is_idle(self) -> bool:
+        return not (self._leases or self._enforcer.paused)
+
+    # The API.
 
     async def _watch(self) -> None:
         await self._is_readable.wait()
@@ -145,48 +174,49 @@ class NodeFences:
                     await self._changed.wait()
 
     async def _read(self) -> None:
-        requested, config_map = self._clock(), None
-        with contextlib.suppress(NotFound):
-            async with asyncio.timeout(REQUEST_SECONDS):
-                config_map = await self._client.get(resources.CONFIG_MAPS, NAME, namespace=NAMESPACE)
-        fences = fences_in(config_map)
-        pods, running = await self._running_pods() if fences.keys() - self._leases.keys() else ([], set())
-        before, self._leases = self._leases, {}
-        for key, fence in fences.items():
-            lease = self._leases[key] = before.get(key) or Lease(fence)
-            if key not in before:
-                # Pods that run or are starting continue. The federation relies on this node only after its report.
-                lease.pods = {pod["metadata"]["uid"] for pod in pods if fence.covers(pod)}
-                lease.deadline = requested + fence.timers.lease if lease.pods & (running | self._admitted) else None
-            if key not in before or _selection(fence) != _selection(lease.fence):
-                self._freeze_until[key] = self._clock() + FREEZE_SECONDS
-            lease.record_read(fence, requested)
-        self._freeze_until = {key: self._freeze_until[key] for key in fences}
-        self._challenged = {f.challenge: self._challenged.get(f.challenge, self._clock()) for f in fences.values()}
-        if before or self._leases:
+        fences, requested = await self._get_fences()
+        pods = await self._list_pods() if fences.keys() - self._leases.keys() else []
+        if fences and not self._leases:
+            self._guard_due = self._clock() + GUARD_SECONDS
+        is_changed = fences.keys() != self._leases.keys()
+        self._add_leases(fences, pods, requested)
+        self._record_fences(fences, requested)
+        if is_changed:
             self._save()
-        (self._has_leases.set if self._leases or self._frozen else self._has_leases.clear)()
+            self._needs_tick.set()
+        self._challenged = {f.challenge: self._challenged.get(f.challenge, self._clock()) for f in fences.values()}
         self.synced.set()
         self._is_readable.set()
 
-    async def _running_pods(self) -> tuple[list[Object], set[str]]:
-        """Return the Pods, and the UIDs of those that run. A kubelet that has just started must ask for the Pods."""
-        running = await self._running()
-        if self.synced.is_set() or not running:
-            return list(self._pods()), running
+    def _add_leases(self, fences: Mapping[Key, Fence], pods: list[Object], requested: float) -> None:
+        """Let Pods that run or start continue under a new fence. The federation relies on that only after a report."""
+        for key in fences.keys() - self._leases.keys():
+            lease = self._leases[key] = Lease(fences[key])
+            lease.pods = {pod["metadata"]["uid"] for pod in pods if lease.fence.covers(pod)}
+            if lease.pods & self._admitted or any(map(self._enforcer.has_containers, lease.pods)):
+                lease.extend(requested)
+
+    async def _list_pods(self) -> list[Object]:
+        """Return the node's Pods. A kubelet that has just started may have running containers of unknown Pods."""
+        if self.synced.is_set():
+            return list(self._pods())
         async with asyncio.timeout(REQUEST_SECONDS):
             listed = await self._client.list(resources.PODS, field_selector=f"spec.nodeName={self._node_name}")
-        return listed["items"], running
+        return list(listed["items"])
 
     async def _report(self) -> None:
         leases = {lease.fence.term: lease for lease in self._leases.values()}
+        is_guarded = self._is_saved and self._has_other_run(GUARD_SECONDS)
+        if leases and not is_guarded and self._clock() < self._guard_due:
+            return
         errors = {term: self._renewals[term].error if term in self._renewals else "" for term in leases}
         answers = {term: self._answer(lease) for term, lease in leases.items()}
         annotations = {
             name: msgspec.json.encode(values).decode() if values else None
-            for name, values in ((ENFORCED, errors), (ANSWERS, answers))
+            for name, values in ((ENFORCED, errors), (ANSWERS, answers), (PAUSED, sorted(self._enforcer.paused)))
         }
         annotations[SHORT_LEASES] = "true" if leases else None
+        annotations[GUARDED] = "true" if leases and is_guarded else None
         when, reported = self._reported
         if annotations != reported or (leases and self._clock() > when + REPORT_SECONDS):
             async with asyncio.timeout(REQUEST_SECONDS):
@@ -196,123 +226,8 @@ class NodeFences:
     def _answer(self, lease: Lease) -> str:
         """Return the challenge if the stand-in's lease, which begins with it, would not outlast this one."""
         challenge = lease.fence.challenge
-        return challenge if lease.is_valid(self._challenged[challenge] + lease.fence.timers.lease) else ""
-
-    async def _renew(self) -> None:
-        """Renew each lease in its own task, so that a slow bucket delays no other."""
-        attempts: dict[str, asyncio.Task[None]] = {}
-        async with asyncio.TaskGroup() as tasks:
-            while await self._has_leases.wait():
-                leases = {lease.fence.term: lease for lease in self._leases.values() if lease.pods}
-                self._renewals = {term: self._renewals.get(term) or Renewal(self._clock) for term in leases}
-                attempts = {term: task for term, task in attempts.items() if not task.done()}
-                for term, renewal in self._renewals.items():
-                    if term not in attempts and renewal.is_due(leases[term]):
-                        attempts[term] = tasks.create_task(self._renew_in_bucket(renewal, leases[term]))
-                if self._is_unsaved:
-                    self._save()
-                await asyncio.sleep(TICK_SECONDS)
-
-    async def _renew_in_bucket(self, renewal: Renewal, lease: Lease) -> None:
-        error, deadline = renewal.error, lease.deadline
-        await renewal.renew(lease)
-        if renewal.error and renewal.error != error:
-            log.warning("cannot renew the lease of %s in the bucket: %s", lease.fence.key, renewal.error)
-        self._is_unsaved |= lease.deadline != deadline
-
-    async def _enforce(self) -> None:
-        while await self._has_leases.wait():
-            waiting: set[str] = set()
-            expired: set[str] = set()
-            for key, running in (await self._running_without_lease()).items():
-                if running:
-                    may_wait = self._clock() < self._freeze_until.get(key, 0.0)
-                    (waiting if may_wait else expired).update(running)
-                    if not may_wait or running - self._frozen:
-                        log.warning("there is no lease for %s; %s its Pods", key, "freezing" if may_wait else "killing")
-            if waiting and not await self._keep_frozen(waiting):
-                expired |= waiting
-            async with asyncio.TaskGroup() as tasks:
-                if expired:
-                    # With cgroup v1, a frozen process ends only when it is thawed.
-                    await asyncio.wait([tasks.create_task(self._stop(expired))], timeout=TICK_SECONDS)
-                await self._thaw(self._frozen - (waiting - expired))
-            ends = (lease.deadline - self._clock() for lease in self._leases.values() if lease.deadline)
-            await asyncio.sleep(min([TICK_SECONDS, *(seconds + 0.01 for seconds in ends if seconds > 0)]))
-
-    async def _running_without_lease(self) -> dict[Key, set[str]]:
-        """Return the UIDs of the Pods that run although a lease is not valid. It asks the runtime at most once."""
-        by_namespace: dict[str, list[Object]] = {}
-        for pod in self._pods():
-            by_namespace.setdefault(pod["metadata"]["namespace"], []).append(pod)
-        doubtful = []
-        for lease in self._leases.values():
-            pods = by_namespace.get(lease.fence.namespace, ())
-            covered = {pod["metadata"]["uid"] for pod in pods if lease.fence.covers(pod)}
-            self._remember(lease, lease.pods | covered)
-            if lease.pods and not (lease.is_valid(self._clock()) and lease.pods == covered):
-                doubtful.append((lease, set(lease.pods), covered))
-        if not doubtful:
-            return {}
-        running = await self._running()
-        known, now = running | self._uids(), self._clock()
-        for lease, earlier, covered in doubtful:
-            self._remember(lease, lease.pods - (earlier - covered - known))
-        return {lease.fence.key: earlier & running for lease, earlier, _ in doubtful if not lease.is_valid(now)}
-
-    async def _keep_frozen(self, uids: set[str]) -> bool:
-        """Freeze the Pods again each time, because an instant copy thaws them. Return whether that worked."""
-        if self._freeze is None:
-            return False
-        self._frozen |= uids
-        self._save()
-        try:
-            await self._freeze(uids, True)
-        except OSError as error:
-            log.warning("killing the Pods, because they cannot be frozen: %s", error)
-            return False
-        return True
-
-    async def _thaw(self, uids: set[str]) -> None:
-        if not uids or self._freeze is None:
-            return
-        try:
-            await self._freeze(uids, False)
-        except OSError as error:
-            log.error("cannot thaw Pods: %s", error)
-        self._frozen -= uids
-        self._save()
+        asked = self._challenged.get(challenge, self._clock())
+        return challenge if lease.is_valid(asked + lease.fence.timers.lease) else ""
 
     def _uids(self) -> set[str]:
         return {pod["metadata"]["uid"] for pod in self._pods()}
-
-    def _remember(self, lease: Lease, pods: set[str]) -> None:
-        if pods != lease.pods:
-            lease.pods = pods
-            self._save()
-
-    def _save(self) -> None:
-        """Write the file. It need not survive a power loss, which ends the containers and the leases too."""
-        self._is_unsaved = False
-        try:
-            content = msgspec.json.encode(_Saved(self._boot_id, list(self._leases.values()), self._frozen))
-            write_atomically(self._state_file, content, durable=False)
-        except OSError as error:
-            log.error("cannot save the leases: %s", error)
-
-    def _load(self) -> tuple[dict[Key, Lease], set[str]]:
-        """Return the leases and the frozen Pods."""
-        try:
-            saved = msgspec.json.decode(self._state_file.read_bytes(), type=_Saved)
-        except FileNotFoundError:
-            return {}, set()
-        except (OSError, msgspec.DecodeError) as error:
-            log.warning("ignoring %s: %s", self._state_file, error)
-            return {}, set()
-        if saved.boot_id != self._boot_id:
-            return {lease.fence.key: Lease(lease.fence) for lease in saved.leases}, set()
-        return {lease.fence.key: lease for lease in saved.leases}, saved.frozen
-
-
-def _selection(fence: Fence) -> tuple[object, ...]:
-    return fence.selectors, fence.claims

@@ -1,10 +1,11 @@
 """
-Renews a lease in the bucket.
+Renews a lease in the bucket, or regains one that has lapsed.
 
 The nodes with a lease share their writes: one that sees the lease object change need not write it. So the number of
 writes does not grow with the number of nodes. Cloudflare R2 accepts only one a second.
 """
 
+import asyncio
 import math
 import random
 import secrets
@@ -14,15 +15,20 @@ from http import HTTPStatus
 from cluster.earlier_releases import for_releases_until
 from cluster.fencing import bucket
 from cluster.fencing.bucket import BucketError
-from cluster.fencing.fences import Witness
+from cluster.fencing.fences import Fence, Witness
 from cluster.fencing.lease import Lease
-from cluster.fencing.witness import FIXED_LEASE, LEASE_BYTES
+from cluster.fencing.witness import FIXED_LEASE, LEASE_BYTES, SILENT_MARK, may_be_from_silent_node, seal_of
 
 RETRY_SECONDS = 1.0
-TRIAL_SECONDS, RETRIAL_SECONDS, WRITE_TRIAL_SECONDS = 300.0, 15.0, 3600.0
+TRIAL_SECONDS, RETRIAL_SECONDS, WRITE_TRIAL_SECONDS = 60.0, 10.0, 3600.0
 """Seconds between requests that only test the bucket: after a success, after a failure, and with a write."""
 THROTTLED_SECONDS = 120.0
 """How long a bucket may ask for fewer requests before that counts as an error."""
+_REVOKED = "the federation has revoked the lease"
+
+
+class _RefusedError(BucketError):
+    """The bucket has answered, and does not allow the renewal."""
 
 
 @for_releases_until("0.3.0")
@@ -31,58 +37,89 @@ def _cannot_read_lease(witness: Witness) -> bool:
 
 
 class Renewal:
-    """The requests of one node in one term. All intervals vary by chance, so that the nodes drift apart."""
+    """
+    The requests of one node in one term. All intervals vary by chance, so that the nodes drift apart.
+
+    `is_silent` says that the node's Pods run, although its cluster may take it for dead. Such a node marks its writes,
+    and writes even if it has a lease, so that the federation does not take it for dead too.
+    """
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self.error = ""
-        """Why the last attempt failed."""
+        """Why the last attempt with a valid lease failed."""
+        self.obstacle = ""
+        """Why the last attempt to regain the lease failed."""
         self._seen: tuple[bytes | None, float] | None = None
         """The lease object, and the start of the last request that returned it."""
+        self._marked = -math.inf
+        """A time after which a silent node has written the lease object."""
         self._next_renewal = self._next_trial = self._next_write_trial = -math.inf
         self._failing_since = math.inf
         self._needs_digest = False
 
-    def is_due(self, lease: Lease) -> bool:
+    def is_due(self, lease: Lease, *, is_silent: bool = False) -> bool:
         now = self._clock()
-        return lease.is_valid(now) and now >= (self._next_renewal if lease.needs_bucket(now) else self._next_trial)
+        return now >= (self._next_renewal if is_silent or lease.needs_bucket(now) else self._next_trial)
 
-    async def renew(self, lease: Lease) -> None:
-        """Extend the lease, or set `error`."""
+    async def renew(self, lease: Lease, *, is_silent: bool = False) -> None:
+        """Extend or regain the lease, or set `error` or `obstacle`."""
         began = self._clock()
+        is_lapsed = not lease.is_valid(began)
         try:
-            await self._renew(lease, lease.fence.witness)
+            await self._renew(lease, lease.fence, is_lapsed=is_lapsed, is_silent=is_silent)
         except BucketError as error:
-            self._failing_since = min(self._failing_since, began)
-            if not error.is_throttled or began >= self._failing_since + THROTTLED_SECONDS:
-                self.error = str(error)
-            pauses = RETRY_SECONDS, RETRIAL_SECONDS
+            pauses = RETRIAL_SECONDS if isinstance(error, _RefusedError) else RETRY_SECONDS, RETRIAL_SECONDS
+            if is_lapsed:
+                self.obstacle = str(error)
+            else:
+                self._failing_since = min(self._failing_since, began)
+                if not error.is_throttled or began >= self._failing_since + THROTTLED_SECONDS:
+                    self.error = str(error)
         else:
-            self.error, self._failing_since, pauses = "", math.inf, (lease.fence.timers.bucket_read, TRIAL_SECONDS)
+            self.error, self.obstacle, self._failing_since = "", "", math.inf
+            pauses = lease.fence.timers.bucket_read, TRIAL_SECONDS
         self._next_renewal, self._next_trial = (began + pause * random.uniform(0.75, 1.25) for pause in pauses)  # noqa: S311
+        if is_lapsed:  # a node tests the bucket as soon as it has the lease
+            self._next_trial = -math.inf
 
-    async def _renew(self, lease: Lease, witness: Witness) -> None:
-        is_trial = not lease.needs_bucket(self._clock())
-        written = await self._read(witness)
-        now, timers = self._clock(), lease.fence.timers
-        is_old = max(written, (lease.deadline or 0.0) - timers.lease) <= now - timers.bucket_write
-        if now >= self._next_write_trial if is_trial else is_old:
+    async def _renew(self, lease: Lease, fence: Fence, *, is_lapsed: bool, is_silent: bool) -> None:
+        if is_lapsed or lease.is_revoked:  # a write that renews nothing would only delay a failover
+            await self._require_permission(lease, fence, needs_seal=is_lapsed)
+        is_trial, timers = not (is_silent or lease.needs_bucket(self._clock())), fence.timers
+        # A slow bucket must leave time for the two requests that renew the lease.
+        spare = (lease.deadline or 0.0) - self._clock() - 2 * bucket.TIMEOUT - RETRY_SECONDS
+        written = await self._read(fence.witness, None if is_trial else max(RETRY_SECONDS, spare))
+        now = self._clock()
+        last = self._marked if is_silent else max(written, (lease.deadline or -math.inf) - timers.lease)
+        if now >= self._next_write_trial if is_trial else last <= now - timers.bucket_write:
             self._next_write_trial = -math.inf
-            await self.write(witness)
+            await self.write(fence.witness, SILENT_MARK if is_silent else b"")
             written, self._next_write_trial = now, now + WRITE_TRIAL_SECONDS
+            self._marked = now if is_silent else self._marked
+        written = max(written, self._marked)
         if is_trial or not lease.is_valid(written + timers.lease):
-            await self.require_no_revocation(witness)
-            lease.record_bucket_renewal(written, self._clock())
+            await self._require_permission(lease, fence, needs_seal=is_lapsed)
+            lease.record_bucket_renewal(fence.term, written, self._clock(), is_sealed=is_lapsed)
 
-    async def _read(self, witness: Witness) -> float:
-        """Return a time after which any node has written the lease object."""
+    async def _read(self, witness: Witness, seconds: float | None) -> float:
+        """Return a time after which any node has written the lease object. It gives up after `seconds`."""
         if _cannot_read_lease(witness):
             return -math.inf
-        requested, content = self._clock(), await bucket.request("GET", witness.get_lease, witness.ca)
+        requested = self._clock()
+        try:
+            async with asyncio.timeout(seconds):
+                content = await bucket.request("GET", witness.get_lease, witness.ca)
+        except TimeoutError:
+            return -math.inf
         before, self._seen = self._seen, (content, requested)
-        return before[1] if before is not None and content not in (before[0], None) else -math.inf
+        if before is None or content in (before[0], None):
+            return -math.inf
+        if may_be_from_silent_node(content):
+            self._marked = max(self._marked, before[1])
+        return before[1]
 
-    async def write(self, witness: Witness) -> None:
+    async def write(self, witness: Witness, mark: bytes = b"") -> None:
         """
         Change the lease object. Raises BucketError.
 
@@ -95,13 +132,38 @@ class Renewal:
             self._needs_digest = True
             return
         try:
-            await bucket.request("PUT", witness.put_lease, witness.ca, secrets.token_hex(LEASE_BYTES // 2).encode())
+            content = (mark + secrets.token_hex(LEASE_BYTES // 2).encode())[:LEASE_BYTES]
+            await bucket.request("PUT", witness.put_lease, witness.ca, content)
         except BucketError as error:
             if error.status != HTTPStatus.BAD_REQUEST or not witness.put_fixed_lease:
                 raise
             self._needs_digest = True
             await self.write(witness)
 
+    async def _require_permission(self, lease: Lease, fence: Fence, *, needs_seal: bool) -> None:
+        """Record whether the term is revoked. Raises BucketError if it is, or if the seal is needed and not intact."""
+        reads = [_is_revoked(fence.witness), *([_is_sealed(fence)] if needs_seal else [])]
+        results = await asyncio.gather(*reads, return_exceptions=True)
+        if not isinstance(results[0], BaseException):
+            lease.revoked = fence.term if results[0] else ""
+        if results[0] is True:
+            raise _RefusedError(_REVOKED)
+        for result in results:
+            if isinstance(result, BaseException):
+                raise result
+        if needs_seal and not results[1]:
+            raise _RefusedError("the bucket does not show that the lease was never revoked")
+
     async def require_no_revocation(self, witness: Witness) -> None:
-        if await bucket.request("GET", witness.get_revocation, witness.ca) is not None:
-            raise BucketError("the federation has revoked the lease")
+        if await _is_revoked(witness):
+            raise _RefusedError(_REVOKED)
+
+
+async def _is_revoked(witness: Witness) -> bool:
+    return await bucket.request("GET", witness.get_revocation, witness.ca) is not None
+
+
+async def _is_sealed(fence: Fence) -> bool:
+    if not (fence.seal and (witness := fence.witness).get_seal):
+        return False
+    return seal_of(await bucket.request("GET", witness.get_seal, witness.ca, stamped=True)) == fence.seal

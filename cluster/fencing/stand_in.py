@@ -2,7 +2,7 @@
 Stands in for a federation that has stopped confirming the leases. It runs in the member's controller manager.
 
 It renews each lease as a node does, and confirms it after each renewal in the bucket. So a node can start a Pod without
-having renewed the lease itself. It also signs the nodes' URLs again, with the keys that the Secret has now.
+using the bucket itself. It also signs the nodes' URLs again, with the keys that the Secret has now.
 """
 
 import asyncio
@@ -165,7 +165,7 @@ class _LeaseKeeper:
             if self._lease.is_valid(self._clock()):
                 await self._renewal.write(after.witness)
                 await self._renewal.require_no_revocation(after.witness)
-                self._lease.record_bucket_renewal(began, now := self._clock())
+                self._lease.record_bucket_renewal(before.term, began, now := self._clock())
                 if self._lease.is_valid(now):
                     after = replace(after, renewals=before.renewals + 1, challenge="")
         except BucketError:

@@ -51,7 +51,7 @@ async def try_as_federation(objects: TermObjects) -> None:
         await asyncio.sleep(SAME_KEY_SECONDS)
     if len(stamps) == 1:
         raise BucketError("the bucket changes neither Last-Modified nor the version when an object is written again")
-    # A missing lease object never expires, and the bucket may be read-only when the site is lost.
+    # A missing lease object never expires, so a failover would wait for a whole lease after the revocation.
     if await request(objects, "GET", LEASE) is None:
         try:
             await request(objects, "PUT", LEASE, b"unused\n")

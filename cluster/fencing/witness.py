@@ -1,6 +1,7 @@
 """Presigns the URLs of a term's objects, which are next to the namespace's backups. Pure, except for `signed`."""
 
 import datetime as dt
+import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -20,6 +21,28 @@ from cluster.machinery.status_errors import NotFound
 LEASE, REVOCATION, TRIAL = "lease", "revocation", "trial"
 LEASE_BYTES = 32
 FIXED_LEASE = b"renewed\n"
+SILENT_MARK = b"silent"
+"""Begins the lease object if a node has written it whose Pods run although its cluster may take it for dead."""
+
+
+def seal_term(term: str) -> str:
+    """
+    Return the name under which the seal is stored, which is the same for all terms of an application.
+
+    The seal is stored as the revocation of that name, because a federation of Hanse 0.4.0 can be made to overwrite it
+    there, and `provision backup rewind` never goes back to an earlier version of it.
+    """
+    return f"{term.rpartition('-')[0]}-all"
+
+
+def seal_of(stamped: bytes | None) -> str:
+    """Identify one write of the seal. A restored version is another write."""
+    return hashlib.sha256(stamped).hexdigest()[:32] if stamped else ""
+
+
+def may_be_from_silent_node(lease: bytes | None) -> bool:
+    """Return whether the lease object has the mark, or cannot have one because of Object Lock."""
+    return lease is not None and lease.startswith((SILENT_MARK, FIXED_LEASE))
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +51,10 @@ class TermObjects:
     term: str
     region: str = ""
     """The region that the server has asked for."""
+
+    @property
+    def of_seal(self) -> "TermObjects":
+        return TermObjects(self.bucket, seal_term(self.term), self.region)
 
     def url(self, method: str, name: str, now: dt.datetime, body: bytes = b"") -> str:
         """Presign a request for an object. With `body`, the URL uploads nothing else."""
@@ -40,6 +67,7 @@ class TermObjects:
             put_fixed_lease=self.url("PUT", LEASE, now, FIXED_LEASE),
             get_lease=self.url("GET", LEASE, now),
             get_revocation=self.url("GET", REVOCATION, now),
+            get_seal=self.of_seal.url("GET", REVOCATION, now),
             ca=self.bucket.ca,
         )
 

@@ -140,11 +140,10 @@ async def serve(settings: KubeletSettings) -> None:
     from cluster.kubelet.kubelet import Kubelet
     from cluster.kubelet.node.certificates import finish_renewals
     from cluster.kubelet.node.fencing import announce_shutdown
-    from cluster.kubelet.node.shutdown import machine_is_stopping
     from cluster.kubelet.runtime.cri import CriRuntime
     from cluster.kubelet.server.app import serving
     from cluster.process.stopping import enforce_shutdown
-    from cluster.process.systemd import notify, notify_ready, notify_stopping
+    from cluster.process.systemd import machine_is_stopping, notify, notify_ready, notify_stopping
 
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()

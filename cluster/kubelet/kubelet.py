@@ -144,9 +144,9 @@ class Kubelet:
         self._fences = None
         if client is not None:
             self._fences = node_fences(
-                settings, runtime, client, lambda: [w.pod for w in self.workers.values()], self.machine.boot_id
+                settings, client, self.workers, lambda: not self.registration.network_error, self.machine.boot_id
             )
-            self.node.fence_refusal = self._fences.refusal
+            self.node.fence_refusal, self.node.is_paused = self._fences.refusal, self._fences.is_paused
         self.local_volumes = LocalDirectories(
             Path(settings.local_volumes_dir),
             self.node.volumes.is_mounted,

@@ -104,3 +104,15 @@ def failure_reason(status: str) -> str:
 
 def notify_stopping() -> bool:
     return notify("STOPPING=1")
+
+
+async def machine_is_stopping() -> bool:
+    """Return whether systemd is shutting down or rebooting the machine, not only stopping this service."""
+    try:
+        process = await asyncio.create_subprocess_exec(
+            "systemctl", "is-system-running", stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL
+        )
+    except OSError:
+        return False
+    response, _ = await process.communicate()
+    return response.strip() == b"stopping"

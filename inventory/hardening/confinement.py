@@ -73,6 +73,8 @@ UNITS: Final[Mapping[str, Directives]] = {
     "kube-scheduler.service": {**_service(50), "User": SCHEDULER_USER},
     # The kubelet mounts volumes for the whole host, and memory-backed volumes are charged to it.
     "kubelet.service": _SUPERVISED,
+    # It writes to the cgroups of Pods, and kills their processes.
+    "lease-guard.service": {**_PROCESS, "MemoryMax": "25%", "CapabilityBoundingSet": "CAP_DAC_OVERRIDE CAP_KILL"},
     "kube-proxy.service": {
         **_SANDBOX,
         **_SUPERVISED,

@@ -18,6 +18,7 @@ _UNITS = (
     "kube-apiserver",
     "kube-controller-manager",
     "kubelet",
+    "lease-guard",
     "log-shipper",
 )
 """The services that connect to the outside. Their connections inside the cluster ignore the variables."""

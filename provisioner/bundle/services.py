@@ -32,6 +32,7 @@ LAUNCHERS = {
     "etcd-offsite": "cluster.snapshots.offsite",
     "etcd-defragment": "cluster.snapshots.defragment",
     "etcd-guard": "cluster.snapshots.guard",
+    "lease-guard": "cluster.kubelet.lease_guard",
     "try-bucket": "cluster.fencing.trial",
     "api-address": "cluster.kube_proxy.hold_address",
     "renew-certificates": "cluster.pki.renew_on_host",

@@ -27,6 +27,8 @@ FACTS_SCRIPT = inspect.getsource(collect_facts).encode()
 CONTROL_PLANE_UNITS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 RUNTIME_UNITS = ("containerd", "hanse-images")
 NODE_UNITS = ("kubelet", "kube-proxy", "cluster-dns")
+LEASE_GUARD_UNIT = "lease-guard"
+"""The kubelet's unit starts it, and it exits by itself when its release or its unit changes."""
 INGRESS_UNITS = ("cluster-ingress", "ingress-haproxy")
 NODE_EXPORTER_UNIT = "hanse-node-exporter"
 PROMETHEUS_UNIT = "hanse-prometheus"

@@ -54,6 +54,7 @@ FOLDERS = (
     "/run/hanse",
     "/run/hanse-etcd-guard",
     "/run/hanse-ingress",
+    "/run/hanse-lease-guard",
     "/var/lib/hanse",
     "/var/lib/hanse-federation",
     "/var/lib/hanse-federation-dns",
@@ -116,12 +117,21 @@ def container_processes() -> "set[int]":
     return pids
 
 
+def thaw_containers() -> None:
+    """Thaw the Pods that fencing has paused. With cgroup v1, a killed process ends only then."""
+    for group in container_cgroups():
+        if os.path.exists(state := f"{group}/freezer.state"):
+            with contextlib.suppress(OSError), open(state, "w") as file:  # the cgroup may be gone
+                file.write("THAWED")
+
+
 def kill_containers() -> None:
     deadline = time.monotonic() + KILL_TIMEOUT
     while left := container_processes():
         for process in left:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(process, signal.SIGKILL)
+        thaw_containers()
         if time.monotonic() > deadline:
             raise SystemExit(f"container processes {sorted(left)} did not exit")
         time.sleep(0.05)

@@ -11,7 +11,7 @@ from inventory.settings.export import bind_mounts
 from provisioner.ansible_runs import raise_failed
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
-from provisioner.facts.host_facts import units_of
+from provisioner.facts.host_facts import LEASE_GUARD_UNIT, units_of
 from provisioner.operations import clean_host, host_snapshots
 from provisioner.operations.units import stop_units
 from provisioner.phases.configure_hosts import ansible_for, export_inventory, forget_configured
@@ -33,6 +33,8 @@ async def clean_hosts(run: Run, wanted: Sequence[HostSpec]) -> list[ProvisionErr
             # A host that failed preflight has none of the cluster's units, but may run another containerd or etcd.
             if run.facts_of(host).files_hash:
                 await stop_units(run.transport(host), tuple(reversed(units_of(host))))
+                if host.has(Role.NODE):
+                    await stop_units(run.transport(host), (LEASE_GUARD_UNIT,))
                 if host.has(Role.ETCD):
                     await stop_units(run.transport(host), host_snapshots.TASK_UNITS)  # also clears a failed state
             await _clean(run, host, "end")

@@ -109,6 +109,7 @@ _ONLY_IN_POOL = {
     "simulated-protection": _simulated(3, "protect real_applications standby_claims"),
     "simulated-limits": _simulated(2, "protection_limits silent_members"),
     "simulated-node-losses": _simulated(2, "node_losses"),
+    "simulated-leases": _simulated(3, "lease_faults"),
     "simulated-upgrades": _simulated(5, "released_operations"),
 }
 """Simulations whose quick tests, if they have any, are too slow for `make test`."""
@@ -261,6 +262,7 @@ POOL = {
     "versioned-buckets": _soak(2, "versioned_buckets"),
     "emptied-bucket": _soak(3, "emptied_bucket", on_hosts=True),
     "fencing": _soak(15, "fencing", on_hosts=True),
+    "lease-guard": _soak(10, "lease_guard", on_hosts=True),
     "short-timers": _soak(15, "short_timers", on_hosts=True),
     "deletions": _soak(5, "deletions", on_hosts=True),
     "several-workers": _soak(10, "several_workers", on_hosts=True),

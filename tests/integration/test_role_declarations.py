@@ -29,7 +29,7 @@ echo '{"changed": false}'
 """
 """Takes the place of a host's Python, so that nothing is installed on this machine."""
 OOM_SCORES = {
-    **dict.fromkeys(("containerd", "kubelet", "kube-proxy"), -999),
+    **dict.fromkeys(("containerd", "kubelet", "lease-guard", "kube-proxy"), -999),
     **dict.fromkeys(("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "cluster-dns"), -997),
 }
 

@@ -1,4 +1,4 @@
-"""Runs the controller manager of Hanse 0.3.0 in a simulated federation, next to the current modules."""
+"""Runs the controller manager of a release, by default 0.3.0, in a simulation, next to the current modules."""
 
 import asyncio
 import contextlib
@@ -21,11 +21,11 @@ _IMPORT = re.compile(r"^(\s*from )(?=(?:cluster|federation)\b[\w.]* import )", r
 
 
 @contextlib.contextmanager
-def importable(folder: pathlib.Path):
+def importable(folder: pathlib.Path, commit: str = RELEASED):
     """Make the release's packages available as `released_cluster` and `released_federation`."""
     for package in ("cluster", "federation"):
         options = (f"--prefix={PREFIX}{package}/", f"--output={folder}/source.tar")
-        call("git", "archive", *options, f"{RELEASED}:{package}", cwd=ROOT)
+        call("git", "archive", *options, f"{commit}:{package}", cwd=ROOT)
         call("tar", "-xf", "source.tar", cwd=folder)
     for source in folder.rglob("*.py"):
         source.write_text(_IMPORT.sub(rf"\1{PREFIX}", source.read_text()))
@@ -78,6 +78,15 @@ def _in_simulation():
         yield
 
 
+async def start_released_manager(stack: Stack, *flags: str) -> None:
+    flags = (*flags, f"--move-directory={stack._home / 'moves'}")
+    stack._manager_flags, main = flags, released("federation.controller_manager.__main__")
+    stack._manager.enter_context(_in_simulation())
+    client = await stack._manager.enter_async_context(released("cluster.client.rest").ApiClient(stack.config))
+    settings = main.parse(["--kubeconfig=unused", *flags])
+    await stack._manager.enter_async_context(background(main.run_controllers(client, settings, None)))
+
+
 class ReleasedManager:
     """Replaces the next controller manager that a stack starts. It hangs in a stage of an operation."""
 
@@ -92,15 +101,7 @@ class ReleasedManager:
         run_step = operations._until_canceled
 
         async def start_manager(stack: Stack, *flags: str) -> None:
-            if self.hangs.is_set():
-                return await start(stack, *flags)
-            flags = (*flags, f"--move-directory={stack._home / 'moves'}")
-            stack._manager_flags, main = flags, released("federation.controller_manager.__main__")
-            stack._manager.enter_context(_in_simulation())
-            client = await stack._manager.enter_async_context(released("cluster.client.rest").ApiClient(stack.config))
-            settings = main.parse(["--kubeconfig=unused", *flags])
-            await stack._manager.enter_async_context(background(main.run_controllers(client, settings, None)))
-            return None
+            await (start if self.hangs.is_set() else start_released_manager)(stack, *flags)
 
         async def run_step_or_hang(context, stage, step):
             if stage != self._stage:

@@ -247,7 +247,8 @@ class Guestbook:
         def is_enforced() -> bool:
             status = self.member(site)
             grants = [grant for grant in status.get("applications", ()) if "withdrawn" not in grant]
-            enforced = [report["term"] for report in status.get("fences", ()) if report.keys() <= {"term", "short"}]
+            harmless = {"term", "short", "guarded"}
+            enforced = [report["term"] for report in status.get("fences", ()) if report.keys() <= harmless]
             return bool(grants) and grants[0].get("probed") and grants[0]["term"] in enforced
 
         wait_until(is_enforced, f"{site.name} enforces the fence")

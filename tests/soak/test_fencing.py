@@ -120,8 +120,8 @@ def test_an_outage_of_the_api_server_the_federation_or_the_bucket_stops_nothing(
     east.shell("systemctl stop kubelet")
     outlast_the_lease(writes, "the federation and the kubelet stopped")
     east.shell("systemctl start kubelet")
-    outlast_the_lease(writes, "the kubelet returned without a lease")
-    assert "freezing its Pods" in east.shell("journalctl -u kubelet")
+    outlast_the_lease(writes, "the kubelet returned")
+    assert "has lapsed" not in east.shell("journalctl -u kubelet -u lease-guard")
     guestbook.terminal.run("federate init prod")
     wait_until(lambda: guestbook.federation.try_kubectl("get", "clusters").code == 0, "the federation is back")
     wait_until(lambda: not has_stand_in(), "the federation confirms the lease again")
@@ -177,7 +177,7 @@ def test_a_site_that_is_cut_off_stops_before_the_standby_starts_and_keeps_its_wr
     assert last.sent > began, "the client still reached the site"
     assert last.acknowledged < parse_time(west.database()["state"]["running"]["startedAt"]).timestamp()
 
-    guestbook.terminal.run("federate stop prod")  # so that nothing but the fence keeps the old copy from starting
+    guestbook.terminal.run("federate stop prod")  # so that nothing but the revocation keeps the old copy from starting
     guestbook.terminal.run("provision machines kill east east-1; provision machines start east east-1")
     waiting = ("get", "pod/db-0", IN_NAMESPACE, "-ojsonpath={.status.containerStatuses[0].state.waiting.reason}")
     wait_until(lambda: east.try_kubectl(*waiting).out == "Fenced", "the returned site does not start its old copy")

@@ -90,10 +90,9 @@ def test_an_operators_pod_is_fenced_in_a_partition_and_continues_in_the_standby(
             guestbook.terminal.run("federate stop prod")  # so that nothing but the fence stops the old database
 
     assert_no_more_lost_than_stated(before, after, writes, guestbook.names(west))
+    last_in_east = [write for write in writes if write.address == east.address][-1]
     wait_until(is_fenced, "the operator's Pod is fenced")
-    stopped, started = east.database()["lastState"]["terminated"], west.database()["state"]["running"]
-    print(f"The database stopped at {stopped['finishedAt']}, and started in the standby at {started['startedAt']}")
-    assert parse_time(stopped["finishedAt"]) < parse_time(started["startedAt"])
+    assert last_in_east.acknowledged < parse_time(west.database()["state"]["running"]["startedAt"]).timestamp()
     east.kubectl("delete", "pod/db-0", IN_NAMESPACE)
     wait_until(is_fenced, "the operator's next Pod is fenced too")
 

@@ -85,7 +85,7 @@ def test_short_faults_on_a_busy_machine_stop_nothing(applications):
     with busy_machine():
         ride_out(applications, MINUTES)
 
-    assert "there is no lease" not in worker_of(sites.east).shell("journalctl -u kubelet")
+    assert "has lapsed" not in worker_of(sites.east).shell("journalctl -u kubelet -u lease-guard")
     assert {container["containerID"] for container in applications.containers(sites.east)} == before
     assert sites.federation.get("dataoperations", "--all-namespaces")["items"] == []
 

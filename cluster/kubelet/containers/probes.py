@@ -30,8 +30,10 @@ def has_probes(container: Object) -> bool:
 
 
 class PodProbes:
-    def __init__(self, handlers: Handlers, changed: Callable[[], None], record: Recorder) -> None:
-        self._handlers, self._changed, self._record = handlers, changed, record
+    def __init__(
+        self, handlers: Handlers, changed: Callable[[], None], record: Recorder, is_paused: Callable[[], bool]
+    ) -> None:
+        self._handlers, self._changed, self._record, self._is_paused = handlers, changed, record, is_paused
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._started: set[str] = set()
         self._ready: set[str] = set()
@@ -160,10 +162,12 @@ class PodProbes:
 
     async def _once(self, kind: str, probe: Object, item: PodContainer, run: Container, ip: str) -> bool | None:
         """Run a probe once. Return None if it gave no result, which counts as neither success nor failure."""
+        if self._is_paused():  # the container cannot answer, and a restart would not help
+            return False if kind == "Readiness" else None
         began = monotonic()
         result = await self._run(kind, probe, item, run, ip)
         self.counts.setdefault((item.name, kind), ProbeCounts()).add(result, monotonic() - began)
-        return result
+        return None if not result and self._is_paused() else result
 
     async def _run(self, kind: str, probe: Object, item: PodContainer, run: Container, ip: str) -> bool | None:
         seconds = int(probe.get("timeoutSeconds") or 1)

@@ -1,25 +1,23 @@
-"""Connects cluster.fencing to the container runtime, and announces a shutdown of the machine."""
+"""Connects cluster.fencing to the Pods and their cgroups, and announces a shutdown of the machine."""
 
 import asyncio
 import logging
-import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from cluster.client.rest import ApiClient
+from cluster.clock import boot_time
 from cluster.fencing import maintenance
 from cluster.fencing.node import NodeFences
 from cluster.kubelet.configuration import KubeletSettings
+from cluster.kubelet.pods.worker import PodWorker
 from cluster.kubelet.resources.cgroups import CgroupTree
-from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerState, ContainerSummary
-from cluster.kubelet.volumes.btrfs.freezer import freeze, thaw
-from cluster.kubelet.volumes.volume import VolumeError
-from cluster.machinery.objects import Object
+from cluster.kubelet.resources.pod_processes import CgroupProcesses
 from cluster.machinery.status_errors import ApiError, Forbidden
+from cluster.settings import KUBELET_LEASES_NAME, LEASE_GUARD_FILE
 
 log = logging.getLogger(__name__)
 
-FREEZING_SECONDS = 2.0
 ANNOUNCE_SECONDS, RECEIPT_SECONDS = 8.0, 20.0
 """
 How long a shutdown waits for the API server, and then for the federation.
@@ -30,45 +28,22 @@ A master gives up the virtual IP when it shuts down, and the federation needs up
 
 def node_fences(
     settings: KubeletSettings,
-    runtime: ContainerRuntime,
     client: ApiClient,
-    pods: Callable[[], Iterable[Object]],
+    workers: Mapping[str, PodWorker],
+    is_ready: Callable[[], bool],
     boot_id: str,
 ) -> NodeFences:
-    async def containers() -> list[ContainerSummary]:
-        alive = (ContainerState.RUNNING, ContainerState.UNKNOWN)
-        return [container for container in await runtime.list_containers() if container.state in alive]
-
-    async def running() -> set[str]:
-        return {container.pod_uid for container in await containers()}
-
-    async def stop(uids: set[str]) -> None:
-        """There is no grace period: the time is up, and a clean exit would count as the success of a Job."""
-        await asyncio.gather(*(runtime.stop_container(c.id, 0) for c in await containers() if c.pod_uid in uids))
-
-    def set_frozen(uids: set[str], frozen: bool) -> None:
-        cgroups = CgroupTree(root=settings.cgroup_root, driver=settings.cgroup_driver)
-        freezers = [cgroups.freezers([uid]) for uid in uids]
-        if not frozen:
-            thaw([file for files in freezers for file in files])
-        elif not all(freezers):
-            raise OSError("a Pod has no cgroup")
-        else:
-            try:
-                freeze([file for files in freezers for file in files], FREEZING_SECONDS)
-            except VolumeError as error:
-                raise OSError(str(error)) from error
-
     return NodeFences(
         client,
         settings.node_name,
-        Path(settings.root_dir) / "hanse_fences.json",
-        pods=pods,
-        running=running,
-        stop=stop,
-        freeze=lambda uids, frozen: asyncio.to_thread(set_frozen, uids, frozen),
+        Path(settings.root_dir) / KUBELET_LEASES_NAME,
+        Path(LEASE_GUARD_FILE),
+        pods=lambda: [worker.pod for worker in workers.values()],
+        processes=CgroupProcesses(CgroupTree(root=settings.cgroup_root, driver=settings.cgroup_driver)),
+        is_ending=lambda uid: uid in workers and workers[uid].is_ending,
+        is_ready=is_ready,
         boot_id=boot_id,
-        clock=lambda: time.clock_gettime(time.CLOCK_BOOTTIME),  # it also runs while the machine is suspended
+        clock=boot_time,
     )
 
 

@@ -26,18 +26,6 @@ POLL_INTERVAL = 0.2
 _REJECTED = "NodeShutdown"
 
 
-async def machine_is_stopping() -> bool:
-    """Return whether systemd is shutting down or rebooting the machine, not only stopping this service."""
-    try:
-        process = await asyncio.create_subprocess_exec(
-            "systemctl", "is-system-running", stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL
-        )
-    except OSError:
-        return False
-    response, _ = await process.communicate()
-    return response.strip() == b"stopping"
-
-
 class NodeShutdown:
     def __init__(self, periods: Sequence[tuple[int, int]], workers: Mapping[str, PodWorker]) -> None:
         """`periods` are (minimum priority, grace period in seconds) pairs in ascending order."""

@@ -88,7 +88,7 @@ class PodWorker:
         self._unusable_sandboxes: dict[str, str] = {}
         """Sandbox ID -> why it must be replaced."""
         self._retry_at: dict[str, float] = {}
-        self.probes = PodProbes(node.handlers, self.wake, self._record)
+        self.probes = PodProbes(node.handlers, self.wake, self._record, lambda: node.is_paused(self.uid))
         if is_being_deleted(pod) or is_terminal(pod):
             self._end()
 

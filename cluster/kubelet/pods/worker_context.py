@@ -70,8 +70,10 @@ class NodeContext:
     """Returns why pods without hostNetwork cannot start, or an empty string."""
     fence_refusal: Callable[[Object], str] = lambda _pod: ""
     """Returns why no container of the pod may start, or an empty string."""
+    is_paused: Callable[[str], bool] = lambda _uid: False
+    """Returns whether the pod with this UID may be frozen, because its lease has lapsed."""
     volume_refusal: Callable[[str], str] = lambda _uid: ""
-    """The same, for a pod whose volume was about to fill the disk."""
+    """Like `fence_refusal`, for a pod whose volume was about to fill the disk."""
     on_resources_freed: Callable[[], None] = lambda: None
     """Called when a pod requests a resize or releases its resources."""
     devices: DevicePlugins | None = None

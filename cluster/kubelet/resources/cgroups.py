@@ -163,11 +163,19 @@ class CgroupTree:
     def freezers(self, uids: Iterable[str]) -> list[Path]:
         """Return the files that freeze these Pods. A Pod without a cgroup has no processes."""
         name = "cgroup.freeze" if self.version == 2 else "freezer.state"
-        if self.version == 1 and not (self.mount / "freezer").is_dir():
+        if not self.has_freezer:
             raise OSError(errno.ENOTSUP, "this host has no freezer cgroup")
-        tiers = ("", "burstable", "besteffort")
-        cgroups = (_cgroup_name(self.root, self.driver, tier, f"pod{uid}") for uid in uids for tier in tiers)
-        return [file for each in cgroups if (file := self._directory("freezer", self._place(each)) / name).exists()]
+        return [file for uid in uids for each in self.pod_directories(uid) if (file := each / name).exists()]
+
+    @property
+    def has_freezer(self) -> bool:
+        return self.version == 2 or (self.mount / "freezer").is_dir()
+
+    def pod_directories(self, uid: str) -> list[Path]:
+        """Return the cgroup of the Pod with this UID, if it has one. With cgroup v1, that is the freezer's."""
+        controller = "freezer" if self.has_freezer else "memory"
+        names = (_cgroup_name(self.root, self.driver, tier, f"pod{uid}") for tier in ("", "burstable", "besteffort"))
+        return [path for name in names if (path := self._directory(controller, self._place(name))).exists()]
 
     def processes(self, pod: Object) -> int:
         """Return the number of the Pod's processes and threads, or 0 without the pids controller."""

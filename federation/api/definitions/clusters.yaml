@@ -295,6 +295,8 @@ spec:
                       description: Earlier terms whose leases the federation is ending.
                       items: {type: string, maxLength: 253}
                     region: {type: string, maxLength: 63, description: The region that the bucket's server has asked for.}
+                    seal: {type: string, maxLength: 64, description: Identifies the object that lets a node regain its lease.}
+                    released: {type: string, maxLength: 253, description: The last term of an application that is no longer protected.}
               currentCopies:
                 type: object
                 additionalProperties: {type: string, format: date-time}
@@ -311,6 +313,7 @@ spec:
                     warning: {type: string, maxLength: 1024, description: Why they might stop it without need.}
                     outdated: {type: boolean, description: A node was removed during this term.}
                     short: {type: boolean, description: The nodes enforce a short lease.}
+                    guarded: {type: boolean, description: The nodes enforce the lease without their kubelets too.}
               confirmation: {type: string, maxLength: 32, description: Changes before each confirmation of a short lease.}
               agentConditions:
                 type: array

@@ -289,6 +289,7 @@ spec:
                     items: {type: object, x-kubernetes-preserve-unknown-fields: true}
                     description: The claims that a user has deleted, and that a backup or a copy may still have.
                   operated: {type: array, items: {type: string}, description: The custom resources that have had Pods.}
+                  podOwners: {type: array, items: {type: string}, description: The owners of their Pods.}
                   deadNodes:
                     type: array
                     items: {type: object, x-kubernetes-preserve-unknown-fields: true}

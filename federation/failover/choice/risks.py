@@ -113,8 +113,10 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
     if others := sorted(set(situation.with_claims) - {cluster}):
         why = f"a workload with claims also runs in {', '.join(others)}; move it, or give up those claims"
         yield Problem(Reason.RUNS_ELSEWHERE, why, situation.command("use", "--cluster", cluster))
-    if situation.evidence.cannot_fence:
-        yield Problem(Reason.CANNOT_FENCE, situation.evidence.cannot_fence)
+    if why := situation.evidence.cannot_fence or situation.evidence.cannot_revoke:
+        yield Problem(Reason.CANNOT_FENCE, why)
+    if why := situation.evidence.cannot_renew:
+        yield Problem(Reason.FENCING_AT_RISK, why)
     source, continuous = situation.source(state), situation.condition("Continuous")
     if is_deleted := deleted_data_hold(state, situation):
         yield is_deleted

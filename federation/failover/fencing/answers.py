@@ -33,6 +33,10 @@ class Answers:
         self.reason = self._unknown
         """Why the application may still answer, or an empty string."""
 
+    @property
+    def has_probes(self) -> bool:
+        return bool(self._probes)
+
     def forget(self) -> None:
         """Discard the results, which would be outdated when the probes resume."""
         self._silent_since, self.reason = None, self._unknown

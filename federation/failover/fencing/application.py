@@ -31,6 +31,7 @@ def fence_for(grant: Grant, schedule: Object, followers: Sequence[Object], state
         term=grant.term,
         selectors=tuple(sorted({selector for template in followers if (selector := pod_selector(template))})),
         claims=tuple(sorted(name[:-1] + "[0-9]*" if name.endswith("-*") else name for name in claims)),
+        owners=state.pod_owners,
         exempt_label=SESSION,
         repository=schedule["spec"]["repository"]["url"],
         secret_name=schedule["spec"]["repository"].get("secretName") or "",

@@ -8,8 +8,9 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.earlier_releases import for_releases_until
-from cluster.fencing.fences import Fence, answers_of, enforced_by, has_short_leases
+from cluster.fencing.fences import Fence, answers_of, enforced_by, has_short_leases, is_guarded
 from cluster.fencing.timers import SHORT
+from cluster.fencing.witness import seal_term
 from cluster.machinery.objects import Key, Object, is_ready, name_of
 from federation.placement.stored import Stored
 
@@ -40,6 +41,10 @@ class Grant(Stored, frozen=True):
     """Earlier terms, in which a node that was removed or cut off may still have a lease."""
     region: str = ""
     """The region that the bucket's server has asked for."""
+    seal: str = ""
+    """Identifies the seal in the bucket, which lets a node regain its lease."""
+    released: str = ""
+    """The last term of an application that is no longer protected. The grant stays until that fence is gone."""
 
     @property
     def key(self) -> Key:
@@ -56,11 +61,29 @@ class FenceReport(Stored, frozen=True):
     """A node that could read the term's URLs has been removed."""
     short: bool = False
     """The nodes enforce a short lease, and the member's sync records each confirmation in the Cluster's status."""
+    guarded: bool = False
+    """The lease guard runs on each node that is ready, and ran on each other one that has one of the Pods."""
 
 
 def grants_of(cluster: Object | None) -> dict[Key, Grant]:
     grants = msgspec.convert(((cluster or {}).get("status") or {}).get("applications") or [], list[Grant])
     return {grant.key: grant for grant in grants}
+
+
+@for_releases_until("0.4.0")
+def as_stored(grant: Grant) -> Grant:
+    """
+    List the seal among the terms to revoke, for a federation that is rolled back.
+
+    That federation takes a silent bucket for the end of a lease. But it fails over only after it has revoked these
+    terms, which overwrites the seal.
+    """
+    return replace(grant, retiring=(*grant.retiring, seal_term(grant.term))) if grant.term else grant
+
+
+@for_releases_until("0.4.0")
+def from_stored(grant: Grant) -> Grant:
+    return replace(grant, retiring=tuple(term for term in grant.retiring if term != seal_term(grant.term)))
 
 
 def reports_of(cluster: Object | None) -> dict[str, FenceReport]:
@@ -80,6 +103,7 @@ class ClusterVersion:
         self.cluster, status = cluster, cluster.get("status") or {}
         earlier = (before.cluster.get("status") or {}) if before else {}
         self.phase = str(status.get("phase") or "")
+        self.has_ready_nodes = (status.get("nodes") or {}).get("ready") != 0
         self.grants: dict[Key, Grant] = grants_of(cluster)
         self.reports: dict[str, FenceReport] = reports_of(cluster)
         is_same = bool(status.get(CONFIRMATION)) and status[CONFIRMATION] == earlier.get(CONFIRMATION)
@@ -122,11 +146,14 @@ def report_on(fence: Fence, nodes: Sequence[Object], pods: Iterable[Object]) -> 
         if not is_ready(node):
             if name in hosts and not any(term[:-SERIAL_DIGITS] == fence.term[:-SERIAL_DIGITS] for term in terms):
                 problems.append(f"node {name} has one of the Pods, and has not been ready since the fence was set")
+            elif name in hosts and not is_guarded(node):
+                problems.append(f"node {name} has one of the Pods and is not ready, and its lease guard did not run")
         elif fence.term not in terms:
             problems.append(f"node {name} has not reported the fence; is it running Hanse newer than 0.2.0?")
         elif terms[fence.term]:
             errors.append(f"node {name} cannot renew its lease: {terms[fence.term]}"[:MAX_MESSAGE])
     is_outdated = not {*map(_short_uid, nodes)}.issuperset(fence.nodes)
-    relevant = (node for node in nodes if is_ready(node) or name_of(node) in hosts)
+    relevant = [node for node in nodes if is_ready(node) or name_of(node) in hosts]
     is_short = fence.timers is SHORT and not problems and all(map(has_short_leases, relevant))
-    return FenceReport(fence.term, next(iter(problems), ""), next(iter(errors), ""), is_outdated, is_short)
+    problem, warning = next(iter(problems), ""), next(iter(errors), "")
+    return FenceReport(fence.term, problem, warning, is_outdated, is_short, all(map(is_guarded, relevant)))

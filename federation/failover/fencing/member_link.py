@@ -163,7 +163,7 @@ class MemberLink:
             if old is not None:
                 new = replace(new, witness=old.witness, has_old_nodes=old.has_old_nodes)
                 new = replace(new, nodes=old.nodes if old.term == new.term else ())
-        fence = self._survey.completed(new, old) or old
+        fence = self._survey.completed(replace(new, seal=grant.seal), old) or old
         return fence and replace(fence, renewals=old.renewals + 1 if old else 1)
 
     async def _report_fences(self) -> None:

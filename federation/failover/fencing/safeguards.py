@@ -85,8 +85,9 @@ class Safeguards:
             while True:
                 self._has_data.clear()
                 grants = self._update_guards(tasks)
-                stored = [await self._store(member, grants.get(name, {})) for name, member in [*self._members.items()]]
-                if not self._guards and all(stored):
+                wanted = [(each, self._releases(each) | grants.get(name, {})) for name, each in self._members.items()]
+                stored = [await self._store(member, own) for member, own in wanted]
+                if all(stored) and not (self._guards or any(own for _, own in wanted)):
                     await self._has_data.wait()
                 else:
                     await asyncio.sleep(POLL_SECONDS)
@@ -112,6 +113,21 @@ class Safeguards:
         for key in (key for key in evidence if evidence[key] != before.get(key)):
             self._changed(key)
         return grants
+
+    def _releases(self, member: ClusterVersion) -> dict[Key, Grant]:
+        """
+        Return a grant without a term, which removes the fence, for each application that is no longer protected.
+
+        A cluster whose grant ends because the data is elsewhere gets none, and so keeps its fence.
+        """
+        releases = {}
+        for key, grant in member.grants.items():
+            placement = self._caches.placements.get(placement_key(schedule_ref(key)))
+            has_data = placement is not None and "data" in placement["spec"]
+            term = grant.term or grant.released
+            if term in member.reports and not (has_data and self._caches.template(schedule_ref(key))):
+                releases[key] = Grant(*key, released=term)
+        return releases
 
     async def _store(self, member: ClusterVersion, grants: dict[Key, Grant]) -> bool:
         """Write the grants unless they are stored, and return whether they were. No write overtakes a later one."""

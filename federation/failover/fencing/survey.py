@@ -16,6 +16,7 @@ from federation.api.refs import placement_key, ref_of_template
 from federation.failover.fencing.application import pod_selector
 from federation.failover.fencing.caches import Caches, schedule_ref
 from federation.failover.fencing.grants import MAX_MESSAGE, FenceReport, Grant, report_on, with_nodes
+from federation.failover.inventory.patterns import is_opaque
 from federation.placement.assignments import cluster_assignment, tombstones_of
 
 SURVEY_SECONDS = 15.0
@@ -122,13 +123,17 @@ class FenceSurvey:
         return report_on(fence, nodes, [] if all(map(is_ready, nodes)) else await self._pods(fence))
 
     async def _is_used(self, fence: Fence) -> bool:
+        """Return whether a fence that was never released has Pods to stop. An unprotected workload may come back."""
         placements = self._caches.placements.list(fence.namespace)
         schedule = self._caches.placements.get(placement_key(schedule_ref(fence.key)))
+        staying = []
         if schedule is None or "data" not in schedule["spec"]:
             assigned = (p for p in placements if cluster_assignment(p, self._name).assignment is not None)
-            templates = (self._caches.template(ref_of_template(placement)) for placement in assigned)
-            if any(template and pod_selector(template) in fence.selectors for template in templates):
-                return False  # it stays here, without failover
+            staying = [template for each in assigned if (template := self._caches.template(ref_of_template(each)))]
+        if any(pod_selector(template) in fence.selectors for template in staying):
+            return False
         if any(tombstones_of(placement, self._name) for placement in placements):
             return True
+        if any(map(is_opaque, staying)):
+            return False
         return any(fence.covers(pod) and pod["metadata"].get("ownerReferences") for pod in await self._pods(fence))

@@ -1,11 +1,12 @@
 """The federation's requests to the bucket of one application."""
 
 import logging
+import secrets
 
 from cluster.clock import monotonic
 from cluster.fencing import trial
 from cluster.fencing.bucket import BucketError
-from cluster.fencing.witness import LEASE, REVOCATION, TermObjects, term_objects
+from cluster.fencing.witness import LEASE, REVOCATION, TermObjects, seal_of, seal_term, term_objects
 from cluster.machinery.objects import Key
 from federation.api.refs import Ref
 from federation.failover.fencing.caches import Caches, schedule_ref
@@ -31,32 +32,52 @@ class TermBucket:
         """Return the lease object. Raises BucketError."""
         return await self._request(term, "GET", LEASE)
 
+    async def seal(self, term: str) -> str:
+        """Identify the seal that the bucket has. Raises BucketError."""
+        return seal_of(await self._request(seal_term(term), "GET", REVOCATION))
+
+    async def write_seal(self, term: str) -> str:
+        """Write a new seal, and identify it. Raises BucketError."""
+        content = f"not revoked: {term} {secrets.token_hex(16)}\n".encode()
+        await self._request(seal_term(term), "PUT", REVOCATION, content)
+        stored = await self._request(seal_term(term), "GET", REVOCATION)
+        if stored is None or not stored.startswith(content):
+            raise BucketError("the bucket did not return the seal that was just written")
+        return seal_of(stored)
+
     async def try_writes(self, term: str) -> None:
         """Write trial objects. Raises BucketError."""
         await trial.try_as_federation(self._objects(term, self.region))
 
-    async def read_lease_and_revoke(self, term: str, withdrawal: Withdrawal, *, revokes: bool, is_final: bool) -> None:
+    async def revoke_and_read(self, term: str, withdrawal: Withdrawal, *, revokes: bool, is_current: bool) -> None:
         """
-        Tell the withdrawal what the bucket has, and write the revocation if `revokes` is set.
+        Write the revocation if `revokes` is set, and then tell the withdrawal what the bucket has.
 
-        With `is_final`, an expired lease is revoked too, which stops a machine whose clock was paused.
+        The seal belongs to the term that `is_current`. Overwriting it ends the right to regain a lease in any term.
         """
+        error = None
         try:
-            requested, content = monotonic(), await self.lease(term)
-            withdrawal.record_lease(content, requested, monotonic())
-            if (revokes or (is_final and withdrawal.is_expired)) and not withdrawal.is_revoked:
-                await self._request(term, "PUT", REVOCATION, b"revoked\n")
-                withdrawal.is_revoked = True
+            if revokes and not withdrawal.is_revoked:
+                for name in (*([seal_term(term)] if is_current else []), term):
+                    await self._request(name, "PUT", REVOCATION, b"revoked\n")
+                withdrawal.revoked_at = monotonic()
                 log.info("revoked the term %s of %s", term, self._schedule)
-            if withdrawal.is_revoked:
-                requested, revocation = monotonic(), await self._request(term, "GET", REVOCATION)
-                withdrawal.record_revocation(revocation, requested, monotonic())
-            elif content is None:
-                await self._request(term, "PUT", LEASE, b"unused\n")
-        except BucketError as error:
-            withdrawal.error, self.region = str(error), error.region or self.region
-        else:
-            withdrawal.error = ""
+        except BucketError as failure:
+            error = failure  # the time without a write counts nevertheless
+        try:
+            await self._read(term, withdrawal)
+        except BucketError as failure:
+            error = error or failure
+        withdrawal.error, self.region = str(error or ""), (error and error.region) or self.region
+
+    async def _read(self, term: str, withdrawal: Withdrawal) -> None:
+        requested, content = monotonic(), await self.lease(term)
+        withdrawal.record_lease(content, requested, monotonic())
+        if withdrawal.is_revoked:
+            requested, revocation = monotonic(), await self._request(term, "GET", REVOCATION)
+            withdrawal.record_revocation(revocation, requested, monotonic())
+        elif content is None:
+            await self._request(term, "PUT", LEASE, b"unused\n")
 
     async def _request(self, term: str, method: str, name: str, body: bytes = b"") -> bytes | None:
         return await trial.request(self._objects(term, self.region), method, name, body)

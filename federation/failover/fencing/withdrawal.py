@@ -18,7 +18,10 @@ class Withdrawal:
     id: str
     began: float
     wait: float = STANDARD.wait
+    is_lapsed: bool = False
+    """No node has a lease. Until the revocation is stored, a node can regain it."""
     is_expired: bool = False
+    """No node has a lease, and none can get one."""
     error: str = ""
     """Why the last request to the bucket failed."""
     _lease: Sighting | None = None
@@ -26,14 +29,18 @@ class Withdrawal:
     """The lease object before the withdrawal."""
     _confirmed: float = -math.inf
     is_renewed: bool = False
-    is_revoked: bool = False
-    """No renewal succeeds while the revocation is in the bucket."""
+    revoked_at: float = math.inf
+    """By then the seal was overwritten, and the revocation was in the bucket. No renewal succeeds while it is."""
     _revocation: Sighting | None = None
 
     def count_from(self, confirmed: float, lease: Sighting | None) -> None:
         """Count from a time after which no confirmation has begun, if the lease object is still the one from before."""
         if self._lease is None:
             self._confirmed, self._lease, self._earlier = confirmed, lease, lease
+
+    @property
+    def is_revoked(self) -> bool:
+        return self.revoked_at < math.inf
 
     @property
     def is_unused(self) -> bool:
@@ -45,18 +52,21 @@ class Withdrawal:
         Record the lease object. A node must write it before its lease ends, so a longer pause ends every lease.
 
         Others can write to the bucket too. So the content includes the server's record of the write, and a missing
-        object proves nothing.
+        object proves nothing. A node that regains its lease writes the object and then looks for the revocation, so
+        either it finds that, or a read after the revocation finds its write.
         """
+        self.is_lapsed = False
         if self._lease is None or self._lease[0] != content:
             self.is_renewed, self._lease = self._lease is not None, (content, answered)
         elif content is not None:
             self.is_renewed &= requested - self._lease[1] < self.wait / 2
-            self.is_expired |= requested - max(self._lease[1], self._confirmed) >= self.wait
+            self.is_lapsed = requested - max(self._lease[1], self._confirmed) >= self.wait
+            self.is_expired |= self.is_lapsed and requested >= self.revoked_at
 
     def record_revocation(self, content: bytes | None, requested: float, answered: float) -> None:
         """Record the revocation. One that was deleted for a moment has not stopped the nodes, so it must not change."""
         if content is None:
-            self.is_revoked, self._revocation = False, None
+            self.revoked_at, self._revocation = math.inf, None
         elif self._revocation is None or self._revocation[0] != content:
             self._revocation = content, answered
         elif requested - self._revocation[1] >= self.wait:
@@ -71,22 +81,28 @@ class Withdrawal:
         return min(first_seen) + self.wait if first_seen else None
 
     def reasons(self, cluster: str, now: float) -> tuple[str, str]:
-        """Return why the application may still run, and why waiting may not change that."""
+        """Return why the application may still run, and the same again if only the bucket's return will change that."""
         if self.is_expired:
             return "", ""
         if self.error and now - self.began >= self.wait:
-            return "", f"the federation cannot tell whether {cluster} has stopped the application: {self.error}"
+            why = f"the federation cannot revoke the lease of {cluster}, so the application may run there: {self.error}"
+            return why, why
+        if self.is_lapsed:
+            return f"the lease of {cluster} has lapsed, but is not revoked yet", ""
         if self.is_renewed and not self.is_revoked:
             return f"the nodes of {cluster} still renew their lease in the bucket", ""
         return f"the lease of {cluster} has not expired yet", ""
 
 
-def must_revoke(replacement: Replacement, evidence: Evidence, *, is_reachable: bool, is_probed: bool) -> bool:
+def must_revoke(
+    replacement: Replacement, evidence: Evidence, *, is_reachable: bool, is_probed: bool, is_lapsed: bool
+) -> bool:
     """
-    Return whether to stop nodes that still reach the bucket.
+    Return whether to write the revocation, which also stops nodes that still reach the bucket.
 
-    Unless the application has stopped answering, an unreachable cluster may have lost only its API server.
+    Unless the application has stopped answering, or no node has a lease, an unreachable cluster may have lost only its
+    API server.
     """
     if replacement is not Replacement.AUTOMATIC:
         return replacement is Replacement.REQUESTED
-    return (is_reachable or is_probed) and not why_not_restore(evidence, replacement)
+    return (is_reachable or is_probed or is_lapsed) and not why_not_restore(evidence, replacement)

@@ -13,6 +13,7 @@ from cluster.backups.standby.images import Pull, pull_for
 from cluster.backups.standby.record import STANDBY
 from cluster.backups.workloads import mounted_claims
 from cluster.earlier_releases import for_releases_until
+from cluster.fencing.fences import owners_of
 from cluster.machinery.objects import Object, annotations_of, is_ready, labels_of, name_of
 from federation.failover.inventory.dead_nodes import node_losses
 from federation.failover.inventory.patterns import Declared, is_excluded, matches
@@ -73,6 +74,8 @@ class Source:
     others: tuple[str, ...] = ()
     """Claims in the namespace that belong to no application."""
     has_only_own_claims: bool = False
+    pod_owners: tuple[str, ...] = ()
+    """What the Pods of the application's operators belong to, as `Fence.owners` names it."""
     pods: tuple[Pods, ...] = ()
     dead_nodes: tuple[DeadNode, ...] = ()
     missing_nodes: tuple[DeadNode, ...] = ()
@@ -166,6 +169,7 @@ def assess(
         restoring=() if is_abandoned else restoring,
         others=tuple(name_of(claim) for claim in others if state.claims and not matches(name_of(claim), taken)),
         has_only_own_claims=not others and not any(map(_is_only_excluded, inventory.other_claims)),
+        pod_owners=tuple(sorted(set(_pod_owners(inventory, declared)))),
         pods=tuple(_pods(workload, inventory) for workload in serving),
         dead_nodes=losses.dead,
         missing_nodes=losses.missing,
@@ -270,6 +274,13 @@ def _pods(workload: Workload, inventory: Inventory) -> Pods:
         f"Pod {name_of(pod)} {why_not_ready(pod, inventory.dead_nodes)}" if pod else "",
         not _claims_of(workload).isdisjoint(inventory.claims),
     )
+
+
+def _pod_owners(inventory: Inventory, declared: Declared) -> Iterator[str]:
+    """Yield an owner of each operated Pod. If possible it is the workload, which also owns the next Pods."""
+    for workload in (each for each in inventory.workloads if each.owner in declared.operated):
+        for owners in (list(owners_of(pod)) for pod in workload.pods):
+            yield from [str(workload.id)] if str(workload.id) in owners else owners[:1]
 
 
 def _operated_pods(inventory: Inventory, declared: Declared) -> Iterator[Object]:

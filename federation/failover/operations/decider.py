@@ -364,6 +364,8 @@ class Decider:
             return Problem(Reason.MAINTENANCE if evidence.maintenance else Reason.APPLICATION_ANSWERS, why)
         if not switching or not (why := why_not_switch(evidence, self._replacement)):
             return None
+        if evidence.cannot_revoke and not (evidence.cannot_fence and self._is_automatic):
+            return Problem(Reason.NOT_FENCED, evidence.cannot_revoke, self._force)
         if evidence.cannot_fence:
             why = evidence.cannot_fence if self._is_automatic else why
             return Problem(

@@ -370,6 +370,8 @@ class DataState(Stored, frozen=True):
     deleted: tuple[DeletedClaim, ...] = ()
     operated: tuple[str, ...] = ()
     """The custom resources that have had Pods."""
+    pod_owners: tuple[str, ...] = ()
+    """The owners of their Pods, by which the fence covers those."""
     dead_nodes: tuple[DeadNode, ...] = ()
     """The application is down because of these."""
     missing_nodes: tuple[DeadNode, ...] = ()

@@ -24,7 +24,7 @@ from provisioner.diagnosis import collect_host
 from provisioner.diagnosis.redact import redacted
 from provisioner.errors import ProvisionError
 from provisioner.execution.ledger import HOST_LEDGER
-from provisioner.facts.host_facts import read_facts, units_of
+from provisioner.facts.host_facts import LEASE_GUARD_UNIT, read_facts, units_of
 from provisioner.operations.host_snapshots import TASK_UNITS
 from provisioner.phases.connect import connect_hosts
 from provisioner.run import Run
@@ -81,9 +81,10 @@ async def _host(run: Run, host: HostSpec) -> tuple[dict[str, str], str]:
         async with asyncio.timeout(HOST_TIMEOUT):
             await connect_hosts(run, [host], booting=False)
             facts = await read_facts(run.transport(host), host)
+            tasks = (*TASK_UNITS * host.has(Role.ETCD), *(LEASE_GUARD_UNIT,) * host.has(Role.NODE))
             journals = {
                 f"{unit}.log": ["journalctl", "--no-pager", "-n", str(LOG_LINES), "-u", f"{unit}.service"]
-                for unit in (*units_of(host), *(TASK_UNITS if host.has(Role.ETCD) else ()))
+                for unit in (*units_of(host), *tasks)
             }
             request = json.dumps({"commands": {**_COMMANDS, **journals}})
             source = inspect.getsource(collect_host).encode()

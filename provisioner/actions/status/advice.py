@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from cluster.api.storage.volume_problems import Reason
+from cluster.fencing import fences
 from cluster.snapshots.guard.layout import WAITING
 from cluster.wording import are
 from inventory.model import Provider, Role
@@ -52,7 +53,8 @@ def advise(status: ClusterStatus) -> list[Advice]:
         *(() if lost_members else _stopped(status)),
         *_waiting(status),
     ]
-    advice = [*advice, *_volumes(status, critical=True), *_lost_claims(status)] or list(_other_faults(status))
+    advice = [*advice, *_volumes(status, critical=True), *_lost_claims(status), *_fenced_pods(status)]
+    advice = advice or list(_other_faults(status))
     advice += volume_warnings(status)
     advice += unacknowledged(status, _upkeep(status))
     by_command: dict[str, Advice] = {}
@@ -282,6 +284,17 @@ def _lost_claims(status: ClusterStatus) -> Iterator[Advice]:
         reason = " ".join(f"Claim {claim.name} cannot be restored: {claim.obstacle}." for claim in others)
         manual_step = "Restore the data in another way. To start without it, delete the claims and their Pods."
         yield Advice(status.command("status"), reason, manual_step)
+
+
+def _fenced_pods(status: ClusterStatus) -> Iterator[Advice]:
+    if status.fenced_pods:
+        names = ", ".join(pod.name for pod in status.fenced_pods)
+        manual_step = (
+            "Start the federation, or let the nodes reach the bucket. `federate status` shows whether another cluster "
+            "has taken over. Only if the federation is gone and no other cluster runs the application, run "
+            f"`kubectl -n {fences.NAMESPACE} delete configmap {fences.NAME}`."
+        )
+        yield Advice(status.command("status"), f"These Pods wait for their lease: {names}.", manual_step)
 
 
 def _other_faults(status: ClusterStatus) -> Iterator[Advice]:

@@ -108,6 +108,17 @@ class VolumeFinding:
     remedy: str
 
 
+@dataclass(frozen=True, slots=True)
+class FencedPod:
+    """A Pod of a protected application that does not run, because its node has no lease."""
+
+    name: str
+    """NAMESPACE/NAME."""
+    is_paused: bool
+    """Whether its processes are frozen. Otherwise its containers wait to start."""
+    reason: str
+
+
 @dataclass(slots=True)
 class ClusterStatus:
     name: str
@@ -149,6 +160,7 @@ class ClusterStatus:
     lost_claims: list[LostClaim] = field(default_factory=list)
     """The claims whose files were lost with a host."""
     volume_problems: list[VolumeFinding] = field(default_factory=list)
+    fenced_pods: list[FencedPod] = field(default_factory=list)
     nodes_without_host: list[str] = field(default_factory=list)
     expiring_authorities: list[str] = field(default_factory=list)
     """The CAs that expire before a new certificate would."""

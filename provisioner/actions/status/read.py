@@ -28,8 +28,9 @@ from provisioner.actions.status.acknowledged import read_acknowledged
 from provisioner.actions.status.backups import Backups, read_backups
 from provisioner.actions.status.controllers import read_stuck_controllers
 from provisioner.actions.status.end_of_life import unsupported_components
+from provisioner.actions.status.fenced_pods import read_fenced_pods
 from provisioner.actions.status.lost_data import nodes_without_host, read_lost_claims
-from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus, LostClaim
+from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, FencedPod, HostStatus, LostClaim
 from provisioner.actions.status.offsite import OffsiteStatus, summarize_copy
 from provisioner.actions.status.sandboxes import read_sandbox_failures
 from provisioner.actions.status.unfinished import unfinished_work
@@ -101,6 +102,7 @@ async def read_status(run: Run) -> ClusterStatus:
         await _add_served_versions(run, hosts, nodes or ())
     lost_claims, missing = ([], []) if nodes is None else await _lost_claims(run, backups.problems)
     volume_problems = volume_findings(nodes or (), missing, [claim.name for claim in lost_claims])
+    fenced_pods = await _fenced_pods(run, nodes, backups.problems) if nodes else []
     await asyncio.gather(*(transport.close() for transport in run.transports.values()))
     healthy = all(
         not s.reachable
@@ -132,7 +134,7 @@ async def read_status(run: Run) -> ClusterStatus:
         run.spec.name,
         run.spec.kind,
         run.spec.provider.value,
-        healthy and not lost_claims and not any(problem.is_critical for problem in volume_problems),
+        healthy and not (lost_claims or fenced_pods) and not any(problem.is_critical for problem in volume_problems),
         members,
         list(hosts),
         monitoring=monitored,
@@ -161,6 +163,7 @@ async def read_status(run: Run) -> ClusterStatus:
         drills=backups.drills,
         lost_claims=lost_claims,
         volume_problems=volume_problems,
+        fenced_pods=fenced_pods,
         nodes_without_host=[] if open_work else nodes_without_host(nodes or (), [host.name for host in hosts]),
         autoscaler_problem="" if nodes is None else await _autoscaler_problem(run),
         unsupported_components=unsupported_components(hosts, now.date(), monitoring=bool(run.spec.monitoring)),
@@ -203,6 +206,16 @@ async def _lost_claims(run: Run, problems: list[str]) -> tuple[list[LostClaim], 
     except (ApiError, ProvisionError, ExceptionGroup, OSError) as error:
         problems.append(f"The files of the claims were not checked: {str(error) or 'no response'}")
         return [], []
+
+
+async def _fenced_pods(run: Run, nodes: Sequence[Object], problems: list[str]) -> list[FencedPod]:
+    """If the check fails, add that to `problems`."""
+    try:
+        async with asyncio.timeout(CHECKS_TIMEOUT), admin_client(run) as client:
+            return await read_fenced_pods(client, nodes)
+    except (ApiError, OSError, ValueError) as error:
+        problems.append(f"The Pods of protected applications were not checked: {str(error) or 'no response'}")
+        return []
 
 
 async def _autoscaler_problem(run: Run) -> str:

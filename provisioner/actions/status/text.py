@@ -66,6 +66,7 @@ def status_lines(status: ClusterStatus) -> list[str]:
             f"The files of claim {claim.name} {'were lost, but' if claim.has_returned else 'are lost:'} {claim.reason}."
             for claim in status.lost_claims
         ),
+        *(f"Pod {pod.name} is {'paused' if pod.is_paused else 'fenced'}: {pod.reason}." for pod in status.fenced_pods),
         *(work.said for work in status.unfinished),
         *([status.autoscaler_problem] if status.autoscaler_problem and status.unfinished else []),
         *(f"The finding {finding} is acknowledged until {day}." for finding, day in status.acknowledged.items()),

@@ -1,4 +1,4 @@
-"""A machine of a site: the processes of its Pods, and a kubelet that enforces fences with the real code."""
+"""A machine of a site: the processes of its Pods, and the real fencing of a kubelet and a lease guard."""
 
 import asyncio
 from dataclasses import dataclass
@@ -9,6 +9,7 @@ from cluster.api.resources import PODS
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.workloads import mounted_claims
 from cluster.client.rest import ApiClient
+from cluster.fencing.lease_guard import LeaseGuard
 from cluster.fencing.node import NodeFences
 from cluster.machinery.objects import Object, key_of
 from tests.fakes.fake_member import FakeMember
@@ -41,13 +42,15 @@ class Process:
 class Machine(StoreUser):
     """It knows only what it last heard from its API server."""
 
+    has_guard = True
+
     def __init__(self, name: str, member: FakeMember, storage: Storage) -> None:
         super().__init__(member)
         self.name, self._storage = name, storage
         self.has_power = self.is_connected = True
         """`is_connected` is about the route to its API server."""
         self._has_kubelet = self.has_runtime = True
-        """Without a runtime, the processes continue, but none starts or ends, and the kubelet's calls to it hang."""
+        """Without a runtime, the processes continue, but none starts, and none ends unless it is killed."""
         self._kubelet_changed = asyncio.Event()
         self.processes: dict[str, Process] = {}
         """By the UID of the Pod."""
@@ -104,7 +107,7 @@ class Machine(StoreUser):
 
     def _run_pods(self) -> list[Process]:
         for uid, process in self.processes.items():
-            process.seconds += 1
+            process.seconds += not process.is_frozen
             if process.seconds >= JOB_SECONDS and process.is_job:
                 self._finished.add(uid)
         wanted = [uid for uid, pod in self._pods.items() if not (is_deleted(pod) or is_terminal(pod))]
@@ -124,6 +127,7 @@ class Machine(StoreUser):
     def _report(self, uid: str, pod: Object) -> None:
         process = self.processes.get(uid)
         is_ready = bool(process and process.is_ready and (process.seconds or not process.primary))
+        is_ready = is_ready and not self.processes[uid].is_frozen
         if self._reported.get(uid) == (state := (bool(process), is_ready, uid in self._finished)):
             return
         self._reported[uid] = state
@@ -144,43 +148,46 @@ class Machine(StoreUser):
             self.change(PODS, pod, "status", phase=phase, conditions=conditions, containerStatuses=statuses)
 
     async def enforce_fences(self, client: ApiClient) -> None:
-        """Run the machine's programs until cancelled."""
-        while True:
-            self._kubelet_changed.clear()
-            async with asyncio.TaskGroup() as tasks:
-                kubelet = tasks.create_task(self._run_kubelet(client)) if self.has_kubelet else None
+        """Run the machine's kubelet and its lease guard until cancelled."""
+        own, guards = (self._storage.folder / f"{self.name}-{name}.json" for name in ("fences", "lease-guard"))
+        async with asyncio.TaskGroup() as tasks:
+            if self.has_guard:
+                tasks.create_task(LeaseGuard(client, guards, own, processes=self, boot_id=str(self._boots)).run())
+            while True:
+                self._kubelet_changed.clear()
+                kubelet = tasks.create_task(self._run_kubelet(client, own, guards)) if self.has_kubelet else None
                 await self._kubelet_changed.wait()
                 if kubelet:
                     kubelet.cancel()
+                    await asyncio.wait([kubelet])
 
-    async def _wait_for_runtime(self) -> None:
-        while not self.has_runtime:  # noqa: ASYNC110
-            await asyncio.sleep(1)
-
-    async def _run_kubelet(self, client: ApiClient) -> None:
-        async def running() -> set[str]:
-            await self._wait_for_runtime()
-            return set(self.processes)
-
-        async def stop(uids: set[str]) -> None:
-            await self._wait_for_runtime()
-            self.processes = {uid: process for uid, process in self.processes.items() if uid not in uids}
-
-        async def freeze(uids: set[str], frozen: bool) -> None:
-            for uid in uids & self.processes.keys():
-                self.processes[uid].is_frozen = frozen
-
+    async def _run_kubelet(self, client: ApiClient, own_file: Path, guard_file: Path) -> None:
         self._fences = NodeFences(
             client,
             self.name,
-            self._storage.folder / f"{self.name}-fences.json",
+            own_file,
+            guard_file,
             pods=lambda: list(self._pods.values()),
-            running=running,
-            stop=stop,
-            freeze=freeze,
+            processes=self,
+            is_ready=lambda: self.has_runtime,
             boot_id=str(self._boots),
         )
         try:
             await self._fences.run()
         finally:
             self._fences = None
+
+    # The cgroups of the Pods.
+
+    def count(self, uid: str) -> int:
+        return 2 * (uid in self.processes)
+
+    def freeze(self, uid: str) -> None:
+        self.processes[uid].is_frozen = True
+
+    def thaw(self, uid: str) -> None:
+        if uid in self.processes:
+            self.processes[uid].is_frozen = False
+
+    def kill(self, uid: str) -> None:
+        self.processes.pop(uid, None)

@@ -56,6 +56,7 @@ from cluster.dns.names import encode_name
 from cluster.dns.records import service_records
 from cluster.dns.wire import Type
 from cluster.dns.zone import Zone
+from cluster.fencing import bucket
 from cluster.ingress.certificates import names_in
 from cluster.ingress.haproxy import access as haproxy_access
 from cluster.ingress.options import BasicAuth
@@ -627,6 +628,20 @@ def _federation_zone(_):
 
     records = [RecordSet(f"{name}.example.com", "A", 5, (Target("192.0.2.1"),)) for name in NAMES]
     return Workload(use, lambda: zone.put(Key("a", "web"), records))
+
+
+@fills("bucket_addresses")
+def _bucket_addresses(patch):
+    server = SimpleNamespace(address="192.0.2.1")
+
+    async def resolve(_resolver, host, port, family):
+        return [{"hostname": host, "host": server.address, "port": port, "family": family}]
+
+    async def use(name):
+        return await bucket._Resolver().resolve(name)
+
+    patch.setattr(bucket.aiohttp.ThreadedResolver, "resolve", resolve)
+    return Workload(use, lambda: setattr(server, "address", "192.0.2.2"))
 
 
 @fills("dns_forwarded")

@@ -5,14 +5,19 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from cluster.fencing.fences import Fence, fences_in
+from cluster.backups.inventory import Inventory, Owner, Workload
+from cluster.fencing.fences import GUARDED, Fence, fences_in
 from cluster.fencing.lease import Lease
 from cluster.fencing.timers import SHORT, STANDARD
+from cluster.fencing.witness import FIXED_LEASE
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement, why_not_restore, why_not_switch
 from federation.failover.fencing.application import fence_for, serves
 from federation.failover.fencing.grants import ClusterVersion, FenceReport, Grant, report_on, reports_of, with_nodes
+from federation.failover.fencing.silent_nodes import SilentNodes
 from federation.failover.fencing.withdrawal import Withdrawal, must_revoke
+from federation.failover.inventory.patterns import Declared
+from federation.failover.inventory.source import assess
 from federation.failover.records.state import DataState
 from federation.placement.waits import waits_of
 from tests.federations.templates import stateful_set
@@ -49,46 +54,58 @@ def test_a_restored_store_that_counts_again_confirms_nothing():
     assert lease.deadline is None
 
 
-def test_the_bucket_extends_a_lease_but_does_not_revive_one():
+def test_the_bucket_extends_a_lease_but_revives_one_only_with_the_seal():
     lease = Lease(fence(), deadline=30, confirmed=0)
-    assert [lease.needs_bucket(now) for now in (5, 15, 30)] == [False, True, False]
-    lease.record_bucket_renewal(began=20, now=25)
+    assert [lease.needs_bucket(now) for now in (5, 15, 30)] == [False, True, True]
+    lease.record_bucket_renewal("one", began=20, now=25)
     assert (lease.deadline, lease.needs_bucket(22), lease.needs_bucket(23)) == (50, False, True)
-    lease.record_bucket_renewal(began=49, now=51)
+    lease.record_bucket_renewal("one", began=49, now=51)
+    lease.record_bucket_renewal("earlier", began=49, now=51, is_sealed=True)
     assert lease.deadline == 50
+    lease.record_bucket_renewal("one", began=49, now=51, is_sealed=True)
+    assert lease.deadline == 79
 
 
-@pytest.mark.parametrize("seed", range(200))
-def test_no_lease_is_valid_once_the_withdrawal_has_expired(seed):
-    """Each step of a request takes any time, and the bucket refuses writes now and then. Another writer deletes and
-    replays objects, and the server stamps each write."""
-    chance, now, objects = random.Random(seed), 0.0, {}
+def race_for_the_lease(seed: int) -> set[str]:
+    """
+    Let a node and a federation race, and return what has happened.
+
+    Each step of a request takes any time, and the bucket refuses writes now and then. The node reboots. Another writer
+    deletes objects and restores the first seal, and the server stamps each write.
+    """
+    chance, now, objects, events = random.Random(seed), 0.0, {"seal": b"intact"}, set()
     lease, withdrawal = Lease(fence(), deadline=STANDARD.lease), Withdrawal("id", now)
-    revokes = chance.random() < 0.5
+    waits_for_lapse = chance.random() < 0.7
 
     def node():
         while True:
-            began = now
+            lease.deadline = None if chance.random() < 0.05 else lease.deadline
+            began, is_lapsed = now, not lease.is_valid(now)
             yield
             if chance.random() < 0.8:
                 objects["lease"] = chance.randbytes(8)
                 yield
                 is_revoked = "revocation" in objects
                 yield
+                is_sealed = is_lapsed and objects.get("seal") == b"intact"
+                yield
                 if not is_revoked:
-                    lease.record_bucket_renewal(began, now)
+                    lease.record_bucket_renewal("one", began, now, is_sealed=is_sealed)
+                    events.update(["regained"] * (is_lapsed and lease.is_valid(now)))
 
     def federation():
         while True:
+            if (withdrawal.is_lapsed or not waits_for_lapse) and not withdrawal.is_revoked and chance.random() < 0.3:
+                for name in ("seal", "revocation"):
+                    yield
+                    objects[name] = chance.randbytes(8)
+                yield
+                withdrawal.revoked_at = now
             requested = now
             yield
             content = objects.get("lease")
             yield
             withdrawal.record_lease(content, requested, now)
-            if revokes and not withdrawal.is_revoked and chance.random() < 0.1:
-                objects["revocation"] = chance.randbytes(8)
-                yield
-                withdrawal.is_revoked = True
             if withdrawal.is_revoked:
                 requested = now
                 yield
@@ -101,9 +118,25 @@ def test_no_lease_is_valid_once_the_withdrawal_has_expired(seed):
         now += chance.expovariate(1)
         weights = chance.choice(((1, 1), (0, 1), (1, 0))) if chance.random() < 0.02 else weights
         next(chance.choices(actors, weights)[0])
-        if seed % 2 and not withdrawal.is_expired:
-            objects.pop("lease" if seed % 4 == 1 else "revocation", None)
+        if seed % 2 and chance.random() < 0.05:
+            objects.pop(chance.choice(("lease", "revocation", "seal")), None)
+            objects["seal"] = chance.choice((objects.get("seal"), b"intact, and written again"))
         assert not (withdrawal.is_expired and lease.is_valid(now))
+    return events | {"expired"} if withdrawal.is_expired else events
+
+
+def test_no_lease_is_valid_once_the_withdrawal_has_expired():
+    assert sum(race_for_the_lease(seed) == {"regained", "expired"} for seed in range(300)) > 50
+
+
+def test_silence_alone_would_not_end_a_lease_that_can_be_regained(monkeypatch):
+    def record_lease(withdrawal, *arguments, record=Withdrawal.record_lease):
+        record(withdrawal, *arguments)
+        withdrawal.is_expired |= withdrawal.is_lapsed
+
+    monkeypatch.setattr(Withdrawal, "record_lease", record_lease)
+    with pytest.raises(AssertionError):
+        list(map(race_for_the_lease, range(300)))
 
 
 @pytest.mark.parametrize("seed", range(200))
@@ -132,7 +165,7 @@ def test_a_short_lease_is_counted_from_the_last_confirmation_whatever_is_delayed
             if chance.random() < 0.05:
                 objects["lease"] = chance.randbytes(8)
                 yield
-                lease.record_bucket_renewal(requested, now)
+                lease.record_bucket_renewal(short.term, requested, now)
 
     def guard():
         seen, earlier = ClusterVersion({"status": dict(status)}, None, now), (objects["lease"], now)
@@ -154,7 +187,7 @@ def test_a_short_lease_is_counted_from_the_last_confirmation_whatever_is_delayed
         now += chance.expovariate(5)
         weights = (*(chance.randint(0, 1) for _ in range(3)), 1) if chance.random() < 0.02 else weights
         next(chance.choices(actors, weights)[0])
-        has_expired |= withdrawal.is_expired
+        has_expired |= withdrawal.is_lapsed
         assert not (has_expired and lease.is_valid(now - SHORT.margin))
 
 
@@ -181,7 +214,7 @@ def test_the_timers_follow_the_objective_only_on_request(data, expected):
     assert waits_of({"data": {"fencing": True, **data}}) == expected
 
 
-def test_a_withdrawal_expires_without_a_write_and_says_what_it_waits_for():
+def test_a_withdrawal_needs_a_revocation_but_no_second_wait_and_says_what_it_waits_for():
     withdrawal = Withdrawal("id", 0)
     withdrawal.record_lease(b"a", 0, 1)
     assert withdrawal.expires == 1 + STANDARD.wait
@@ -191,9 +224,25 @@ def test_a_withdrawal_expires_without_a_write_and_says_what_it_waits_for():
     withdrawal.record_lease(b"b", 20 + STANDARD.wait, 70)
     assert (withdrawal.expires, withdrawal.is_expired) == (21 + STANDARD.wait, False)
     withdrawal.error = "no answer"
-    assert "cannot tell whether east has stopped" in withdrawal.reasons("east", 70)[1]
-    withdrawal.record_lease(b"b", 21 + STANDARD.wait, 71)
-    assert withdrawal.reasons("east", 71) == ("", "")
+    assert all("cannot revoke the lease of east" in reason for reason in withdrawal.reasons("east", 70))
+    withdrawal.error, withdrawal.revoked_at = "", 72
+    withdrawal.record_lease(b"b", 71, 73)
+    assert withdrawal.reasons("east", 73) == ("the lease of east has lapsed, but is not revoked yet", "")
+    withdrawal.record_lease(b"b", 73, 74)
+    assert withdrawal.reasons("east", 74) == ("", "")
+
+
+def test_only_marked_writes_show_that_the_pods_of_a_silent_node_run():
+    def verdict(content) -> str:
+        nodes = SilentNodes()
+        for second in range(0, 60, 2):
+            nodes.record_lease(content(second), second, second)
+        return nodes.why_pods_may_run("east", SHORT)
+
+    assert "its Pods still run" in verdict(lambda second: b"silent%d" % (second // 10))
+    assert "its Pods still run" in verdict(lambda second: FIXED_LEASE + b"version %d" % second)
+    assert verdict(lambda second: b"silent%d" % min(second, 30)) == ""
+    assert verdict(lambda second: b"%d" % second) == ""
 
 
 @pytest.mark.parametrize(
@@ -217,8 +266,14 @@ def test_a_withdrawal_expires_without_a_write_and_says_what_it_waits_for():
 )
 def test_the_gate(replacement, evidence, is_probed, restores, revokes, switches):
     assert (not why_not_restore(evidence, replacement)) == restores
-    assert must_revoke(replacement, evidence, is_reachable=False, is_probed=is_probed) == revokes
+    assert must_revoke(replacement, evidence, is_reachable=False, is_probed=is_probed, is_lapsed=False) == revokes
     assert (not why_not_switch(evidence, replacement)) == switches
+
+
+def test_a_lapsed_lease_is_revoked_without_probes_but_not_during_maintenance():
+    facts = {"is_reachable": False, "is_probed": False, "is_lapsed": True}
+    assert must_revoke(Replacement.AUTOMATIC, Evidence(not_fenced="yes"), **facts)
+    assert not must_revoke(Replacement.AUTOMATIC, Evidence(maintenance="yes"), **facts)
 
 
 def test_a_fence_covers_the_pods_of_the_workloads_and_all_that_mount_their_claims():
@@ -263,6 +318,7 @@ def test_every_node_that_has_or_can_get_a_pod_must_report_the_fence():
 def reporting(name: str, term: str, *, ready: str = "True", is_released: bool = False) -> dict:
     names = ["hanse.io/fences"] if is_released else ["hanse.io/fences", "hanse.io/fence-answers"]
     metadata = {"name": name, "uid": name, "annotations": dict.fromkeys(names, f'{{"{term}": ""}}')}
+    metadata["annotations"] |= {} if is_released else {GUARDED: "true"}
     return {"metadata": metadata, "status": {"conditions": [{"type": "Ready", "status": ready}]}}
 
 
@@ -275,6 +331,34 @@ def test_a_silent_node_may_have_an_earlier_term_if_the_federation_revokes_that()
     ):
         report = report_on(covering, [reporting("a", term, ready=ready)], [pod("data", node="a")])
         assert (not report.problem) == can_fence
+
+
+def test_the_silence_of_a_node_without_a_lease_guard_proves_nothing():
+    covering, pods = fence(claims=("data",)), [pod("data", node="a")]
+    ready, silent = (reporting("a", "one", ready=ready, is_released=True) for ready in ("True", "Unknown"))
+    assert report_on(covering, [ready], pods) == FenceReport("one", guarded=False)
+    assert "its lease guard did not run" in report_on(covering, [silent], pods).problem
+    assert report_on(covering, [reporting("a", "one", ready="Unknown")], pods) == FenceReport("one", guarded=True)
+
+
+def test_a_fence_covers_the_pods_of_the_workloads_that_an_operator_has_created():
+    def owned_by(kind: str, name: str) -> dict:
+        return {**pod(), "metadata": {"namespace": "shop", "ownerReferences": [{"kind": kind, "name": name}]}}
+
+    pooler, monitor = owned_by("ReplicaSet", "db-pooler-5f6d"), owned_by("PodSet", "db-monitor")
+    database = Owner("example.com", "Database", "db")
+    workloads = (
+        Workload(Owner("apps", "Deployment", "db-pooler"), database, (pooler,), is_batch=False),
+        Workload(database, database, (monitor,), is_batch=False),
+    )
+    for number, each in enumerate((pooler, monitor)):
+        each["metadata"]["name"] = str(number)
+    source = assess(Inventory({}, workloads, (), {}), DataState(), Declared(operated=frozenset([database])), {}, ())
+
+    covering = fence_for(Grant("shop", "db", "one"), SCHEDULE, [], DataState(pod_owners=source.pod_owners))
+
+    assert all(map(covering.covers, (pooler, monitor, owned_by("ReplicaSet", "db-pooler-77aa"))))
+    assert not any(map(covering.covers, (owned_by("ReplicaSet", "db-pooler-two-5f6d"), owned_by("PodSet", "blog"))))
 
 
 def test_a_term_is_outdated_by_a_removed_node_and_stops_serving_released_ones_for_good():

@@ -1,4 +1,4 @@
-"""Real nodes and their stand-in keep an application running through outages, in virtual time."""
+"""Real kubelets, lease guards and their stand-in keep an application running through outages, in virtual time."""
 
 import asyncio
 import base64
@@ -23,24 +23,27 @@ from msgspec.structs import replace
 
 from cluster.api.resources import CONFIG_MAPS, NODES, PODS, SECRETS
 from cluster.clock import monotonic
-from cluster.fencing import bucket
-from cluster.fencing.fences import NAME, NAMESPACE, Fence, config_map_with, enforced_by, fences_in
+from cluster.fencing import bucket, enforcement
+from cluster.fencing.enforcement import Enforcer
+from cluster.fencing.fences import NAME, NAMESPACE, Fence, config_map_with, enforced_by, fences_in, is_guarded
 from cluster.fencing.lease import Lease
-from cluster.fencing.node import FREEZE_SECONDS, NodeFences
+from cluster.fencing.lease_guard import LeaseGuard
+from cluster.fencing.node import NodeFences
 from cluster.fencing.renewal import Renewal
 from cluster.fencing.stand_in import StandIn
 from cluster.fencing.timers import SHORT, STANDARD
-from cluster.fencing.witness import signed
+from cluster.fencing.witness import SILENT_MARK, seal_of, signed
 from cluster.machinery.status_errors import Conflict, NotFound
 from federation.failover.fencing.withdrawal import Withdrawal
+from provisioner.actions.status.fenced_pods import read_fenced_pods
 from tests.fakes import virtual_time
 from tests.fakes.memory_api import MemoryApi, MemoryClient
 from tests.long_runs import long_run
 from tests.waiting import until
 
 DAY = 86400
-RELEASED = "5048e4e1"
-"""Hanse 0.3.0."""
+RELEASES = {"0.3.0": "5048e4e1", "0.4.0": "76bce883"}
+SEAL = b"not revoked"
 FENCE = Fence(
     namespace="default",
     name="db",
@@ -48,6 +51,7 @@ FENCE = Fence(
     selectors=("app=db",),
     repository="s3:s3.example.com/backups",
     secret_name="keys",
+    seal=seal_of(SEAL),
 )
 SENDER = contextvars.ContextVar("sender", default="")
 
@@ -64,18 +68,19 @@ def parsed(url: str) -> tuple[str, str, float]:
     parts = urlsplit(url)
     query = dict(parse_qsl(parts.query))
     expires = dt.datetime.fromisoformat(query["X-Amz-Date"]).timestamp() + int(query["X-Amz-Expires"])
-    return parts.path.rpartition("/")[2], query["X-Amz-Credential"].partition("/")[0], expires
+    name = "seal" if parts.path.endswith("-all/revocation") else parts.path.rpartition("/")[2]
+    return name, query["X-Amz-Credential"].partition("/")[0], expires
 
 
 class R2:
     """Accepts one write a second to a key, and checks the access key and the expiry of each URL."""
 
     def __init__(self) -> None:
-        self.objects, self.written, self.keys = {}, collections.defaultdict(lambda: -math.inf), {"first"}
-        self.senders, self.writes, self.cut_off = set(), 0, set()
+        self.objects, self.written, self.keys = {"seal": SEAL}, collections.defaultdict(lambda: -math.inf), {"first"}
+        self.senders, self.writes, self.cut_off, self.latency = set(), 0, set(), 0
 
     async def request(self, method, url, _ca, body=b"", *, stamped=False):
-        await asyncio.sleep(random.uniform(0.02, 0.4))
+        await asyncio.sleep(self.latency + random.uniform(0.02, 0.4))
         self.senders.add(SENDER.get())
         if SENDER.get() in self.cut_off:
             raise bucket.BucketError("cannot reach the bucket")
@@ -90,20 +95,47 @@ class R2:
         return b""
 
 
+class Processes:
+    """The cgroups of a node with one Pod."""
+
+    def __init__(self, member: "Member", node: str) -> None:
+        self._member, self._node = member, node
+
+    def count(self, _uid):
+        return 2 if self._node in self._member.running else 1
+
+    def freeze(self, _uid):
+        self._member.frozen |= self._member.running & {self._node}
+        self._member.pauses |= self._member.frozen
+
+    def thaw(self, _uid):
+        self._member.frozen.discard(self._node)
+
+    def kill(self, uid):
+        self._member.killed += self._member.running & {self._node}
+        self._member.running.discard(self._node)
+        self.thaw(uid)
+
+
 class Member:
-    """A cluster whose programs can be started and stopped by name: `federation`, `stand-in` and each node."""
+    """
+    A cluster whose programs can be started and stopped by name.
+
+    They are `federation`, `stand-in`, each node for its kubelet, and `guard NODE`.
+    """
 
     def __init__(self, folder) -> None:
         self.folder, self.client, self.bucket = folder, MemoryClient(MemoryApi()), R2()
         self.tasks, self.fences, self.pods, self.programs = {}, {}, {}, {}
         self.running, self.frozen, self.killed, self.boots = set(), set(), [], collections.Counter()
+        self.pauses, self.guards, self.fence = set(), {}, FENCE
 
     def start(self, *names: str) -> None:
         for name in names:
             programs = {"federation": self._confirm, "stand-in": lambda: StandIn(self.client).run()}
             context = contextvars.copy_context()
-            context.run(SENDER.set, name)
-            program = programs[name]() if name in programs else self._kubelet(name)
+            context.run(SENDER.set, node := name.removeprefix("guard "))
+            program = programs[name]() if name in programs else (self._kubelet if node == name else self._guard)(node)
             self.tasks[name] = asyncio.create_task(program, context=context)
 
     async def stop(self, *names: str) -> None:
@@ -134,33 +166,34 @@ class Member:
                 fence = await signed(self.client, replace(fence, renewals=fence.renewals + 1))
                 await self.client.update(CONFIG_MAPS, config_map_with(stored, [fence]))
             except NotFound:
-                await self.client.create(CONFIG_MAPS, config_map_with(None, [await signed(self.client, FENCE)]))
+                await self.client.create(CONFIG_MAPS, config_map_with(None, [await signed(self.client, self.fence)]))
             except Conflict:
                 continue
-            await asyncio.sleep(3)
+            await asyncio.sleep(self.fence.timers.renewal)
+
+    async def reboot(self, node: str) -> None:
+        await self.stop(node, f"guard {node}")
+        self.boots[node] += 1
+        self.running.discard(node)
+        self.frozen.discard(node)
+        self.start(node, f"guard {node}")
 
     async def _kubelet(self, node: str) -> None:
-        async def running():
-            return {self.pods[node]["metadata"]["uid"]} if node in self.running else set()
-
-        async def stop(_uids):
-            self.running.discard(node)
-            self.killed.append(node)
-
-        async def freeze(_uids, frozen):
-            (self.frozen.add if frozen else self.frozen.discard)(node)
-
         self.fences[node] = self.programs.get(node, NodeFences)(
             self.client,
             node,
             self.folder / node,
+            self.folder / f"guard-{node}",
             pods=lambda: [self.pods[node]] if node in self.pods else [],
-            running=running,
-            stop=stop,
-            freeze=freeze,
+            processes=Processes(self, node),
             boot_id=str(self.boots[node]),
         )
         await self.fences[node].run()
+
+    async def _guard(self, node: str) -> None:
+        files, boot_id = (self.folder / f"guard-{node}", self.folder / node), str(self.boots[node])
+        self.guards[node] = LeaseGuard(self.client, *files, processes=Processes(self, node), boot_id=boot_id)
+        await self.guards[node].run()
 
 
 def play(folder, story, nodes=("a", "b")) -> None:
@@ -171,7 +204,7 @@ def play(folder, story, nodes=("a", "b")) -> None:
         for node in nodes:
             await member.client.create(NODES, {"metadata": {"name": node}})
         with mock.patch.object(bucket, "request", member.bucket.request):
-            member.start("stand-in", *nodes)
+            member.start("stand-in", *nodes, *(f"guard {node}" for node in nodes[:2]))
             try:
                 await story(member)
             finally:
@@ -252,22 +285,114 @@ def test_an_outage_of_weeks_with_a_new_key_and_a_restarted_stand_in_stops_nothin
     play(tmp_path, story)
 
 
-@pytest.mark.parametrize("has_federation", [True, False])
-def test_a_restarted_kubelet_freezes_its_pods_until_it_has_the_lease_again(tmp_path, has_federation):
+SHORT_FENCE = replace(FENCE, term="db-s1")
+
+
+@pytest.mark.parametrize("outage", ["federation", "bucket"])
+def test_a_stopped_kubelet_stops_nothing_during_another_outage(tmp_path, outage):
+    async def story(member):
+        member.fence = SHORT_FENCE
+        await member.stop("stand-in")
+        await lose_federation(member, "a")
+        member.start(*["federation"] * (outage != "federation"))
+        member.bucket.cut_off |= {"a"} if outage == "bucket" else set()
+        await member.stop("a")
+        await asyncio.sleep(50)
+        await member.stop("guard a")
+        member.start("guard a")
+        await asyncio.sleep(50)
+        assert member.bucket.objects["lease"].startswith(SILENT_MARK) == (outage != "bucket")
+        member.start("a")
+        await asyncio.sleep(30)
+        assert (member.killed, member.pauses) == ([], set())
+        assert not member.bucket.objects["lease"].startswith(SILENT_MARK)
+
+    play(tmp_path, story)
+
+
+def test_a_slow_bucket_suffices_for_a_short_lease(tmp_path):
+    async def story(member):
+        member.fence, member.bucket.latency = SHORT_FENCE, 4
+        await lose_federation(member, "a")
+        await asyncio.sleep(120)
+        await member.stop("a")
+        await asyncio.sleep(120)
+        assert (member.killed, member.pauses) == ([], set())
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize("stopped", ["a", "guard a"])
+@pytest.mark.parametrize("ending", ["return", "revocation", "long lapse"])
+def test_either_program_pauses_the_pods_and_kills_them_only_for_good(tmp_path, monkeypatch, stopped, ending):
+    monkeypatch.setattr(enforcement, "LONG_LAPSE_SECONDS", 100)
+
     async def story(member):
         await lose_federation(member, "a")
-        member.start(*["federation"] * has_federation)
-        await member.stop("a")
-        await asyncio.sleep(100)
-        member.start("a")
-        await asyncio.sleep(0.1)
+        await member.stop(stopped)
+        member.bucket.cut_off = {"a", "stand-in"}
+        await asyncio.sleep(STANDARD.lease)
+        assert (member.frozen, member.killed) == ({"a"}, [])
+        await asyncio.sleep(60)
+        if stopped != "a":
+            nodes = (await member.client.list(NODES))["items"]
+            assert [is_guarded(node) for node in nodes] == [False, True]
+            assert [(pod.name, pod.is_paused) for pod in await read_fenced_pods(member.client, nodes)] == [
+                ("default/a", True)
+            ]
+        member.bucket.objects |= {"revocation": b"revoked"} if ending == "revocation" else {}
+        member.bucket.cut_off -= set() if ending == "long lapse" else {"a"}
+        await asyncio.sleep(50 if ending == "long lapse" else 5)
+        assert (member.frozen, member.killed) == (set(), [] if ending == "return" else ["a"])
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize("seal", [SEAL, None, b"revoked", SEAL + b", restored later"])
+def test_after_a_boot_only_an_intact_seal_brings_the_lease_back_even_if_the_urls_have_expired(tmp_path, seal):
+    async def story(member):
+        await lose_federation(member, "a")
+        await member.stop("stand-in")
+        member.bucket.objects["seal"], read_clock = seal, time.time
+
+        def a_month_later():
+            return read_clock() + 30 * DAY
+
+        with mock.patch.object(time, "time", a_month_later):
+            await member.reboot("a")
+            member.start("stand-in")
+            await asyncio.sleep(15)
+            assert member.may_start("a") == (seal == SEAL)
+            await asyncio.sleep(60)
+            assert member.may_start("a") == (seal == SEAL)
+
+    play(tmp_path, story, ["a"])
+
+
+def test_a_guard_that_is_stopped_after_the_kubelet_pauses_the_pods(tmp_path):
+    async def story(member):
+        await lose_federation(member, "a")
+        await member.stop("a", "guard a")
+        member.guards["a"].hand_over()
         assert member.frozen == {"a"}
-        await member.stop("a")
         member.start("a")
-        await asyncio.sleep(2 * FREEZE_SECONDS)
+        await asyncio.sleep(1)
         assert (member.killed, member.frozen) == ([], set())
 
     play(tmp_path, story)
+
+
+def test_a_pod_that_cannot_be_killed_delays_no_other():
+    def kill(uid):
+        raise OSError(f"cannot kill {uid}")
+
+    frozen = set()
+    processes = types.SimpleNamespace(count=lambda _: 2, freeze=frozen.add, thaw=frozen.discard, kill=kill)
+    stuck = Lease(FENCE, deadline=1, pods={"stuck"}, revoked=FENCE.term)
+    other, enforcer = Lease(replace(FENCE, name="other"), deadline=3, pods={"other"}), Enforcer(processes, lambda: None)
+    for now, expected in ((2, {"stuck"}), (3, {"stuck", "other"})):
+        enforcer.enforce([stuck, other], now, lambda _: False)
+        assert frozen == expected
 
 
 def test_a_pod_that_is_starting_when_the_fence_arrives_continues(tmp_path):
@@ -285,73 +410,91 @@ def test_a_pod_that_is_starting_when_the_fence_arrives_continues(tmp_path):
     play(tmp_path, story)
 
 
-@pytest.fixture
-def released_node(monkeypatch):
-    """Return a function that creates the NodeFences of the released version."""
-    for name in ("fences", "lease", "node"):
-        argv = ["git", "-C", str(Path(__file__).parent), "show", f"{RELEASED}:cluster/fencing/{name}.py"]
+def released_node(monkeypatch, release: str):
+    """Return a function that creates the NodeFences of a release."""
+    names = ("fences", "lease", "node") if release == "0.3.0" else ("fences", "lease", "renewal", "node")
+    for name in names:
+        argv = ["git", "-C", str(Path(__file__).parent), "show", f"{RELEASES[release]}:cluster/fencing/{name}.py"]
         source = subprocess.run(argv, capture_output=True, text=True, check=True).stdout
         monkeypatch.setitem(sys.modules, f"released_{name}", module := types.ModuleType(f"released_{name}"))
-        exec(re.sub(r"from cluster\.fencing\.", "from released_", source), vars(module))
-    return lambda *arguments, freeze, **options: module.NodeFences(*arguments, **options)
+        exec(re.sub(rf"from cluster\.fencing\.(?={'|'.join(names)})", "from released_", source), vars(module))
+
+    def create(client, node, own_file, _guard_file, *, pods, processes, boot_id):
+        async def running():
+            return {pod["metadata"]["uid"] for pod in pods() if processes.count("") > 1}
+
+        async def stop(_uids):
+            processes.kill("")
+
+        async def freeze(_uids, frozen):
+            (processes.freeze if frozen else processes.thaw)("")
+
+        options = {"pods": pods, "running": running, "stop": stop, "boot_id": boot_id}
+        return module.NodeFences(client, node, own_file, **options, **{} if release == "0.3.0" else {"freeze": freeze})
+
+    return create
 
 
-@long_run
-def test_a_released_node_keeps_its_lease_beside_a_new_one_and_when_it_is_upgraded(tmp_path, released_node):
+@pytest.mark.parametrize("release", [pytest.param("0.3.0", marks=long_run), "0.4.0"])
+def test_a_released_node_keeps_its_lease_beside_a_new_one_and_in_an_upgrade_and_back(tmp_path, monkeypatch, release):
+    released = released_node(monkeypatch, release)
+
     async def story(member):
         await member.stop("b")
-        member.programs["b"] = released_node
+        member.programs["b"] = released
         member.start("b")
         await lose_federation(member, "a", "b")
         await asyncio.sleep(100)
         await member.stop("stand-in")
         await asyncio.sleep(100)
-        await member.stop("b")
-        member.programs.clear()
-        member.start("b")
-        await asyncio.sleep(100)
-        assert (member.killed, member.frozen) == ([], set())
+        for member.programs["b"] in (NodeFences, released):
+            await member.stop("b")
+            member.start("b")
+            await asyncio.sleep(100)
+        assert (member.killed, member.pauses) == ([], set())
 
     play(tmp_path, story)
 
 
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=long_run) for seed in range(2, 20))])
-def test_nothing_writes_once_the_federation_has_seen_the_lease_expire(tmp_path, seed, request):
+def test_nothing_writes_once_the_federation_has_seen_the_lease_expire(tmp_path, seed, monkeypatch):
     """
-    Programs restart, nodes reboot, and each loses and regains the bucket. Nothing is revoked with odd seeds. From
-    seed 10 on, one node changes between the released version and this one.
+    Programs restart, kubelets stop, nodes reboot, and each loses and regains the bucket. With odd seeds, the revocation
+    waits for a lapse. From seed 10 on, one node changes between a released version and this one.
     """
-    versions = [NodeFences, request.getfixturevalue("released_node")] if seed >= 10 else [NodeFences]
+    versions = [NodeFences, released_node(monkeypatch, list(RELEASES)[seed // 15])] if seed >= 10 else [NodeFences]
 
     async def story(member):
         chance, names, withdrawal = random.Random(seed), ["a", "b", "stand-in"], Withdrawal("id", 0)
         await lose_federation(member, "a", "b")
-        expired = 0
+        expired, objects = 0, member.bucket.objects
         for second in range(400):
             await asyncio.sleep(1)
-            if chance.random() < 0.05:
-                await member.stop(name := chance.choice(names))
-                if chance.random() < 0.3:
-                    member.boots[name] += 1
-                    member.running.discard(name)
-                    member.frozen.discard(name)
+            if chance.random() < 0.07 and (name := chance.choice([*names, "guard a", "guard b"])) in member.tasks:
+                await member.stop(name)
                 if name == "b" and name not in member.frozen:
                     member.programs[name] = chance.choice(versions)
                 member.start(name)
+                if name in "ab" and chance.random() < 0.3:
+                    await member.reboot(name)
+            if chance.random() < 0.03:
+                await member.stop("a") if "a" in member.tasks else member.start("a")
             if chance.random() < 0.05:
                 member.bucket.cut_off = set(chance.sample(names, chance.randint(0, 3)))
-            if 150 <= second < 200 or withdrawal.is_expired:
+            if second >= 150:
                 member.bucket.cut_off = set(names) if seed % 2 and not withdrawal.is_expired else set()
-            if second == 150 and seed % 2 == 0:
-                member.bucket.objects["revocation"] = b"revoked"
-            member.running |= {node for node in "ab" if member.may_start(node)}
-            withdrawal.record_lease(member.bucket.objects.get("lease"), monotonic(), monotonic())
-            withdrawal.record_revocation(member.bucket.objects.get("revocation"), monotonic(), monotonic())
-            if withdrawal.is_expired:
-                member.bucket.objects.pop("revocation", None)
-                assert member.running <= member.frozen
-                if (expired := expired + 1) == 70:
-                    break
-        assert (expired, member.running) == (70, set())
+            if second >= 150 and not withdrawal.is_revoked and (withdrawal.is_lapsed or seed % 2 == 0):
+                objects["seal"] = objects["revocation"] = b"revoked"
+                withdrawal.revoked_at = monotonic()
+            member.running |= {node for node in "ab" if node in member.tasks and member.may_start(node)}
+            if not withdrawal.is_expired:
+                withdrawal.record_lease(objects.get("lease"), monotonic(), monotonic())
+                withdrawal.record_revocation(objects.get("revocation"), monotonic(), monotonic())
+                continue
+            objects.pop("revocation", None)
+            assert member.running <= member.frozen
+            if (expired := expired + 1) == 70:
+                break
+        assert expired == 70
 
     play(tmp_path, story)

@@ -1,5 +1,6 @@
 """All clients of a bucket agree on its region and endpoint, and presigned URLs are those of Amazon's SDK."""
 
+import asyncio
 import contextlib
 import datetime as dt
 from unittest import mock
@@ -75,3 +76,26 @@ def test_the_region_that_amazon_names_changes_the_host():
 async def test_a_tenant_cannot_name_the_host_itself(host):
     with pytest.raises(bucket.BucketError, match="not permitted"):
         await bucket.request("GET", f"http://{host}:{free_port()}/backups", "")
+
+
+async def test_a_name_server_that_stops_answering_delays_no_request(monkeypatch):
+    answers = asyncio.Queue()
+
+    async def resolve(_resolver, host, port, family):
+        if isinstance(answer := await answers.get(), OSError):
+            raise answer
+        return [{"hostname": host, "host": answer, "port": port, "family": family}]
+
+    async def address() -> str:
+        return (await bucket._Resolver().resolve("slow.example.com"))[0]["host"]
+
+    monkeypatch.setattr(bucket.aiohttp.ThreadedResolver, "resolve", resolve)
+    monkeypatch.setattr(bucket, "LOOKUP_SECONDS", 0.01)
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0.01):
+            await address()
+    answers.put_nowait("192.0.2.1")
+    assert [await address(), await address()] == ["192.0.2.1"] * 2
+    for answer, expected in ((OSError("no name server"), "192.0.2.1"), ("192.0.2.2", "192.0.2.2")):
+        answers.put_nowait(answer)
+        assert await address() == expected

@@ -9,5 +9,6 @@ log_shipper_services:
   - kube-scheduler
   - containerd
   - kubelet
+  - lease-guard
   - kube-proxy
   - cluster-dns

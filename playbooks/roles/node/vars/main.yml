@@ -1,6 +1,6 @@
 ---
-# The services of a node: kubelet, kube-proxy with the Pod network agent, cluster DNS and, if the cluster serves
-# Ingresses, HAProxy and its controller.
+# The services of a node: kubelet with its lease guard, kube-proxy with the Pod network agent, cluster DNS and, if the
+# cluster serves Ingresses, HAProxy and its controller.
 # Kubeconfigs are not unit inputs: only their list of apiservers changes, and the services reload it while they run.
 
 node_declaration:
@@ -21,6 +21,7 @@ node_declaration:
 
 node_directories:
   - {path: /var/lib/kubelet, mode: "0750"}
+  - {path: /etc/systemd/system/kubelet.service.wants}
 node_slice_directories:
   - {path: /etc/systemd/system/kubepods.slice.d}
   - {path: /etc/systemd/system/kubepods-.slice.d}
@@ -51,6 +52,9 @@ node_units:
   - name: kubelet.service
     content: "{{ lookup('hanse_template', 'kubelet.service.j2') }}"
     inputs: "{{ ['/var/lib/kubelet/config.yaml'] + hanse_settings.inputs.kubelet }}"
+  - name: lease-guard.service
+    content: "{{ lookup('hanse_template', 'lease-guard.service.j2') }}"
+    wanted_by: kubelet.service
   - name: cluster-dns.service
     content: "{{ lookup('hanse_template', 'cluster-dns.service.j2') }}"
 node_proxy_units:

@@ -32,9 +32,8 @@ async def wait_for_fence(history: DataHistory, name: str = "east", **short: bool
     async def term() -> str:
         status = (await history.stack.api.get(CLUSTERS, name))["status"]
         [grant] = status.get("applications") or [{"withdrawn": "none"}]
-        return (
-            "withdrawn" not in grant and {"term": grant["term"], **short} in status.get("fences", ()) and grant["term"]
-        )
+        report = {"term": grant.get("term"), "guarded": True, **short}
+        return "withdrawn" not in grant and "seal" in grant and report in status.get("fences", ()) and grant["term"]
 
     return await until(term, f"{name} enforces the fence", timeout=200, interval=1)
 
@@ -76,22 +75,18 @@ async def test_no_single_outage_stops_the_application_also_if_nothing_can_be_pro
         await assert_keeps_running(history, 40)
 
 
-@pytest.mark.parametrize(
-    "fault", ["partition", *(pytest.param(fault, marks=long_run) for fault in ("read-only bucket", "bucket only"))]
-)
+@pytest.mark.parametrize("fault", ["partition", pytest.param("bucket only", marks=long_run)])
 async def test_the_old_site_stops_first_and_does_not_start_again(tmp_path, fault):
     async with running_application(tmp_path, fencing=True, has_probes=True) as history:
         east = history.sites["east"]
         await wait_for_fence(history)
         await asyncio.sleep(16)  # the application answers a probe
 
-        history.bucket.is_read_only = fault == "read-only bucket"
         history.bucket.cut_off_nodes |= {"east"} if fault == "partition" else set()
         await east.change(link=False, api=False)
         await east.restart("kubelet")
         await wait_for_failover(history)
 
-        history.bucket.is_read_only = False
         history.bucket.cut_off_nodes.clear()
         await east.change(power=False)
         await east.change(power=True, api=True)
@@ -99,6 +94,21 @@ async def test_the_old_site_stops_first_and_does_not_start_again(tmp_path, fault
         await history.reconnect()
         await wait(lambda: not east.member.get(CONFIG_MAPS, fences.NAME, fences.NAMESPACE), "the fence is removed")
         assert_one_writer(history)
+
+
+@long_run
+async def test_a_bucket_that_rejects_writes_holds_a_failover(tmp_path):
+    async with running_application(tmp_path, fencing=True, has_probes=True) as history:
+        await wait_for_fence(history)
+        await asyncio.sleep(16)
+        history.bucket.is_read_only = True
+        await history.lose_power()
+        await wait(lambda: "cannot revoke the lease of east" in str(history.data), "the status says so")
+        await asyncio.sleep(20)
+        assert history.data["cluster"] == "east"
+
+        history.bucket.is_read_only = False
+        await wait_for_failover(history)
 
 
 @long_run
@@ -124,7 +134,7 @@ async def test_removing_a_node_begins_a_new_term_and_ends_the_lease_of_a_node_th
         return (await history.stack.api.get(CLUSTERS, "east"))["status"]["applications"][0]
 
     async def has_retired(term: str) -> bool:
-        return (await grant())["term"] != term and "retiring" not in await grant()
+        return (await grant())["term"] != term and term not in (await grant())["retiring"]
 
     async with running_application(tmp_path, fencing=True, nodes={"east": 4}) as history:
         east, first = history.sites["east"], await wait_for_fence(history)
@@ -151,7 +161,6 @@ async def test_removing_a_node_begins_a_new_term_and_ends_the_lease_of_a_node_th
 @long_run
 async def test_the_status_names_a_bucket_that_the_federation_cannot_write(tmp_path, monkeypatch):
     monkeypatch.setattr(guard, "TRIAL_SECONDS", 10)
-    monkeypatch.setattr(guard, "WRITE_TRIAL_SECONDS", 10)
     async with running_application(tmp_path, fencing=True) as history:
         await wait_for_fence(history)
         history.bucket.is_read_only = True

@@ -1,0 +1,204 @@
+"""
+Renews and enforces the leases of one node. The kubelet and the lease guard both do that, so either of them suffices.
+
+Each program writes what it knows to a file, and reads that of the other. Neither waits for the other, and a restarted
+one continues without the API server. See federation/decisions/0036-fencing-and-maintenance.md.
+"""
+
+import asyncio
+import contextlib
+import logging
+import os
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import msgspec
+
+from cluster.api import resources
+from cluster.client.rest import ApiClient
+from cluster.earlier_releases import for_releases_until
+from cluster.fencing.enforcement import Enforcer, PodProcesses
+from cluster.fencing.fences import NAME, NAMESPACE, Fence, fences_in
+from cluster.fencing.lease import Lease
+from cluster.fencing.renewal import Renewal
+from cluster.machinery.objects import Key
+from cluster.machinery.status_errors import NotFound
+from cluster.process.atomic_file import write_atomically
+
+log = logging.getLogger(__name__)
+
+TICK_SECONDS = 1.0
+REQUEST_SECONDS = 5.0
+
+
+class Saved(msgspec.Struct):
+    """The content of a program's file. It need not survive a power loss, which ends the containers and the leases."""
+
+    boot_id: str
+    leases: list[Lease]
+    frozen: set[str] = set()
+    read_at: float | None = None
+    """When the request began that returned the fences. A kubelet of Hanse 0.4.0 does not say."""
+    saved_at: float | None = None
+    """None if the program has stopped."""
+
+
+class NodeLeases(ABC):
+    """
+    What the two programs have in common.
+
+    Args:
+        files: the program's own file, and that of the other.
+        boot_id: changes when the machine starts, and with it the origin of `clock`.
+    """
+
+    def __init__(
+        self,
+        client: ApiClient,
+        files: tuple[Path, Path],
+        processes: PodProcesses,
+        boot_id: str,
+        clock: Callable[[], float],
+    ) -> None:
+        self._client, self._boot_id, self._clock = client, boot_id, clock
+        self._own_file, self._other_file = files
+        self._enforcer = Enforcer(processes, self._save)
+        self._leases: dict[Key, Lease] = {}
+        self._read_at = 0.0
+        self._renewals: dict[str, Renewal] = {}
+        """By term, for the leases that have Pods here."""
+        self._other: Saved | None = None
+        """The last content of the other program's file."""
+        self._needs_tick, self._is_urgent, self._is_saved = asyncio.Event(), False, True
+        if (saved := _read(self._own_file)) is not None and saved.boot_id == boot_id:
+            self._leases = {lease.fence.key: lease for lease in saved.leases}
+            self._enforcer.paused, self._read_at = saved.frozen, _last_read_of(saved)
+        elif saved is not None:
+            self._leases = {lease.fence.key: Lease(lease.fence) for lease in saved.leases}
+
+    @abstractmethod
+    def _update_pods(self) -> None:
+        """Bring the Pods of each lease up to date."""
+
+    @abstractmethod
+    def _renews(self, lease: Lease) -> bool:
+        """Return whether this program renews the lease in the bucket now."""
+
+    @abstractmethod
+    def _is_node_silent(self) -> bool:
+        """Return whether the cluster may take the node for dead."""
+
+    def _is_ending(self, _uid: str) -> bool:
+        return False
+
+    def _is_idle(self) -> bool:
+        """Return whether there is nothing to do until the fences change."""
+        return False
+
+    def _has_other_run(self, seconds: float) -> bool:
+        """Return whether the other program has saved its file within that time, and has not stopped since."""
+        saved_at = self._other.saved_at if self._other else None
+        return saved_at is not None and self._clock() < saved_at + seconds
+
+    async def _get_fences(self) -> tuple[dict[Key, Fence], float]:
+        """Return the fences, and when the request began. Raises ApiError, TimeoutError or ValueError."""
+        requested, config_map = self._clock(), None
+        with contextlib.suppress(NotFound):
+            async with asyncio.timeout(REQUEST_SECONDS):
+                config_map = await self._client.get(resources.CONFIG_MAPS, NAME, namespace=NAMESPACE)
+        return fences_in(config_map), requested
+
+    def _record_fences(self, fences: Mapping[Key, Fence], requested: float) -> None:
+        """Take the result of a read by either program, unless a later one is known."""
+        if requested < self._read_at:
+            return
+        is_changed = fences.keys() != self._leases.keys()
+        self._leases, self._read_at = {key: self._leases.get(key) or Lease(fences[key]) for key in fences}, requested
+        for key, lease in self._leases.items():
+            lease.record_read(fences[key], requested)
+        if is_changed or self._is_urgent:
+            self._needs_tick.set()
+
+    def _merge(self, other: Saved) -> None:
+        """Take what the other program knows."""
+        if other.read_at is not None and other.read_at > self._read_at:
+            self._record_fences({lease.fence.key: lease.fence for lease in other.leases}, other.read_at)
+        for theirs in other.leases:
+            if (lease := self._leases.get(theirs.fence.key)) is not None:
+                lease.merge(theirs)
+        self._enforcer.paused |= other.frozen
+
+    def _read_other(self) -> None:
+        other = _read(self._other_file)
+        if other is not None and other.boot_id == self._boot_id and other != self._other:
+            self._other = other
+            self._merge(other)
+
+    async def _keep(self) -> None:
+        """Enforce each lease when it ends. Each renewal has its own task, so that a slow bucket delays nothing else."""
+        attempts: dict[str, asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                if self._is_idle():
+                    await self._needs_tick.wait()
+                had_work = bool(self._leases or self._enforcer.paused)
+                self._read_other()
+                self._needs_tick.clear()
+                self._update_pods()
+                self._enforcer.enforce(self._leases.values(), self._clock(), self._is_ending)
+                if had_work or self._leases:
+                    self._save()
+                leases = {lease.fence.term: lease for lease in self._leases.values() if lease.pods}
+                self._renewals = {term: self._renewals.get(term) or Renewal(self._clock) for term in leases}
+                attempts = {term: task for term, task in attempts.items() if not task.done()}
+                for term, lease in leases.items():
+                    if term in attempts or not self._renews(lease):
+                        continue
+                    is_silent = self._is_node_silent() and any(map(self._enforcer.has_processes, lease.pods))
+                    if self._renewals[term].is_due(lease, is_silent=is_silent):
+                        attempts[term] = tasks.create_task(self._renew(self._renewals[term], lease, is_silent))
+                left = [(lease.deadline or 0.0) - self._clock() for lease in leases.values()]
+                self._is_urgent = any(seconds < 2 * TICK_SECONDS for seconds in left)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(min([TICK_SECONDS, *(each + 0.01 for each in left if each > 0)])):
+                        await self._needs_tick.wait()
+
+    async def _renew(self, renewal: Renewal, lease: Lease, is_silent: bool) -> None:
+        before, was_valid = (renewal.error, renewal.obstacle), lease.is_valid(self._clock())
+        await renewal.renew(lease, is_silent=is_silent)
+        if (why := renewal.error if was_valid else renewal.obstacle) and why not in before:
+            log.warning("cannot renew the lease of %s in the bucket: %s", lease.fence.key, why)
+        if not was_valid and lease.is_valid(self._clock()):
+            log.info("the lease of %s is valid again", lease.fence.key)
+        self._needs_tick.set()
+
+    def _save(self, *, is_running: bool = True) -> None:
+        saved_at = self._clock() if is_running else None
+        saved = Saved(self._boot_id, list(self._leases.values()), self._enforcer.paused, self._read_at, saved_at)
+        try:
+            write_atomically(self._own_file, msgspec.json.encode(saved), durable=False)
+        except OSError as error:
+            if self._is_saved:
+                log.error("cannot save the leases: %s", error)
+            self._is_saved = False
+        else:
+            self._is_saved = True
+
+
+@for_releases_until("0.4.0")
+def _last_read_of(saved: Saved) -> float:
+    times = (requested for lease in saved.leases for requested in lease.seen.values())
+    return max(times, default=0.0) if saved.read_at is None else saved.read_at
+
+
+def _read(file: Path) -> Saved | None:
+    try:
+        # Writing the access time would wait for the disk's journal.
+        with open(file, "rb", opener=lambda path, flags: os.open(path, flags | os.O_NOATIME)) as stream:
+            return msgspec.json.decode(stream.read(), type=Saved)
+    except FileNotFoundError:
+        return None
+    except (OSError, msgspec.DecodeError) as error:
+        log.warning("ignoring %s: %s", file, error)
+        return None

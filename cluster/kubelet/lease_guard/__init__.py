@@ -1,0 +1,1 @@
+"""`lease-guard`: enforces the leases of protected applications on this node, without the kubelet and the runtime."""

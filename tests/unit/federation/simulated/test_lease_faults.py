@@ -1,0 +1,144 @@
+"""With the defaults of `federate protect`, fencing stops no healthy application, and never leaves two writers."""
+
+import asyncio
+
+from cluster.api.resources import CONFIG_MAPS
+from cluster.fencing import fences
+from tests.federations.simulated import data_applications as manifests
+from tests.federations.simulated.data_history import NAMES, starting_application
+from tests.federations.simulated.data_protection import install, protect, protector
+from tests.federations.simulated.data_scenarios import Application, protected_scenario
+from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.released import manager
+
+DATABASE, WEB = manifests.stateful_set(NAME), manifests.deployment("web")
+
+
+def assert_one_writer(app) -> None:
+    sites = [write.site for write in app.history.writes]
+    assert "east" not in sites[sites.index("west") :]
+
+
+async def seconds_until(condition) -> int:
+    for second in range(200):
+        if condition():
+            return second
+        await asyncio.sleep(1)
+    raise AssertionError("it never happened")
+
+
+@protected_scenario(DATABASE, WEB, nodes=2)
+async def test_a_stopped_kubelet_causes_no_failover_unless_a_person_asks(app, before):
+    await app.east.change_node(app.east.node_of(), kubelet=False, runtime=False)
+    await app.keeps_running(app.east, 90)
+    assert "its Pods still run" in str((await app.status())["holds"])
+
+    await app.operate("Restore", replaces=[before["origin"]])
+    await app.runs_in(app.west, before)
+    await asyncio.sleep(2)
+    assert_one_writer(app)
+
+
+@protected_scenario(DATABASE)
+async def test_the_only_node_keeps_the_application_without_its_kubelet(app, before):
+    await app.east.change_node(app.east.node_of(), kubelet=False)
+    await app.keeps_running(app.east, 120)
+
+
+@protected_scenario(DATABASE, WEB, nodes=2)
+async def test_a_dead_node_fails_over_without_probes_although_another_renews_the_lease(app, before):
+    app.east.nodes.cordon(node := app.east.node_of())
+    await app.east.change_node(node, power=False)
+    assert await seconds_until(lambda: app.west.has_database) <= 65
+
+
+@protected_scenario(DATABASE, nodes=2)
+async def test_a_silent_node_without_a_guard_causes_no_failover(app, before):
+    app.east.machines[node := app.east.node_of()].has_guard = False
+    await app.east.restart("kubelet")
+    assert "lease-guard" in (await app.held_by("FencingAtRisk"))["message"]
+    await app.east.change_node(node, kubelet=False)
+    await app.keeps_running(app.east, 90)
+    assert "lease guard" in str((await app.status())["holds"])
+
+
+@protected_scenario(DATABASE, WEB)
+async def test_without_the_federation_a_site_returns_unless_it_has_failed_over(app, before):
+    history, east = app.history, app.east
+    await history.stack.stop_manager()
+    await app.uplink(east, up=False)
+    await asyncio.sleep(40)
+    assert not east.has_database
+    await app.uplink(east, up=True)
+    assert await seconds_until(lambda: east.has_database) <= 15
+    assert len(east.started) == len(east.processes()), "no Pod was restarted"
+    await east.change(power=False)
+    await asyncio.sleep(40)
+    await east.change(power=True)
+    assert await seconds_until(lambda: east.has_database) <= 15
+
+    await history.stack.start_manager()
+    await app.protected()
+    await asyncio.sleep(30)
+    await east.change(power=False)
+    assert await seconds_until(lambda: app.west.has_database) <= 30
+    await history.stack.stop_manager()
+    for url in [url for url in history.bucket.objects if url.endswith("/revocation")]:
+        del history.bucket.objects[url]
+    await east.change(power=True)
+    await app.keeps_running(app.west, 40)
+
+
+@protected_scenario(DATABASE)
+async def test_the_application_is_at_risk_while_the_federation_or_a_node_lacks_the_bucket(app, before):
+    bucket = app.history.bucket
+    bucket.is_down = True
+    status = await app.until(lambda status: "could not revoke the lease of east" in str(status["holds"]), 25)
+    assert status["state"] == "AtRisk"
+    bucket.is_down = False
+    await app.protected()
+
+    bucket.cut_off_nodes.add("east")
+    await app.until(lambda status: "cannot renew its lease" in str(status["holds"]), 100)
+    assert len(app.east.started) == 1
+
+
+async def test_removing_the_protection_releases_the_fence_of_a_custom_resource(tmp_path):
+    async with starting_application(tmp_path, manifests=(), names=NAMES[:2], pulls=False, is_checked=False) as history:
+        app = Application(history)
+        await history.install_operator()
+        await install(history, [manifests.database(NAME)])
+        await protect(history)
+        await asyncio.sleep(5)
+        [fence] = fences.fences_in(app.east.member.get(CONFIG_MAPS, fences.NAME, fences.NAMESPACE)).values()
+        assert fence.owners
+
+        await (await protector(history, [])).remove(NAMESPACE, dry_run=False)
+
+        assert await seconds_until(lambda: not app.east.member.get(CONFIG_MAPS, fences.NAME, fences.NAMESPACE)) <= 5
+        history.bucket.is_down = True
+        await app.keeps_running(app.east, 40)
+        assert not any(cluster["status"].get("applications") for cluster in history.clusters())
+
+
+def test_a_federation_that_is_rolled_back_also_ends_the_right_to_regain_the_lease(tmp_path):
+    """That release takes silence for the end of a lease, and would fail over although the bucket rejects writes."""
+
+    @protected_scenario(DATABASE)
+    async def roll_back(app, _):
+        history = app.history
+        await history.stack.stop_manager()
+        await app.east.change(power=False)
+        history.bucket.is_read_only = True
+        await manager.start_released_manager(history.stack)
+        await asyncio.sleep(90)
+        assert (app.writers(), await app.results()) == ([], [("Failover", None)])
+
+        history.bucket.is_read_only = False
+        await seconds_until(lambda: app.west.has_database)
+        await history.stack.stop_manager()
+        await app.east.change(power=True)
+        await app.keeps_running(app.west, 20)
+
+    with manager.importable(tmp_path, "76bce883"):
+        roll_back(tmp_path)
