@@ -88,7 +88,7 @@ class Watcher:
                 continue
             self._wake.clear()
             try:
-                async with asyncio.timeout_at(min(until, bookmark)):
+                async with asyncio.timeout(min(until, bookmark) - loop.time()):
                     await self._wake.wait()
             except TimeoutError:
                 continue
