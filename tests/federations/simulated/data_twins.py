@@ -95,8 +95,9 @@ class HarmlessEvents(Disasters):
 
     async def lose_member(self, name: str = "", seconds: str = "") -> None:
         """Lose a node of the quorum, by default the one with the fewest other Pods."""
-        nodes = [process.pod["spec"]["nodeName"] for process in self._sites["east"].processes()]
-        name = name or min(self._sites["east"].machines, key=nodes.count)
+        east = self._sites["east"]
+        nodes = [process.pod["spec"]["nodeName"] for process in east.processes()]
+        name = name or min(east.machines, key=lambda node: (not east.machines[node].has_power, nodes.count(node)))
         await self._node_fault(name, "power", seconds or self._chance.choice((LASTING, "100")))
         self._needs_notice(GRACE_SECONDS + CALM_SECONDS)
 

@@ -1,9 +1,10 @@
-"""Random histories of applications with data. tests/soak/test_data_{histories,disasters}.py run many."""
+"""Random histories of applications with data. tests/soak/test_*_histories.py and test_data_disasters.py run many."""
 
 import pytest
 
 from tests.federations.simulated.data_disasters import run_disaster
 from tests.federations.simulated.data_generator import run_data_history
+from tests.federations.simulated.data_twins import run_twins
 
 
 @pytest.mark.parametrize("seed", [13, 16, 187])
@@ -21,3 +22,8 @@ def test_retained_delete_keeps_the_writes_that_a_restore_has_just_set_aside():
 @pytest.mark.parametrize("seed", [4, 5])
 def test_a_generated_application_survives_as_its_status_has_promised(seed):
     run_disaster(seed)
+
+
+def test_a_protected_application_is_no_worse_off_than_its_twin():
+    """In this history, the federation sleeps through an outage of the bucket."""
+    assert any("the protected application serves" in line for line in run_twins(18))
