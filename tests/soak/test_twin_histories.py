@@ -56,7 +56,7 @@ SAFEGUARDS = {
     ),
     "a deletion is no loss": (
         {"federation.failover.choice.transitions.with_deleted_claims": lambda state, _: state},
-        "does not serve",
+        "has the deleted writes",
         ProtectedShape(nodes=1, web="anywhere", files="1Gi"),
         ["reinstall delete 10"],
     ),

@@ -1,7 +1,7 @@
 """What must hold between a protected application and its unprotected twin, which has the same events."""
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from cluster.api.resources import PODS
 from cluster.clock import unix_time
@@ -25,9 +25,9 @@ class Comparison(Predictions):
     """
     Adds three properties to those of all applications. Call `observe` every second.
 
-    While the twin serves, the protected application serves. It has every acknowledged write, unless it has failed over
-    during an outage. And a failover ends. An outage is a time in which the twin is down, or in which the site reaches
-    neither the federation nor the bucket.
+    While the twin serves, the protected application serves. Unless it has failed over during an outage, it has every
+    acknowledged write, and none that the owner has deleted. And a failover ends. An outage is a time in which the twin
+    is down, or in which the site reaches neither the federation nor the bucket.
     """
 
     def __init__(self, sites: Mapping[str, Site], storage: Storage, writes: list[Write], shape: Shape) -> None:
@@ -46,6 +46,12 @@ class Comparison(Predictions):
         self._operation, self._has_cause = "", False
         """The last operation, and whether it began because of an outage."""
         self._revocations, self._is_starting = self._stored_revocations(), False
+        self._deleted: dict[str, set[int]] = {}
+
+    def gives_up(self, claims: Iterable[str]) -> None:
+        for claim in (names := list(claims)):
+            self._deleted.setdefault(claim, set()).update(self._current.get(claim, ()))
+        super().gives_up(names)
 
     def _serves(self, name: str = "") -> bool:
         return super()._serves(name) and self._sites[name or self.owner].has_database
@@ -124,6 +130,9 @@ class Comparison(Predictions):
         for claim, numbers in self._current.items():
             lost = [self._writes[number] for number in numbers - self._present(claim)]
             self.expect(not lost, f"without an outage that explains it, {claim} lacks {ranges(lost)}")
+        for claim, numbers in () if self._has_cause else self._deleted.items():
+            back = [self._writes[number] for number in numbers.intersection(self._sites[self.owner].numbers(claim))]
+            self.expect(not back, f"{claim} has the deleted writes {ranges(back)}")
 
     def _check_stated_loss(self, restore: Object) -> None:
         if not self._has_cause:
