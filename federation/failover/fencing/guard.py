@@ -312,14 +312,27 @@ class ApplicationGuard:
             self._lease = content, monotonic()
 
     async def _watch_silent_nodes(self) -> None:
+        """Look for the writes of a silent node. Their absence means nothing unless the bucket accepts writes."""
         if (silent_nodes := self._silent_nodes) is None:
             return
+        await self._try_write_for_nodes()
         try:
             requested, content = monotonic(), await self._bucket.lease(self._grant.term)
         except BucketError as error:
             silent_nodes.record_error(str(error))
         else:
             silent_nodes.record_lease(content, requested, monotonic())
+        if self._bucket_error:
+            silent_nodes.record_error(self._bucket_error)
+
+    async def _try_write_for_nodes(self) -> None:
+        """Write to the bucket while a suspected node depends on it, so that an error ends the withdrawal in time."""
+        if self._grant.only_nodes and self._withdrawal is not None and not self._withdrawal.is_revoked:
+            try:
+                await self._bucket.write_trial(self._grant.term)
+            except BucketError as error:
+                self._has_failed, self._next_trial = True, 0.0
+                self._record_bucket_error(str(error))
 
     async def _check_and_seal_bucket(self) -> None:
         """Record whether the bucket works. One request that fails is repeated before the status names it."""

@@ -6,7 +6,7 @@ import secrets
 from cluster.clock import monotonic
 from cluster.fencing import trial
 from cluster.fencing.bucket import BucketError
-from cluster.fencing.witness import LEASE, REVOCATION, TermObjects, seal_of, seal_term, term_objects
+from cluster.fencing.witness import LEASE, REVOCATION, TRIAL, TermObjects, seal_of, seal_term, term_objects
 from cluster.machinery.objects import Key
 from federation.api.refs import Ref
 from federation.failover.fencing.caches import Caches, schedule_ref
@@ -44,6 +44,10 @@ class TermBucket:
         if stored is None or not stored.startswith(content):
             raise BucketError("the bucket did not return the seal that was just written")
         return seal_of(stored)
+
+    async def write_trial(self, term: str) -> None:
+        """Write one trial object. Raises BucketError."""
+        await self._request(term, "PUT", TRIAL, b"trial\n")
 
     async def try_writes(self, term: str) -> None:
         """Write trial objects. Raises BucketError."""

@@ -142,3 +142,12 @@ def test_a_federation_that_is_rolled_back_also_ends_the_right_to_regain_the_leas
 
     with manager.importable(tmp_path, "76bce883"):
         roll_back(tmp_path)
+
+
+@protected_scenario(DATABASE, nodes=2)
+async def test_a_stopped_kubelet_and_a_bucket_that_rejects_writes_stop_nothing(app, before):
+    await app.east.change_node(app.east.node_of(), kubelet=False)
+    await app.keeps_running(app.east, 20)
+    app.history.bucket.is_read_only = True
+    await app.keeps_running(app.east, 50)
+    assert await app.results() == []
