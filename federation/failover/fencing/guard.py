@@ -203,7 +203,8 @@ class ApplicationGuard:
         if self._answers.reason or has_probes or not self._grant.term or self._phase == UNREACHABLE:
             return self._answers.reason
         is_revoked = self._withdrawal is not None and self._withdrawal.is_revoked
-        if is_revoked or (self._member.has_ready_nodes and not state_of(self._caches, self._schedule).dead_nodes):
+        is_silent = self._replacement() is Replacement.SUSPECTED or state_of(self._caches, self._schedule).dead_nodes
+        if is_revoked or (self._member.has_ready_nodes and not is_silent):
             return ""
         return (self._silent_nodes or SilentNodes()).why_pods_may_run(self.cluster, timers_of(self._grant.term))
 

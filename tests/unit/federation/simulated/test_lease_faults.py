@@ -31,7 +31,7 @@ async def seconds_until(condition) -> int:
 async def test_a_stopped_kubelet_causes_no_failover_unless_a_person_asks(app, before):
     await app.east.change_node(app.east.node_of(), kubelet=False, runtime=False)
     await app.keeps_running(app.east, 90)
-    assert "its Pods still run" in str((await app.status())["holds"])
+    assert ("its Pods still run" in str((await app.status())["holds"]), await app.results()) == (True, [])
 
     await app.operate("Restore", replaces=[before["origin"]])
     await app.runs_in(app.west, before)
