@@ -7,6 +7,7 @@ and times that are compared with those of the kernel or the container runtime (`
 """
 
 import datetime
+import sys
 import time
 
 
@@ -17,6 +18,8 @@ def monotonic() -> float:
 
 def boot_time() -> float:
     """Return the seconds since the machine has started, including those for which it was suspended."""
+    if sys.platform != "linux":
+        raise OSError("only Linux has a clock that counts from the start of the machine")
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
