@@ -69,12 +69,12 @@ class MoveState:
         while (cluster := await self.cluster(site)) is None or not member_of(cluster).reachable:
             if cluster is None or not (since := outage_start(cluster)):
                 return f"{site.name} is {'not a member' if cluster is None else member_of(cluster).phase.lower()}"
-            if (utc_now() - parse_time(since)).total_seconds() >= self.patience(site):
+            if (utc_now() - parse_time(since)).total_seconds() >= self.silence_timeout(site):
                 return f"{site.name} has not responded since {since}"
             await asyncio.sleep(1)
         return ""
 
-    def patience(self, site: Site) -> int:
+    def silence_timeout(self, site: Site) -> int:
         """Return the seconds for which the move waits for a cluster that does not respond."""
         environment = self.context.environment
         schedules = [Key(self.request.namespace, name) for name in self.record.templates.schedules]

@@ -158,7 +158,7 @@ class _Move:
                 if await self._state.wait_for(site):
                     return False
                 # Its probes may succeed although these requests fail.
-                if monotonic() - began > self._state.patience(site) and await self._why_silent(site):
+                if monotonic() - began > self._state.silence_timeout(site) and await self._why_silent(site):
                     return False
                 is_explained = True
                 await asyncio.sleep(1)

@@ -69,9 +69,9 @@ async def test_unresponsive_master_is_skipped(monkeypatch: pytest.MonkeyPatch) -
     gone = await asyncio.start_server(silent, "127.0.0.1", 0)
     server = f"http://127.0.0.1:{gone.sockets[0].getsockname()[1]}"
     async with gone, FakeMember() as member:
-        async with ApiClient(ClientConfig(servers=(server, member.url))) as client:
-            assert "no response" in await probing.probe(client)
-            assert await probing.probe(client) == ""
+        async with ApiClient(ClientConfig(servers=(server, member.url))) as client, probing.Prober() as prober:
+            assert "no response" in (await prober.probe(client, lambda: None)).message
+            assert await prober.probe(client, lambda: None) is None
         addresses = [{"serverAddress": one} for one in (server, member.url)]
         seen = {"spec": {"serverAddressByClientCIDRs": addresses, "caBundle": base64.b64encode(b"").decode()}}
         assert await peer_probes._cluster_responds(seen)
