@@ -269,6 +269,7 @@ POOL = {
     "quorum": _soak(12, "quorum", on_hosts=True),
     "operator-fencing": _soak(5, "operator_fencing", on_hosts=True),
     "upgrade-with-data": _soak(20, "upgrade_with_data", on_hosts=True),
+    "upgrade-of-protection": _soak(12, "upgrade_of_protection", on_hosts=True),
     "moving-volumes": _soak(5, "moving_volumes", on_hosts=True),
     "volume-space": _soak(8, "btrfs_space", "copy_streams"),
     "going-back": _soak(8, "going_back", on_hosts=True),

@@ -307,8 +307,6 @@ def tutorial(
             stack.callback(operator.provision, "destroy", cluster, "--purge")
         stack.callback(run, [str(BIN / "federate"), "destroy", name, "--yes"], env=operator.env)
         terminal.follow(PAGE, "Create the clusters")
-        if programs is not None:
-            terminal.follow(BY_HAND, "Create the class")
         kubeconfigs = [operator.home / "clusters" / cluster / "kubeconfig" for cluster in clusters]
         east, west = (
             Site(path, path.parent.name, address_of(Kubectl(path).get("nodes")["items"][0])) for path in kubeconfigs
