@@ -11,7 +11,7 @@ from cluster.process.environment import collect_garbage_rarely
 from federation.failover.choice.gate import Replacement
 from federation.failover.deletions.volumes import Rebound
 from federation.failover.fencing.application import fence_for
-from federation.failover.operations.decider import Decider
+from federation.failover.operations.losses import loss_of
 from federation.failover.records.state import DataState
 from tests.federations.simulated.data_disasters import run_disaster
 from tests.federations.simulated.data_shapes import Shape
@@ -21,7 +21,6 @@ pytestmark = pytest.mark.timeout(600)
 
 HISTORIES = int(os.environ.get("HANSE_DATA_HISTORIES", "30"))
 DAILY = "@every 24h"
-_loss = Decider.loss
 SAFEGUARDS = {
     "cluster.controller_manager.backups.schedule_run.ScheduleRun._have_claims_changed": (
         mock.AsyncMock(return_value=False),
@@ -59,8 +58,8 @@ SAFEGUARDS = {
         Shape(is_replicated=True),
         ["wait 70", "replace_claim west", "lose_site"],
     ),
-    "federation.failover.operations.decider.Decider.loss": (
-        lambda *arguments, is_last: replace(_loss(*arguments, is_last=is_last), lossless=is_last),
+    "federation.failover.operations.losses.loss_of": (
+        lambda *arguments, is_last: replace(loss_of(*arguments, is_last=is_last), lossless=is_last),
         "the status says that no write was lost",
         Shape(cache="anywhere", schedule=DAILY),
         ["wait 20", "replace_claim east data-cache-0 restore", "lose_site"],

@@ -22,10 +22,19 @@ from federation.failover.choice.places import describe_place
 from federation.failover.choice.points import describe_point
 from federation.failover.choice.situation import Inspection
 from federation.failover.members.access import FAILURES, describe_failure
-from federation.failover.operations.decider import COMPLETED, FAILED, Decider
+from federation.failover.operations.attempts import (
+    COMPLETED,
+    FAILED,
+    after_failure,
+    keeps_failing,
+    next_attempt,
+    report_on,
+)
+from federation.failover.operations.decider import Decider
 from federation.failover.operations.decisions import GLANCE_SECONDS, Decisions
 from federation.failover.operations.from_point import FromPoint, continued_by, restored_to
 from federation.failover.operations.from_standby import FromStandby, continued_backup, restored_from
+from federation.failover.operations.losses import restored_from_backup
 from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import Kind, Place, Point, ReportedBackup, Restore, Restored, RestoreReport
@@ -76,8 +85,11 @@ class Continuation:
         """Count a restore that makes no progress as a failure of its place, until it makes progress again."""
         if (restore := decider.operation.status.order.restore) is None or (restore.promotes and not restore.claims):
             return
-        report, place = decider.report_on(restore), (Kind.REPLICA if restore.promotes else Kind.BACKUP, restore.cluster)
-        if report is not None and report.phase and not decider.keeps_failing(report):
+        report, place = (
+            report_on(decider, restore),
+            (Kind.REPLICA if restore.promotes else Kind.BACKUP, restore.cluster),
+        )
+        if report is not None and report.phase and not keeps_failing(report):
             self._last_progress = monotonic()
             self._findings.failures.pop(place, None)
         elif monotonic() - self._last_progress > ATTEMPT_TIMEOUT:
@@ -104,11 +116,11 @@ class Continuation:
             return await self._promote_copy(decider, place, found[0])
         restore, promotes = status.order.restore, place.source == Kind.REPLICA
         if restore is None or (restore.cluster, restore.promotes) != (place.cluster, promotes):
-            await self._order_restore(decider.attempt(place.cluster, decider.known_backup, promotes=promotes))
+            await self._order_restore(next_attempt(decider, place.cluster, decider.known_backup, promotes=promotes))
             return None
         if promotes and not restore.claims:
             return await self._save_result(decider, decider.promoted(place), None, 0)
-        if (report := decider.report_on(restore)) is None:
+        if (report := report_on(decider, restore)) is None:
             return None
         return await self._act_on_report(decider, place, restore, report)
 
@@ -128,13 +140,13 @@ class Continuation:
 
     async def _act_on_report(self, decider: Decider, place: Place, restore: Restore, report: RestoreReport) -> Verdict:
         if report.phase == FAILED:
-            if not isinstance(verdict := decider.after_failure(restore, report, decider.known_backup), Restore):
+            if not isinstance(verdict := after_failure(decider, restore, report, decider.known_backup), Restore):
                 return verdict
             await self._order_restore(verdict)
             return None
         if report.phase != COMPLETED or report.backup is None or restore.cluster not in decider.situation.healthy:
             return None
-        if isinstance(restored := decider.restored(report, report.backup), Problem):
+        if isinstance(restored := restored_from_backup(decider, report, report.backup), Problem):
             return restored
         if restore.promotes:
             restored = decider.promoted(place, restored)

@@ -1,9 +1,7 @@
 """The decisions of a failover, a restore and a declaration. Pure."""
 
 import dataclasses
-from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from functools import partial
 
 from msgspec.structs import replace
 
@@ -27,7 +25,7 @@ from federation.failover.choice.places import (
 from federation.failover.choice.points import undoing_cluster
 from federation.failover.choice.situation import Situation
 from federation.failover.choice.transitions import needs_failover
-from federation.failover.inventory.patterns import matches, missing_claims
+from federation.failover.inventory.patterns import matches
 from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.operation import Operation, Type
 from federation.failover.records.reasons import Reason
@@ -36,16 +34,10 @@ from federation.failover.records.state import (
     Kind,
     Place,
     ReportedBackup,
-    Restore,
     Restored,
-    RestoreReport,
 )
 from federation.placement.waits import SLOW_MEMBER_SECONDS
 
-COMPLETED, FAILED = "Completed", "Failed"
-"""Phases of a VolumeRestore."""
-_FINAL = (Reason.NO_BACKUP, Reason.BACKUP_OUTDATED, Reason.AMBIGUOUS)
-"""Reasons of a failed VolumeRestore that another cluster would have too."""
 _FRESH_SECONDS = 30
 NO_STANDBY = Problem(Reason.NO_STANDBY, "no cluster can take the data")
 
@@ -58,15 +50,15 @@ class Decider:
     findings: Findings = field(default_factory=Findings)
 
     @property
-    def _is_automatic(self) -> bool:
+    def is_automatic(self) -> bool:
         return self.operation.spec.type == Type.FAILOVER
 
     @property
     def _replacement(self) -> Replacement:
-        return Replacement.AUTOMATIC if self._is_automatic else Replacement.REQUESTED
+        return Replacement.AUTOMATIC if self.is_automatic else Replacement.REQUESTED
 
     @property
-    def _force(self) -> str:
+    def forced_command(self) -> str:
         spec = self.operation.spec
         if spec.type == Type.DECLARE:
             return self.situation.command("use", "--cluster", spec.target, "--force")
@@ -97,7 +89,7 @@ class Decider:
     @property
     def may_give_up_writes(self) -> bool:
         """Whether the operation continues if the source fails to save its last writes."""
-        return self.operation.spec.force or (self._is_automatic and bool(self.operation.status.dead_nodes))
+        return self.operation.spec.force or (self.is_automatic and bool(self.operation.status.dead_nodes))
 
     @property
     def has_last_writes(self) -> bool:
@@ -123,7 +115,7 @@ class Decider:
     @property
     def may_revoke(self) -> bool:
         """A revocation must not stop the application if the failover would then still wait for a person."""
-        return self.operation.spec.force or not (self._is_automatic and self.situation.evidence.cannot_fence)
+        return self.operation.spec.force or not (self.is_automatic and self.situation.evidence.cannot_fence)
 
     def objection(self) -> str:
         """Return why the operation must not begin."""
@@ -132,7 +124,7 @@ class Decider:
             return f"spec.replaces does not name the current data of {spec.schedule}, which is {state.origin}"
         if state.why_paused and not (spec.type == Type.DECLARE and spec.force):
             return f"move {state.moving} has not finished"
-        if self._is_automatic:
+        if self.is_automatic:
             return "" if state.cluster else "no cluster has the data"
         if spec.target and spec.target not in situation.selected:
             return f"the policy selects no cluster {spec.target!r}"
@@ -149,7 +141,7 @@ class Decider:
         if has_data and spec.target != state.cluster and not spec.force:
             return (
                 f"{state.cluster} is healthy and has the current data; move it with `federate migrate move "
-                f"--with-data`, or give it up with `{self._force}`"
+                f"--with-data`, or give it up with `{self.forced_command}`"
             )
         return ""
 
@@ -162,14 +154,14 @@ class Decider:
         if owner.is_void:
             return Outcome(Event.FAILED, "the federation's store was restored meanwhile")
         is_back = state.cluster in situation.healthy and situation.source(state) is not None
-        if self._is_automatic and is_back and not needs_failover(state, situation):
+        if self.is_automatic and is_back and not needs_failover(state, situation):
             return Outcome(Event.UNNEEDED, f"{state.cluster} is healthy and has the data")
         return None
 
     def targets(self) -> list[str]:
         """Return the clusters that can take the application. One that has only lost its claims comes first."""
         state, situation, named = self.state, self.situation, self.operation.spec.target
-        own = [state.cluster] if situation.is_whole(state) and not (self._is_automatic and state.dead_nodes) else []
+        own = [state.cluster] if situation.is_whole(state) and not (self.is_automatic and state.dead_nodes) else []
         others = [name for name in situation.candidates if name != state.cluster and not self.operation.spec.claims]
         if point := self.operation.copy:
             others.sort(key=lambda name: name != point.cluster)
@@ -216,7 +208,7 @@ class Decider:
         if self.has_last_writes and obstacle and (place is None or obstacle.reason == Reason.RESTORE_FAILED):
             return Outcome(Event.FAILED, obstacle.message)
         if place is None:
-            return replace(obstacle or NO_STANDBY, command=self._force if listed and self.targets() else "")
+            return replace(obstacle or NO_STANDBY, command=self.forced_command if listed and self.targets() else "")
         return (place.time and self.before_losing_more(place.time, place.backup)) or place
 
     def before_losing_more(self, time: str, backup: str) -> Problem | None:
@@ -243,7 +235,7 @@ class Decider:
         state, situation, status = self.state, self.situation, self.operation.status
         accepted = situation.objectives.loss_seconds if situation.objectives else None
         may_return = state.cluster in situation.members and not situation.has_lost_claims(state)
-        if accepted is None or not (self._is_automatic and may_return) or self.operation.spec.force:
+        if accepted is None or not (self.is_automatic and may_return) or self.operation.spec.force:
             return None
         until = parse_time(status.last_contact or status.start_time) + loss_wait(age, accepted)
         if age <= accepted or until <= situation.now or status.is_source_stopped or status.dead_nodes:
@@ -277,10 +269,10 @@ class Decider:
             return Problem(Reason.READING_CLAIMS, f"the federation is reading the claims in {state.cluster}")
         if situation.is_whole(state):
             return Outcome(Event.SOURCE_READY) if is_declared else self._before_stopping()
-        is_gone = needs_failover(state, situation) if self._is_automatic else self.is_source_gone
+        is_gone = needs_failover(state, situation) if self.is_automatic else self.is_source_gone
         if not is_gone or self.is_slow(state.cluster):
             return Problem(Reason.SOURCE_UNDECIDED, f"it is not yet known whether {state.cluster} is lost")
-        waits_for_node = self._is_automatic and not spec.force and node_hold(state, situation, self._places())
+        waits_for_node = self.is_automatic and not spec.force and node_hold(state, situation, self._places())
         return self.gate(switching=is_declared) or waits_for_node or self._before_stopping_partly() or DONE
 
     def _before_stopping_partly(self) -> Place | None:
@@ -306,18 +298,18 @@ class Decider:
         state, situation, spec = self.state, self.situation, self.operation.spec
         source, targets = situation.source(state), self.targets()
         if not spec.force and (why := why_cannot_stop(state, situation)):
-            return Problem(Reason.CANNOT_STOP, why) if self._is_automatic else Outcome(Event.FAILED, why)
+            return Problem(Reason.CANNOT_STOP, why) if self.is_automatic else Outcome(Event.FAILED, why)
         if situation.has_lost_claims(state):
             return Outcome(Event.SOURCE_READY)
         if source is not None and source.why_no_last_backup and not spec.force:
-            return Problem(Reason.NO_FINAL_BACKUP, source.why_no_last_backup, self._force)
-        if self._is_automatic and (hold := self.gate(switching=False)):
+            return Problem(Reason.NO_FINAL_BACKUP, source.why_no_last_backup, self.forced_command)
+        if self.is_automatic and (hold := self.gate(switching=False)):
             return hold
         problems = {name: self._problem_in(name) for name in targets}
         target = next((name for name in targets if spec.force or problems[name] is None), "")
         if not target and (problem := problems[targets[0]]):
-            refusal = Outcome(Event.FAILED, f"{problem.message}; to continue anyway, run `{self._force}`")
-            return replace(problem, command=self._force) if self._is_automatic else refusal
+            refusal = Outcome(Event.FAILED, f"{problem.message}; to continue anyway, run `{self.forced_command}`")
+            return replace(problem, command=self.forced_command) if self.is_automatic else refusal
         if point := self.operation.copy:  # in place, the standby's last copy is the way to undo it
             return Place(
                 Kind.COPY, target, point.time, uses_copy=target == state.cluster and bool(undoing_cluster(state, point))
@@ -327,7 +319,7 @@ class Decider:
         if not (place := hand_over(state, situation, target)).uses_copy or place.cluster in targets:
             return place
         why = f"the warm standby in {place.cluster} has newer files of claim {min(place.earlier)} than any backup"
-        refusal = Outcome(Event.FAILED, f"{why}; restore in that cluster, or give them up with `{self._force}`")
+        refusal = Outcome(Event.FAILED, f"{why}; restore in that cluster, or give them up with `{self.forced_command}`")
         return Place(Kind.SOURCE, target, earlier=dict.fromkeys(place.earlier, "")) if spec.force else refusal
 
     def _problem_in(self, cluster: str) -> Problem | None:
@@ -344,7 +336,9 @@ class Decider:
             return DONE
         why = f"restoring the last good backup would set back claim {intact[0]}, which is intact"
         accept = self.situation.command("use", "--cluster", self.state.cluster)
-        return Outcome(Event.FAILED, f"{why}; accept the claims with `{accept}`, or go back with `{self._force}`")
+        return Outcome(
+            Event.FAILED, f"{why}; accept the claims with `{accept}`, or go back with `{self.forced_command}`"
+        )
 
     def why_back(self) -> Outcome | None:
         """Go back if the source could save its last writes after all, or if they must no longer be given up."""
@@ -364,173 +358,15 @@ class Decider:
             return Problem(Reason.MAINTENANCE if evidence.maintenance else Reason.APPLICATION_ANSWERS, why)
         if not switching or not (why := why_not_switch(evidence, self._replacement)):
             return None
-        if evidence.cannot_revoke and not (evidence.cannot_fence and self._is_automatic):
-            return Problem(Reason.NOT_FENCED, evidence.cannot_revoke, self._force)
+        if evidence.cannot_revoke and not (evidence.cannot_fence and self.is_automatic):
+            return Problem(Reason.NOT_FENCED, evidence.cannot_revoke, self.forced_command)
         if evidence.cannot_fence:
-            why = evidence.cannot_fence if self._is_automatic else why
+            why = evidence.cannot_fence if self.is_automatic else why
             return Problem(
-                Reason.NOT_FENCED, why, restore if self._is_automatic and not evidence.not_fenced else self._force
+                Reason.NOT_FENCED,
+                why,
+                restore if self.is_automatic and not evidence.not_fenced else self.forced_command,
             )
         # Nodes that still renew their lease stop when a person's request revokes it.
-        is_endless = self._is_automatic and not evidence.fenced_at and self.state.cluster not in self.situation.healthy
+        is_endless = self.is_automatic and not evidence.fenced_at and self.state.cluster not in self.situation.healthy
         return Problem(Reason.NOT_FENCED, why, restore if is_endless else "", evidence.fenced_at)
-
-    def attempt(
-        self,
-        cluster: str,
-        known: ReportedBackup | None,
-        *,
-        skip: tuple[str, ...] = (),
-        backup: str = "",
-        promotes: bool = False,
-    ) -> Restore:
-        """Order a restore. It names only claims that the backup should have, because it fails without one of them."""
-        operation, state, situation = self.operation, self.state, self.situation
-        final, before, skip = operation.status.final_backup, operation.status.order.restore, skip or self.findings.skip
-        is_whole = known is not None and known.claims and not operation.spec.claims
-        lacking = missing_claims(state.claims, known.claims) if known is not None and is_whole else []
-        needed = () if operation.spec.force else situation.required
-        is_running = any(entry.cluster == cluster and not entry.until for entry in state.unmerged)
-        is_own = known is not None and known.origin == state.origin
-        backup = (
-            backup or operation.backup or final or (known.name if known and known.must_be_named and not skip else "")
-        )
-        wanted = operation.spec.claims or [name for name in state.claims if not (promotes and name in state.replicated)]
-        number = int(before.origin.rpartition("-")[2]) + 1 if before is not None else 1
-        is_saved = bool(final) and backup == final and not (operation.status.choice and operation.status.choice.earlier)
-        return Restore(
-            cluster,
-            f"{operation.uid[:8]}-{situation.now:%Y%m%d%H%M%S}-{number}",
-            format_time(situation.now),
-            backup,
-            requested=not self._is_automatic,
-            claims=tuple(name for name in wanted if name not in lacking or name in needed),
-            min_sequence=known.sequence if known and is_own and not (backup or skip or operation.spec.force) else 0,
-            skip=skip,
-            promotes=promotes,
-            unmerged=is_running or not state.cluster or (cluster == state.cluster and not is_saved),
-        )
-
-    def report_on(self, restore: Restore) -> RestoreReport | None:
-        report = self.situation.reports.get(restore.cluster)
-        return report if report is not None and report.origin == restore.origin else None
-
-    def keeps_failing(self, report: RestoreReport) -> bool:
-        return report.phase == FAILED and report.reason not in _FINAL
-
-    def after_failure(
-        self, restore: Restore, report: RestoreReport, known: ReportedBackup | None
-    ) -> Restore | Outcome | Problem:
-        """Return another attempt in the same cluster, the end, or why the attempt keeps failing."""
-        operation, state, situation = self.operation, self.state, self.situation
-        again = partial(self.attempt, restore.cluster, known, promotes=restore.promotes)
-        why = f"in {restore.cluster}, {situation.messages.get(restore.cluster) or report.reason}"
-        if report.reason in (Reason.NO_BACKUP, Reason.BACKUP_DAMAGED) and (
-            operation.backup or operation.status.final_backup
-        ):
-            return Outcome(Event.FAILED, why)
-        if (
-            report.reason == Reason.BACKUP_DAMAGED
-            and report.backup is not None
-            and report.backup.name not in restore.skip
-        ):
-            return again(skip=(*restore.skip, report.backup.name))
-        # Later backups of an earlier origin have abandoned writes, so only the one that the data began with will do.
-        inherited = (
-            state.restored.backup if state.restored else known.name if known and known.origin != state.origin else ""
-        )
-        # A rewind of the repository would bring back the inherited backup together with later ones.
-        was_backed_up = known is not None and known.origin == state.origin and not restore.skip
-        # A repeated attempt reports the backup that it has found while it still has the last attempt's reason.
-        has_none = report.reason == Reason.NO_BACKUP and report.backup is None
-        if has_none and was_backed_up and report.current_line is None:
-            why += "; if the bucket keeps versions, `provision backup rewind` restores deleted backups"
-        elif has_none and inherited and state.cluster and not restore.backup:
-            return again(skip=restore.skip, backup=inherited)
-        other = report.current_line.backup if report.current_line else ""
-        is_usable = other and other not in (*restore.skip, restore.backup)
-        if (
-            report.reason == Reason.NO_BACKUP
-            and is_usable
-            and state.takes_over
-            and not (self._is_automatic or restore.backup)
-        ):
-            return again(skip=restore.skip, backup=other)
-        if situation.has_changed_repository(state):
-            why += f"; the earlier backups are in {state.repository}, and are used if the schedule names it again"
-        # Another cluster would start the application empty.
-        accept = situation.command("use", "--cluster", restore.cluster) * (state.cluster in ("", restore.cluster))
-        commands: dict[str, str] = {
-            Reason.NO_BACKUP: situation.command("restore", "--backup", other, "--force") if is_usable else accept,
-            Reason.BACKUP_OUTDATED: self._force,
-            Reason.AMBIGUOUS: situation.command("restore", "--backup BACKUP"),
-        }
-        return Problem(
-            report.reason if report.reason in commands else Reason.RESTORE_FAILED, why, commands.get(report.reason, "")
-        )
-
-    def why_superseded(self, report: RestoreReport, origin: str) -> Problem | None:
-        """Return a hold if the repository has later data than that of `origin`, and than the federation knows."""
-        state, spec, line = self.state, self.operation.spec, report.current_line
-        if spec.force or self.operation.goes_back or not state.cluster or line is None:
-            return None
-        if line.origin in (state.origin, origin) or line.generation < state.generation:
-            return None
-        why = f"the repository has backups of {line.origin}, which is later than the federation knows"
-        return Problem(Reason.SUPERSEDED, why, self.situation.command("restore", "--backup", line.backup))
-
-    def restored(self, report: RestoreReport, backup: ReportedBackup) -> Restored | Problem:
-        """Return what a complete restore has lost, or why the application must not start on it."""
-        operation, state, situation = self.operation, self.state, self.situation
-        is_last, order = backup.name == operation.status.final_backup, operation.status.order.restore
-        is_ahead = parse_time(backup.time) > situation.now or (state.backup and state.backup.time != state.backup_time)
-        since = min(filter(None, (backup.time, state.backup_time, format_time(situation.now))))
-        replicated = state.replicated if order and order.promotes else ()
-        present = (*backup.claims, *(name for name in situation.replicas if matches(name, replicated)))
-        known, token = state.backup, operation.status.order.final_backup
-        is_requested = known is not None and (known.name, known.request) == (backup.name, token)
-        has_reachable_writes = bool(operation.status.dead_nodes and token) and is_requested
-        restored = self.loss(backup, since, backup.earlier, present, is_last=is_last or has_reachable_writes)
-        earlier = (time for name, time in backup.earlier.items() if name not in state.spare_claims)
-        time = min((since if is_ahead else backup.time, *earlier))
-        age = age_at(operation.status.last_contact or operation.status.start_time, time, state)
-        restored = replace(restored, age_seconds=age, previous_data=report.previous_data)
-        if operation.spec.force or is_last:
-            return restored
-        if missing := missing_claims(operation.spec.claims or situation.required.difference(replicated), backup.claims):
-            why = f"backup {backup.name} lacks these claims: {', '.join(missing)}"
-            return Problem(Reason.CLAIMS_NOT_BACKED_UP, why, self._force)
-        if hold := self.why_superseded(report, backup.origin):
-            return hold
-        limit = situation.max_age_seconds
-        if limit is not None and age > limit and state.cluster and not operation.backup:
-            why = f"backup {backup.name} was {age} seconds old at the last contact, which exceeds maxAgeSeconds"
-            return Problem(Reason.BACKUP_TOO_OLD, why, self._force)
-        return restored
-
-    def loss(
-        self, backup: ReportedBackup, time: str, earlier: Mapping[str, str], claims: Collection[str], *, is_last: bool
-    ) -> Restored:
-        """Return the loss of starting on `claims` from `time`. `is_last` if the source had stopped by then."""
-        status, state, situation = self.operation.status, self.state, self.situation
-        handed_over = status.choice.earlier if is_last and status.choice else {}
-        older = {**dict.fromkeys(handed_over, ""), **earlier}
-        is_last = is_last and bool(older or not status.dead_nodes)  # a Pod on a dead node may have written since
-        is_lossless, named = is_last and not older, self.operation.spec.claims
-        # A lost claim whose files were never saved lacks all its writes.
-        began = situation.schedule["metadata"].get("creationTimestamp") or time
-        return Restored(
-            backup.name,
-            backup.time,
-            0,
-            state.cluster,
-            format_time(situation.now),
-            last_contact=(status.last_contact or status.start_time) if state.cluster else "",
-            lossless=is_lossless,
-            lost_since="" if is_lossless else min((time, *(saved or began for saved in older.values()))),
-            empty_claims=() if named else tuple(sorted(situation.replicas.difference(claims))),
-            lost_claims=tuple(sorted(older)) if is_last else named,
-            requested_time=self.operation.spec.at,
-            undo=self.command_with("--backup", status.final_backup) if status.final_backup and not is_last else "",
-            is_in_place=bool(state.cluster) and status.target == state.cluster,
-        )

@@ -18,6 +18,7 @@ from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_
 from federation.failover.operations.context import Refusal
 from federation.failover.operations.decider import Decider
 from federation.failover.operations.decisions import Decisions
+from federation.failover.operations.losses import loss_of
 from federation.failover.records.state import Kind, Point, ReportedBackup, Restored
 from federation.failover.standby.recovery_points import as_point, stage, until_of
 
@@ -118,7 +119,7 @@ def continued_by(decider: Decider, copy: StandbyCopy) -> ReportedBackup:
 def restored_to(decider: Decider, copy: StandbyCopy, replaced: StandbyCopy | None) -> Restored:
     """Return what going back to a point loses, and how it is undone. Pure."""
     earlier, time = {name: format_time(time) for name, time in copy.earlier.items()}, format_time(copy.time)
-    restored = decider.loss(continued_by(decider, copy), time, earlier, copy.claims, is_last=False)
+    restored = loss_of(decider, continued_by(decider, copy), time, earlier, copy.claims, is_last=False)
     restored = replace(restored, copy_time=time, replaced_copy=replaced.name if replaced else "")
     if replaced is None or replaced.name != decider.operation.status.final_copy:
         return restored

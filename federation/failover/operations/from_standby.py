@@ -21,8 +21,12 @@ from federation.failover.inventory.patterns import matches
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_failure
 from federation.failover.members.requests import inspect_repository
 from federation.failover.members.restores import FAILOVER
+from federation.failover.operations.attempts import (
+    next_attempt,
+)
 from federation.failover.operations.context import Context
 from federation.failover.operations.decider import Decider
+from federation.failover.operations.losses import loss_of, why_superseded
 from federation.failover.records.state import Place, ReportedBackup, Restored, RestoreReport
 from federation.failover.standby.updates import WarmStandbys
 from federation.membership.retention.marks import is_retained
@@ -79,7 +83,7 @@ class FromStandby:
             ]
             if foreign := [claim for claim in old if not (state.claims or is_retained(claim) or is_unmerged(claim))]:
                 raise BackupError(f"nothing shows that claim {name_of(foreign[0])} belongs to this application")
-            if decider.attempt(cluster, backup).unmerged:
+            if next_attempt(decider, cluster, backup).unmerged:
                 await for_each(old, lambda claim: mark_unmerged(member, claim, key.name))
                 old = [await member.get(CLAIMS, name_of(claim), namespace=key.namespace) for claim in old]
             await storage.promote(copy, max(copy.sequence, backup.sequence), old, log.info)
@@ -105,10 +109,10 @@ def restored_from(
     decider: Decider, place: Place, copy: StandbyCopy, backup: ReportedBackup, found: Inspection
 ) -> Restored | Problem:
     """Return what the copy loses, or why the repository forbids it. Pure."""
-    if hold := decider.why_superseded(RestoreReport("", current_line=found.line), copy.origin):
+    if hold := why_superseded(decider, RestoreReport("", current_line=found.line), copy.origin):
         return hold
     is_last = decider.is_last_copy(copy)
-    restored = decider.loss(backup, place.time, place.earlier, copy.claims, is_last=is_last)
+    restored = loss_of(decider, backup, place.time, place.earlier, copy.claims, is_last=is_last)
     age = age_at(restored.last_contact or restored.time, place.since, decider.state)
     return replace(restored, copy_time=place.time, age_seconds=age)
 

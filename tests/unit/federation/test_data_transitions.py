@@ -18,7 +18,12 @@ from federation.failover.choice.stopping import as_stopped, is_stopped, without_
 from federation.failover.choice.transitions import next_state, recovered
 from federation.failover.inventory.patterns import application_claims, declared_by, may_have_data, required_claims
 from federation.failover.inventory.source import Source, has_lost_data
+from federation.failover.operations.attempts import (
+    after_failure,
+    next_attempt,
+)
 from federation.failover.operations.decider import Decider
+from federation.failover.operations.losses import restored_from_backup
 from federation.failover.operations.table import TABLE, Event
 from federation.failover.records.operation import Operation, Result, Spec, Stage, Status, Type
 from federation.failover.records.orders import Order, Switch
@@ -156,7 +161,10 @@ def test_origin_takes_over_only_from_a_later_one_of_its_own_cluster(writer, gene
 
 def test_restored_store_does_not_restore_an_origin_that_the_repository_has_left_behind():
     report = RestoreReport("", current_line=Line("west-2", 2, "later"))
-    assert decider("east").restored(report, BACKUP).command == "federate data restore db -n shop --backup later"
+    assert (
+        restored_from_backup(decider("east"), report, BACKUP).command
+        == "federate data restore db -n shop --backup later"
+    )
 
 
 @pytest.mark.parametrize(("intact", "is_restored"), [((), True), (("data-db-1",), False)])
@@ -181,9 +189,9 @@ def test_only_force_skips_fencing():
 
 def test_age_is_measured_at_the_last_contact():
     late = NOW + dt.timedelta(hours=1)
-    restored = decider("east", now=late, max_age_seconds=20).restored(RestoreReport(""), BACKUP)
+    restored = restored_from_backup(decider("east", now=late, max_age_seconds=20), RestoreReport(""), BACKUP)
     assert (restored.age_seconds, restored.lost_since, restored.time) == (20, NOON, "2027-01-01T13:01:00Z")
-    assert decider("east", max_age_seconds=19).restored(RestoreReport(""), BACKUP).reason == "BackupTooOld"
+    assert restored_from_backup(decider("east", max_age_seconds=19), RestoreReport(""), BACKUP).reason == "BackupTooOld"
 
 
 def test_clock_that_is_ahead_hides_no_loss():
@@ -191,14 +199,17 @@ def test_clock_that_is_ahead_hides_no_loss():
     facts = situation(status={"lastBackup": ahead.as_json()})
     state = with_risks(next_state(IN_EAST, facts), facts)
     assert (summary(state)["backupAgeSeconds"], state.warnings[0].reason) == (60, "ClockAhead")
-    assert decider("east", state=state).attempt("west", state.backup).min_sequence == 8
-    assert decider("east", state=state).restored(RestoreReport(""), ahead).lost_since == NOON
+    assert next_attempt(decider("east", state=state), "west", state.backup).min_sequence == 8
+    assert restored_from_backup(decider("east", state=state), RestoreReport(""), ahead).lost_since == NOON
 
 
 def test_backup_without_a_claim_starts_nothing_and_missing_replicas_are_named():
-    assert decider("east").restored(RestoreReport(""), replace(BACKUP, claims=("logs",))).reason == "ClaimsNotBackedUp"
+    assert (
+        restored_from_backup(decider("east"), RestoreReport(""), replace(BACKUP, claims=("logs",))).reason
+        == "ClaimsNotBackedUp"
+    )
     three = declared_by([stateful_set("db", 3)], [])
-    assert decider("east", declared=three).restored(RestoreReport(""), BACKUP).empty_claims == (
+    assert restored_from_backup(decider("east", declared=three), RestoreReport(""), BACKUP).empty_claims == (
         "data-db-1",
         "data-db-2",
     )
@@ -266,7 +277,7 @@ def test_recovered_copy_that_lacks_the_last_backup_does_not_take_over():
     assert next_state(state, situation(status=status)).generation == 1
     requested = decider(state=state, op=operation(Type.RESTORE))
     report = RestoreReport("", "Failed", "NoBackup", current_line=line)
-    assert requested.after_failure(requested.attempt("east", None), report, None).backup == "later"
+    assert after_failure(requested, next_attempt(requested, "east", None), report, None).backup == "later"
 
 
 @pytest.mark.parametrize("kind", ["StatefulSet", "Job"])

@@ -21,6 +21,7 @@ from federation.failover.choice.transitions import next_state
 from federation.failover.inventory.patterns import declared_by
 from federation.failover.inventory.source import Pods, Source
 from federation.failover.operations.decider import Decider
+from federation.failover.operations.losses import restored_from_backup
 from federation.failover.operations.table import DONE, Event
 from federation.failover.records.operation import Operation, Spec, Stage, Status, Type
 from federation.failover.records.orders import Order
@@ -238,7 +239,9 @@ def test_lost_claim_comes_from_the_copy_if_that_is_newer_and_its_loss_is_stated(
     place = decider(COLD, op=operation(Type.RESTORE), source=source).before_restoring()
     stopped = Status(start_time=ago(9), choice=place, target="east", is_source_stopped=True, final_backup="last")
     last = replace(BACKUP, name="last", time=ago(1), earlier={"data-db-1": BACKUP.time})
-    text = describe_restore(decider(COLD, op=operation(Type.RESTORE, stopped)).restored(RestoreReport(""), last))
+    text = describe_restore(
+        restored_from_backup(decider(COLD, op=operation(Type.RESTORE, stopped)), RestoreReport(""), last)
+    )
     assert text.startswith("restored backup last")
     assert f"writes to data-db-1 after {BACKUP.time} may be missing" in text
 

@@ -1,0 +1,112 @@
+"""Decides what each attempt to restore a backup asks for, and what follows one that has failed. Pure."""
+
+from functools import partial
+
+from cluster.machinery.timestamps import format_time
+from cluster.problems import Problem
+from federation.failover.inventory.patterns import missing_claims
+from federation.failover.operations.decider import Decider
+from federation.failover.operations.table import Event, Outcome
+from federation.failover.records.reasons import Reason
+from federation.failover.records.state import (
+    ReportedBackup,
+    Restore,
+    RestoreReport,
+)
+
+COMPLETED, FAILED = "Completed", "Failed"
+"""Phases of a VolumeRestore."""
+_FINAL = (Reason.NO_BACKUP, Reason.BACKUP_OUTDATED, Reason.AMBIGUOUS)
+"""Reasons of a failed VolumeRestore that another cluster would have too."""
+
+
+def next_attempt(
+    decider: Decider,
+    cluster: str,
+    known: ReportedBackup | None,
+    *,
+    skip: tuple[str, ...] = (),
+    backup: str = "",
+    promotes: bool = False,
+) -> Restore:
+    """Return the order for a restore, with only the claims that the backup should have. It fails without one."""
+    operation, state, situation = decider.operation, decider.state, decider.situation
+    final, before, skip = operation.status.final_backup, operation.status.order.restore, skip or decider.findings.skip
+    is_whole = known is not None and known.claims and not operation.spec.claims
+    lacking = missing_claims(state.claims, known.claims) if known is not None and is_whole else []
+    needed = () if operation.spec.force else situation.required
+    is_running = any(entry.cluster == cluster and not entry.until for entry in state.unmerged)
+    is_own = known is not None and known.origin == state.origin
+    backup = backup or operation.backup or final or (known.name if known and known.must_be_named and not skip else "")
+    wanted = operation.spec.claims or [name for name in state.claims if not (promotes and name in state.replicated)]
+    number = int(before.origin.rpartition("-")[2]) + 1 if before is not None else 1
+    is_saved = bool(final) and backup == final and not (operation.status.choice and operation.status.choice.earlier)
+    return Restore(
+        cluster,
+        f"{operation.uid[:8]}-{situation.now:%Y%m%d%H%M%S}-{number}",
+        format_time(situation.now),
+        backup,
+        requested=not decider.is_automatic,
+        claims=tuple(name for name in wanted if name not in lacking or name in needed),
+        min_sequence=known.sequence if known and is_own and not (backup or skip or operation.spec.force) else 0,
+        skip=skip,
+        promotes=promotes,
+        unmerged=is_running or not state.cluster or (cluster == state.cluster and not is_saved),
+    )
+
+
+def report_on(decider: Decider, restore: Restore) -> RestoreReport | None:
+    report = decider.situation.reports.get(restore.cluster)
+    return report if report is not None and report.origin == restore.origin else None
+
+
+def keeps_failing(report: RestoreReport) -> bool:
+    return report.phase == FAILED and report.reason not in _FINAL
+
+
+def after_failure(
+    decider: Decider, restore: Restore, report: RestoreReport, known: ReportedBackup | None
+) -> Restore | Outcome | Problem:
+    """Return another attempt in the same cluster, the end, or why the attempt keeps failing."""
+    operation, state, situation = decider.operation, decider.state, decider.situation
+    again = partial(next_attempt, decider, restore.cluster, known, promotes=restore.promotes)
+    why = f"in {restore.cluster}, {situation.messages.get(restore.cluster) or report.reason}"
+    if report.reason in (Reason.NO_BACKUP, Reason.BACKUP_DAMAGED) and (
+        operation.backup or operation.status.final_backup
+    ):
+        return Outcome(Event.FAILED, why)
+    if report.reason == Reason.BACKUP_DAMAGED and report.backup is not None and report.backup.name not in restore.skip:
+        return again(skip=(*restore.skip, report.backup.name))
+    # Later backups of an earlier origin have abandoned writes, so only the one that the data began with will do.
+    inherited = (
+        state.restored.backup if state.restored else known.name if known and known.origin != state.origin else ""
+    )
+    # A rewind of the repository would bring back the inherited backup together with later ones.
+    was_backed_up = known is not None and known.origin == state.origin and not restore.skip
+    # A repeated attempt reports the backup that it has found while it still has the last attempt's reason.
+    has_none = report.reason == Reason.NO_BACKUP and report.backup is None
+    if has_none and was_backed_up and report.current_line is None:
+        why += "; if the bucket keeps versions, `provision backup rewind` restores deleted backups"
+    elif has_none and inherited and state.cluster and not restore.backup:
+        return again(skip=restore.skip, backup=inherited)
+    other = report.current_line.backup if report.current_line else ""
+    is_usable = other and other not in (*restore.skip, restore.backup)
+    if (
+        report.reason == Reason.NO_BACKUP
+        and is_usable
+        and state.takes_over
+        and not (decider.is_automatic or restore.backup)
+    ):
+        return again(skip=restore.skip, backup=other)
+    if situation.has_changed_repository(state):
+        why += f"; the earlier backups are in {state.repository}, and are used if the schedule names it again"
+    # Another cluster would start the application empty.
+    accept = situation.command("use", "--cluster", restore.cluster) * (state.cluster in ("", restore.cluster))
+    commands: dict[str, str] = {
+        Reason.NO_BACKUP: situation.command("restore", "--backup", other, "--force") if is_usable else accept,
+        Reason.BACKUP_OUTDATED: decider.forced_command,
+        Reason.AMBIGUOUS: situation.command("restore", "--backup BACKUP"),
+    }
+    return Problem(
+        report.reason if report.reason in commands else Reason.RESTORE_FAILED, why, commands.get(report.reason, "")
+    )
