@@ -426,6 +426,7 @@ class ApplicationData:
             reports={name: report.restore for name, report in reports.items() if report.restore is not None},
             messages={name: report.message for name, report in reports.items()},
             max_age_seconds=policy.failover.max_backup_age_seconds,
+            has_fencing=policy.failover.lease is not None,
             toleration_seconds=policy.failover.toleration_seconds,
             current_copies=current_copies(source),
             warm_standby=policy.failover.warm_standby,

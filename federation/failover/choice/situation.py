@@ -197,6 +197,7 @@ class Situation:
     """What each cluster reports about the schedule or its restore."""
     max_age_seconds: int | None = None
     toleration_seconds: int = 30
+    has_fencing: bool = False
     warm_standby: WarmStandby | None = None
     current_copies: Mapping[str, str] = field(default_factory=dict)
     """By the name of a copy, a time until which it has all writes."""

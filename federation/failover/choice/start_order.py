@@ -10,13 +10,13 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from cluster.machinery.objects import Object, annotations_of
+from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 from federation.failover.choice.situation import Situation
 from federation.failover.choice.stopping import with_replica_range
-from federation.failover.inventory.patterns import NEEDED_REPLICAS, claims_of, matches
+from federation.failover.inventory.patterns import ALL_REPLICAS, claims_of, matches, needed_replicas_of
 from federation.failover.records.state import DataState
-from federation.placement.workloads import STATEFUL_SET, group_kind
+from federation.placement.workloads import STATEFUL_SET, group_kind, replicas_of
 
 _SHORTEST, _LONGEST = dt.timedelta(seconds=30), dt.timedelta(minutes=2)
 """How long the other replicas wait. A Pod without a probe is ready before its election, and one may need the others."""
@@ -32,8 +32,10 @@ def without_stale_claims(state: DataState, situation: Situation) -> DataState:
 
 
 def stale_claims_of(template: Object, state: DataState) -> tuple[str, ...]:
-    """Return the stale claims of a StatefulSet whose replicas are interchangeable."""
-    if not state.stale_claims or group_kind(template) != STATEFUL_SET or NEEDED_REPLICAS in annotations_of(template):
+    """Return the stale claims of a StatefulSet that can run with a bare majority of its replicas."""
+    if not state.stale_claims or group_kind(template) != STATEFUL_SET:
+        return ()
+    if (needed := needed_replicas_of(template)) == ALL_REPLICAS or needed > replicas_of(template) // 2 + 1:
         return ()
     patterns = {pattern for pattern in claims_of(template) if pattern.endswith("*")}
     return tuple(name for name in state.stale_claims if matches(name, patterns))

@@ -66,14 +66,14 @@ def declared_by(templates: Collection[Object], excluded: Collection[str], unused
         replicas=replica_claims(templates),
         served=frozenset(name for each in templates if is_service_workload(each) for name in claims_of(each)),
         needed_replicas=frozenset(
-            (owner_of(each), _replica_count(annotations_of(each)[NEEDED_REPLICAS]))
-            for each in templates
-            if NEEDED_REPLICAS in annotations_of(each)
+            (owner_of(each), needed_replicas_of(each)) for each in templates if NEEDED_REPLICAS in annotations_of(each)
         ),
     )
 
 
-def _replica_count(text: str) -> int:
+def needed_replicas_of(template: Object) -> int:
+    """Return the value of the annotation NEEDED_REPLICAS, or 0 if it is missing or invalid."""
+    text = annotations_of(template).get(NEEDED_REPLICAS, "")
     return ALL_REPLICAS if text == "all" else int(text) if re.fullmatch("[0-9]{1,6}", text) else 0
 
 

@@ -98,6 +98,14 @@ class Decider:
         is_copied = status.is_source_stopped and status.choice is not None and status.choice.uses_copy
         return not self.operation.goes_back and (bool(status.final_backup) or is_copied)
 
+    @property
+    def is_stopped_by_fencing(self) -> bool:
+        """Whether a source with dead nodes has lost its lease, which stops the Pods that no order can."""
+        status, evidence = self.operation.status, self.situation.evidence
+        is_revoking = bool(status.dead_nodes) and status.is_decided and self.situation.has_fencing
+        is_needed = bool(why_cannot_stop(self.state, self.situation))
+        return is_revoking and is_needed and not (evidence.not_fenced or evidence.cannot_fence)
+
     def is_last_copy(self, copy: StandbyCopy) -> bool:
         """Return whether the copy was taken after all Pods that the federation can reach had stopped."""
         return self.has_last_writes or copy.name == self.operation.status.final_copy
@@ -275,23 +283,29 @@ class Decider:
         waits_for_node = self.is_automatic and not spec.force and node_hold(state, situation, self._places())
         return self.gate(switching=is_declared) or waits_for_node or self._before_stopping_partly() or DONE
 
-    def _before_stopping_partly(self) -> Place | None:
+    def _before_stopping_partly(self) -> Place | Problem | None:
         """
         Return the place to continue from if a source with dead nodes is to save its other claims first.
 
-        Nothing is stopped until that place is usable and every wait has ended, because the rest may still serve.
+        The rest may still serve, so nothing is stopped until that place is usable, every wait has ended, and nothing
+        but the end of the lease stands before the switch.
         """
         state, situation, source = self.state, self.situation, self.situation.source(self.state)
         if self.operation.spec.type == Type.DECLARE or state.cluster not in situation.healthy or source is None:
             return None
-        if not (state.stranded_claims and set(source.intact) - state.stranded_claims) or why_cannot_stop(
-            state, situation
-        ):
+        if not (state.stranded_claims and set(source.intact) - state.stranded_claims):
             return None
         place = self.choose()
         if not isinstance(place, Place) or place.obstacle or self.before_exceeding_loss(self.age_of(place)):
             return None
-        return place
+        if why_cannot_stop(state, situation) and not (situation.has_fencing and self.may_revoke_early(place)):
+            return None
+        is_stuck = situation.evidence.cannot_revoke or not self.may_revoke
+        return (self.gate(switching=True) if is_stuck else None) or place
+
+    def may_revoke_early(self, place: Place) -> bool:
+        """Return whether the lease of a source with dead nodes may end while its other claims are being saved."""
+        return place.source == Kind.COPY and not self.operation.goes_back  # the copy is usable already
 
     def _before_stopping(self) -> Place | Outcome | Problem:
         """Nothing is stopped for a cluster that could not start the application."""

@@ -1,7 +1,8 @@
 """
 The stages Stopping and BackingUp: stop the application in its source, and save what it has written last.
 
-A source with dead nodes saves the claims on its other nodes. Only fencing stops the Pods on the dead ones.
+A source with dead nodes saves the claims on its other nodes. Only fencing stops the Pods on the dead ones, and those
+of an operator that has no KindRule.
 """
 
 import asyncio
@@ -43,16 +44,11 @@ class LastWrites:
         context, deadline = self._context, monotonic() + STOP_SECONDS
         status = context.operation.status
         await context.order(stops_application=True)
-        if (
-            status.dead_nodes
-            and status.choice
-            and status.choice.source == Kind.COPY
-            and not context.operation.goes_back
-        ):
-            # The copy is usable already, so the dead nodes' lease can end while the other Pods do.
-            await context.save(is_decided=self._decisions.now().may_revoke)
+        decider = self._decisions.now()
+        if status.dead_nodes and status.choice and decider.may_revoke_early(status.choice):
+            await context.save(is_decided=decider.may_revoke)
         while not (outcome := _without_source(decider := self._decisions.now())):
-            cluster, why = decider.state.cluster, await self._end_pods(decider)
+            cluster, why = decider.state.cluster, "" if decider.is_stopped_by_fencing else await self._end_pods(decider)
             if not why and decider.state.stopped:
                 if not status.dead_nodes:
                     await context.save(is_source_stopped=True, last_contact=format_time(utc_now()))
@@ -102,7 +98,7 @@ class LastWrites:
     async def _save_reachable_claims(self, decider: Decider, choice: Place) -> Outcome:
         """Bring the place up to date. The later writes of a restore to a time stay in the old claims."""
         is_replicated = choice.source == Kind.REPLICA and not choice.earlier
-        if decider.operation.goes_back or is_replicated or await self._end_pods(decider):
+        if decider.operation.goes_back or is_replicated:
             return DONE
         if choice.source != Kind.COPY:
             return result if isinstance(result := await self._take_last_backup(), Outcome) else DONE
@@ -144,7 +140,7 @@ class LastWrites:
     async def _hand_over_copy(self, cluster: str) -> Outcome:
         if not isinstance(outcome := await self._send_last_copy(cluster), Outcome):
             return DONE
-        if outcome == DONE:  # the operation is forced, and takes any place
+        if outcome.event is Event.ABANDONED:  # the operation is forced, and takes any place
             await self._context.save(choice=None)
         return outcome
 
@@ -183,7 +179,7 @@ def _failure(decider: Decider, why: str) -> Outcome:
     if not decider.may_give_up_writes:
         return Outcome(Event.FAILED, why)
     log.warning("%s continues without the last writes: %s", decider.operation.title, why)
-    return DONE
+    return Outcome(Event.ABANDONED, f"continuing without the last writes: {why}")
 
 
 def _without_source(decider: Decider) -> Outcome | None:

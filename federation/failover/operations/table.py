@@ -21,6 +21,8 @@ class Event(Enum):
     SOURCE_READY = auto()
     """The source can take a last backup."""
     SOURCE_LOST = auto()
+    ABANDONED = auto()
+    """The source could not stop or save its claims, and the operation may continue without their last writes."""
     HELD = auto()
     """Something forbids losing the writes since the last backup."""
     UNNEEDED = auto()
@@ -40,6 +42,7 @@ Row = Mapping[Event, Stage | Result | None]
 _REJECT: Row = {Event.FAILED: Result.REJECTED, Event.CANCEL: Result.REJECTED}
 _UNDO: Row = {Event.FAILED: Stage.UNDOING, Event.CANCEL: Stage.UNDOING}
 _GIVE_UP: Row = {Event.FAILED: Result.FAILED, Event.CANCEL: Result.CANCELED, Event.UNNEEDED: Result.CANCELED}
+_SOURCE_FAILS: Row = {Event.SOURCE_LOST: Stage.WAITING, Event.ABANDONED: Stage.RESTORING, **_GIVE_UP}
 _SWITCH: Mapping[Stage, Row] = {
     Stage.SWITCHING: {Event.DONE: Stage.STARTING, Event.FAILED: Result.FAILED},
     Stage.STARTING: {Event.DONE: Result.SUCCEEDED, Event.FAILED: Result.FAILED, Event.CANCEL: Result.CANCELED},
@@ -48,8 +51,8 @@ _SWITCH: Mapping[Stage, Row] = {
 _FROM_BACKUP: Mapping[Stage, Row] = {
     Stage.PLANNING: {Event.DONE: Stage.WAITING, **_REJECT},
     Stage.WAITING: {Event.SOURCE_READY: Stage.STOPPING, Event.DONE: Stage.RESTORING, **_GIVE_UP},
-    Stage.STOPPING: {Event.DONE: Stage.BACKING_UP, Event.SOURCE_LOST: Stage.WAITING, **_GIVE_UP},
-    Stage.BACKING_UP: {Event.DONE: Stage.RESTORING, Event.SOURCE_LOST: Stage.WAITING, **_GIVE_UP},
+    Stage.STOPPING: {Event.DONE: Stage.BACKING_UP, **_SOURCE_FAILS},
+    Stage.BACKING_UP: {Event.DONE: Stage.RESTORING, **_SOURCE_FAILS},
     Stage.RESTORING: {Event.DONE: Stage.SWITCHING, Event.HELD: Stage.WAITING, **_GIVE_UP},
     **_SWITCH,
 }
@@ -59,7 +62,7 @@ TABLE: Mapping[Type, Mapping[Stage, Row]] = {
     Type.DECLARE: {
         Stage.PLANNING: {Event.DONE: Stage.WAITING, **_REJECT},
         Stage.WAITING: {Event.SOURCE_READY: Stage.STOPPING, Event.DONE: Stage.SWITCHING, **_GIVE_UP},
-        Stage.STOPPING: {Event.DONE: Stage.SWITCHING, Event.SOURCE_LOST: Stage.WAITING, **_GIVE_UP},
+        Stage.STOPPING: {Event.DONE: Stage.SWITCHING, **_SOURCE_FAILS, Event.ABANDONED: Stage.SWITCHING},
         **_SWITCH,
     },
     Type.PREVIEW: {

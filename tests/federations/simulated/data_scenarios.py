@@ -21,6 +21,7 @@ from tests.federations.simulated.data_applications import is_published, with_ins
 from tests.federations.simulated.data_history import NAMES, running_application, starting_application
 from tests.federations.simulated.data_protection import install, protect
 from tests.federations.simulated.data_sites import NAMESPACE
+from tests.federations.simulated.data_workloads import DATABASES
 from tests.federations.simulated.platform_history import START
 from tests.federations.simulated.repeatable import repeatable
 
@@ -111,6 +112,8 @@ async def protected_application(home, *objects, nodes=1, warm=True, has_probes=F
     settings = {"names": NAMES[:2], "nodes": dict.fromkeys(NAMES[:2], nodes), "pulls": False, "is_checked": False}
     settings |= {"warm": warm, "has_probes": has_probes, "has_names": is_published(objects)}
     async with starting_application(home, manifests=(), **settings) as history:
+        if any(kind == DATABASES for kind, _ in objects):
+            await history.install_operator()
         await install(history, [with_instant_copies(each) if warm else each for each in objects])
         await protect(history, **options)
         await asyncio.sleep(35)  # the application answers a probe, and the lease has its final length

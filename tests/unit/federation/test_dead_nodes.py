@@ -4,11 +4,12 @@ import pytest
 
 from cluster.backups.inventory import Claim, Inventory, Owner, Workload
 from federation.dns.probes.targets import Probe
-from federation.failover.choice.start_order import with_first_replicas
+from federation.failover.choice.start_order import stale_claims_of, with_first_replicas
 from federation.failover.choice.stopping import without_stop
 from federation.failover.fencing.application import probe_of_workloads
 from federation.failover.inventory.dead_nodes import node_losses
 from federation.failover.inventory.patterns import NEEDED_REPLICAS, declared_by
+from federation.failover.records.state import DataState
 from federation.membership.retention.stateful_sets import ordinals_of
 from tests.federations.templates import stateful_set
 
@@ -88,6 +89,15 @@ def test_replicas_with_stale_claims_are_never_the_first_majority(replicas, start
     partial = with_first_replicas(whole, [f"data-db-{number}" for number in stale])
     assert list(ordinals_of(partial)) == first
     assert without_stop(partial)["spec"] == whole["spec"]
+
+
+@pytest.mark.parametrize(
+    ("needed", "is_ordered"), [("2", True), ("1", True), ("most", True), ("3", False), ("all", False)]
+)
+def test_replicas_start_in_order_unless_a_majority_is_too_few(needed, is_ordered):
+    template, stale = stateful_set("db", 3), ("data-db-0", "data-db-1")
+    template["metadata"]["annotations"] = {NEEDED_REPLICAS: needed}
+    assert stale_claims_of(template, DataState(stale_claims=stale)) == stale * is_ordered
 
 
 def ingress(*paths, host="shop.test", default=None):

@@ -5,11 +5,12 @@ import asyncio
 from cluster.clock import unix_time
 from federation.failover.inventory.patterns import NEEDED_REPLICAS
 from tests.fakes.member.controllers import STATEFUL_SETS
-from tests.federations.simulated.data_applications import deployment, ingress, quorum, stateful_set
+from tests.federations.simulated.data_applications import database, deployment, ingress, quorum, stateful_set
 from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 
 FILES, FILES_CLAIM = stateful_set("files", apart=[NAME]), "data-files-0"
+SHOP = stateful_set(NAME), FILES, deployment("web", 2), *ingress({"/": "web", "/records": "files"})
 
 
 def reasons(problems):
@@ -56,9 +57,7 @@ async def test_a_workload_that_needs_all_its_replicas_fails_over_after_the_loss_
     assert app.has_all_writes(app.west), "the other members have accepted writes until they were stopped"
 
 
-@protected_scenario(
-    stateful_set(NAME), FILES, deployment("web", 2), *ingress({"/": "web", "/records": "files"}), nodes=3
-)
+@protected_scenario(*SHOP, nodes=3)
 async def test_a_front_end_that_answers_does_not_hold_the_failover_of_a_store(app, before):
     await switch_off(app.east, FILES_CLAIM)
 
@@ -66,6 +65,28 @@ async def test_a_front_end_that_answers_does_not_hold_the_failover_of_a_store(ap
 
     assert status["lastRestore"]["lostClaims"] == [FILES_CLAIM]
     assert set(app.east.volume) <= set(app.west.volume)
+
+
+@protected_scenario(*SHOP, nodes=3)
+async def test_the_rest_keeps_running_while_the_bucket_holds_the_failover(app, before):
+    app.history.bucket.is_down = True
+    await switch_off(app.east, FILES_CLAIM)
+
+    await app.keeps_running(app.east, 120)
+
+    assert "NotFenced" in reasons((await app.status())["holds"])
+    app.history.bucket.is_down = False
+    status = await app.runs_in(app.west, before)
+    assert (status["lastRestore"]["lostClaims"], set(app.east.volume) - set(app.west.volume)) == ([FILES_CLAIM], set())
+
+
+@protected_scenario(database(NAME), FILES, nodes=2)
+async def test_fencing_stops_the_pods_of_an_operator_without_a_kind_rule_for_a_last_copy(app, before):
+    await switch_off(app.east, FILES_CLAIM)
+
+    status = await app.runs_in(app.west, before)
+
+    assert (status["lastRestore"]["lostClaims"], set(app.east.volume) - set(app.west.volume)) == ([FILES_CLAIM], set())
 
 
 @protected_scenario(stateful_set(NAME), FILES, nodes=2, warm=False)
