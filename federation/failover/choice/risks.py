@@ -43,6 +43,7 @@ def with_risks(state: DataState, situation: Situation) -> DataState:
         listed = places(state, situation, situation.standbys(state))
         holds = [*_source_risks(state, situation, listed), *_backup_risks(state, situation)]
         holds += (*_place_risks(state, situation, listed, holds), *failed_drills(state, in_all=True))
+        holds += situation.checks.services
     message = state.message if state.cluster else _why_nowhere(state, situation).message[:_MAX_MESSAGE]
     shown = tuple(replace(place, obstacle=place.obstacle and _cut(place.obstacle)) for place in listed[:_MAX_PLACES])
     warnings = [warning for warning in warnings if warning not in holds]

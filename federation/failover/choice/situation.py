@@ -129,6 +129,8 @@ class Checks:
     warm: Standby | None = None
     images: Problem | None = None
     """Why the warm standby lacks an image."""
+    services: tuple[Problem, ...] = ()
+    """The Services of other namespaces that a failover would leave behind."""
     silence: Silence = field(default_factory=Silence)
     points: dict[str, tuple[Point, ...]] = field(default_factory=dict)
     """The earlier copies in each cluster that is or was the warm standby."""

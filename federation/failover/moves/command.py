@@ -36,6 +36,7 @@ from federation.failover.moves.record import (
     settings_of,
     spec_of,
 )
+from federation.failover.moves.services import check_services
 from federation.failover.moves.staging import STAGING
 from federation.failover.records.operation import Operation, Result, Stage, Type, operation_of
 from federation.migration.progress import POLL_SECONDS
@@ -96,6 +97,7 @@ class Command:
         else:
             source, target = (Site(name, request.namespace, self.connect) for name in (request.source, request.target))
             plan = await plan_move(self.federation, request, source, target)
+            await check_services(plan.findings, self.federation, plan.record.objects, source, target)
             findings = {"blockers": plan.findings.blockers, "warnings": plan.findings.warnings}
             for line in (*(plan.lines() if dry_run else ()), *(f"Warning: {text}." for text in findings["warnings"])):
                 self.report(line)

@@ -45,6 +45,7 @@ class Reason(StrEnum):
     CLAIM_IN_USE = "ClaimInUse", "A Pod in a standby uses a claim that a failover has to replace."
     CANNOT_SCHEDULE = "CannotSchedule", "A standby's nodes could not run the application's Pods."
     STANDBY_CANNOT_RESTORE = "StandbyCannotRestore", "A standby cannot read the application's backups."
+    USES_OTHER_NAMESPACE = "UsesOtherNamespace", "A workload uses a Service that would not fail over with it."
     LOCAL_REPOSITORY = "LocalRepository", "The repository is in a claim, which no other cluster can read."
     SCHEDULE_SUSPENDED = "ScheduleSuspended", "The BackupSchedule is suspended."
     BACKUP_FAILED = "BackupFailed", "The last backup has failed."

@@ -18,6 +18,7 @@ from federation.failover.upkeep.job import RETRY, TICK, Job, Tools
 from federation.failover.upkeep.kept_claims import MarkKeptClaims
 from federation.failover.upkeep.precedence import Precedence
 from federation.failover.upkeep.replicas import KeepReplica
+from federation.failover.upkeep.services import CheckServices
 from federation.failover.upkeep.source import FindFirstBackup, ReadSource
 from federation.failover.upkeep.standbys import CheckRepository, CheckStandby, CleanStandby, KeepDrill, UpdateStandby
 
@@ -25,7 +26,7 @@ log = logging.getLogger(__name__)
 
 JOBS: tuple[type[Job], ...] = (
     *(FindFirstBackup, ReadSource, MarkKeptClaims, CheckStandby, CheckRepository),
-    *(KeepReplica, KeepDrill, UpdateStandby, CleanStandby, PullImages),
+    *(KeepReplica, KeepDrill, UpdateStandby, CleanStandby, PullImages, CheckServices),
 )
 _Name = tuple[type[Job], Key, str]
 

@@ -18,6 +18,7 @@ from federation.host.protection.objects import for_repository
 from federation.host.protection.options import Options
 from federation.host.protection.plan import Federation, Plan, make_plan, read_stored
 from federation.host.protection.progress import POLL_SECONDS, Progress
+from federation.host.protection.services import removal_warnings
 from federation.membership.storage_classes import StorageClassError
 from federation.migration.progress import Unfinished
 from federation.migration.promote import Refused
@@ -84,6 +85,9 @@ class Protector:
             ) != steps:
                 for line in (steps := current):
                     self.report(line)
+                if steps and (member := self.federation.ready.get(stored.data.get("cluster", ""))):
+                    for line in await removal_warnings(member, [namespace]):
+                        self.report(f"Warning: {line}")
                 if steps and not dry_run:
                     self.confirm(f"Remove the protection of namespace {namespace}?")
             if not dry_run:

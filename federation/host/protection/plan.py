@@ -24,6 +24,7 @@ from federation.host.protection.bucket import RepositoryPlan, plan_receivers, pl
 from federation.host.protection.claims import ClaimPlan, Converter, MissingClass
 from federation.host.protection.contents import operated_objects, sort_contents
 from federation.host.protection.options import Options, rejected
+from federation.host.protection.services import service_limits
 from federation.host.protection.takeover import Takeover, pin_name, plan_takeover
 from federation.host.shared_fate import shared_fate_warnings, single_host_warnings
 from federation.membership.abilities import abilities_of
@@ -184,6 +185,7 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
     if (hosts := federation.hosts) is not None:
         limits += single_host_warnings(hosts)
         limits += await shared_fate_warnings(client, hosts, federation.clusters[primary], [repository.url])
+    limits += await service_limits(member, reachable, name, stored.schedule)
     notifications, receivers = await plan_receivers(client, options)
     return Plan(
         options=options,
