@@ -7,11 +7,12 @@ workload's Pod would be.
 
 import hashlib
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
 
 from cluster.api.quota import is_terminal, pod_amounts
+from cluster.api.storage.local_volumes import HOSTNAME
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import GROUP, SESSION, STOPPED, USER
 from cluster.backups.workloads import mounted_claims, pod_of, replica_claims
@@ -67,8 +68,45 @@ def on_node(group: ClaimGroup, node: str) -> ClaimGroup:
     return msgspec.structs.replace(group, scheduling={"affinity": affinity, "tolerations": tolerations})
 
 
-def kept_apart(groups: Sequence[ClaimGroup], pods: Sequence[Object]) -> list[ClaimGroup]:
-    """Apply the required anti-affinity between different workloads to their copy Pods, where no layout is known."""
+def without_layout(
+    groups: Sequence[ClaimGroup], pods: Sequence[Object], on_one_node: Collection[str], bound: Collection[str]
+) -> list[ClaimGroup]:
+    """
+    Return the groups with the rules between their Pods, for a scheduler that has to choose the nodes itself.
+
+    `on_one_node` has the claims whose Pods must all share a node, and `bound` those that already have a volume.
+    """
+    return _kept_apart(_kept_together(groups, pods, on_one_node, bound), pods)
+
+
+def _kept_together(
+    groups: Sequence[ClaimGroup], pods: Sequence[Object], on_one_node: Collection[str], bound: Collection[str]
+) -> list[ClaimGroup]:
+    """Put groups on one node if a Pod mounts claims of several. A claim that Pods share is in only one group."""
+    numbers = {claim: number for number, group in enumerate(groups) for claim in group.claims if claim in on_one_node}
+    sets: list[set[int]] = []
+    for pod in pods:
+        own = {numbers[claim] for claim in mounted_claims(pod).values() if claim in numbers}
+        sets = [*(each for each in sets if not each & own), own.union(*(each for each in sets if each & own))]
+    result = list(groups)
+    for together in (each for each in sets if len(each) > 1):
+        first, *others = sorted(together, key=lambda number: (set(groups[number].claims).isdisjoint(bound), number))
+        label = _label(f"{groups[first].claims[0]}/first")
+        result[first] = msgspec.structs.replace(groups[first], workload=label)
+        for number in others:
+            scheduling = copy_object(groups[number].scheduling)
+            near = scheduling.setdefault("affinity", {}).setdefault("podAffinity", {})
+            near[_REQUIRED] = [{"topologyKey": HOSTNAME, "labelSelector": {"matchLabels": {WORKLOAD: label}}}]
+            result[number] = msgspec.structs.replace(groups[number], scheduling=scheduling)
+    return result
+
+
+def _label(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
+def _kept_apart(groups: Sequence[ClaimGroup], pods: Sequence[Object]) -> list[ClaimGroup]:
+    """Apply the required anti-affinity between different workloads to their copy Pods."""
     users = [[pod for pod in pods if set(group.claims) & set(mounted_claims(pod).values())][:1] for group in groups]
     labels = {group.workload: labels_of(pod) for group, own in zip(groups, users, strict=True) for pod in own}
     result = []
@@ -98,7 +136,7 @@ def _group(pod: Object, volumes: Mapping[str, str]) -> ClaimGroup:
     statuses = {status["name"]: status for status in (pod.get("status") or {}).get("containerStatuses") or ()}
     image_user = (statuses.get(container["name"], {}).get("user") or {}).get("linux") or {}
     claims = tuple(sorted(set(volumes.values())))
-    workload = hashlib.sha256(claims[0].rstrip("0123456789").encode()).hexdigest()[:16]
+    workload = _label(claims[0].rstrip("0123456789"))
     return ClaimGroup(
         claims=claims,
         workload=workload,

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from itertools import chain
 
 from cluster.api.quota import is_terminal
-from cluster.api.storage.claims import class_of_claim
-from cluster.api.storage.classes import binds_late
+from cluster.api.storage.claims import class_of_claim, is_shared
+from cluster.api.storage.classes import LOCAL_PROVISIONER, binds_late
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import SESSION
 from cluster.backups.workloads import mounted_claims
@@ -114,13 +114,13 @@ def possible_nodes(site: Site, storage: Storage, claims: Mapping[str, Object]) -
     )
     supply, possible = Supply(volumes.get, classes.get, drivers.get, free, capacities), {}
     for name, claim in claims.items():
-        is_bound = bool(claim["spec"].get("volumeName"))
-        if not is_bound and not binds_late(classes.get(Key("", class_of_claim(claim)))):
+        is_bound, storage_class = bool(claim["spec"].get("volumeName")), classes.get(Key("", class_of_claim(claim)), {})
+        if not is_bound and not binds_late(storage_class):
             continue
         late = {**claim, "metadata": {"uid": name, **claim["metadata"]}}  # it may not exist yet
         binding = Binding(PodClaims(bound=(claim,)) if is_bound else PodClaims(late=(late,)), supply)
-        is_shared = not {"ReadWriteMany", "ReadOnlyMany"}.isdisjoint(claim["spec"].get("accessModes") or ())
-        if not is_shared or (is_bound and binding.matters):
+        is_limited = binding.matters if is_bound else storage_class["provisioner"] == LOCAL_PROVISIONER
+        if is_limited or not is_shared(claim):
             possible[name] = [node.name for node in state.ready.values() if binding.refusal(node) is None]
     return possible
 

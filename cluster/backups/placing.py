@@ -5,7 +5,9 @@ from collections.abc import Callable, Mapping, Sequence
 
 from cluster.api.node_pools import autoscaler_status
 from cluster.api.resources import CONFIG_MAPS, NAMESPACES, NODES, PODS, named
-from cluster.backups.claim_groups import ClaimGroup, kept_apart, on_node
+from cluster.api.storage.claims import class_of_claim, is_shared
+from cluster.api.storage.classes import INSTANT_CLASS, LOCAL_CLASS
+from cluster.backups.claim_groups import ClaimGroup, on_node, without_layout
 from cluster.backups.expected_pods import mounts_any
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.layout import Site, Storage, find_layout, possible_nodes
@@ -43,16 +45,18 @@ async def placed_groups(
     """Return the groups with constraints that make their copy Pods create the volumes where all `pods` can run."""
     claims: Mapping[str, Object] = {name_of(claim): claim for claim in await list_all(client, CLAIMS, namespace)}
     names = {name for group in groups for name in group.claims}
-    if not pods or all(claims[name]["spec"].get("volumeName") for name in names & claims.keys()):
+    bound = {name for name, claim in claims.items() if claim["spec"].get("volumeName")}
+    if not pods or bound >= names & claims.keys():
         return list(groups)
     try:
         site = await read_site(client)
         possible = possible_nodes(site, await read_storage(client), claims)
-    except Forbidden:
-        return kept_apart(groups, pods)
+    except Forbidden:  # a tenant can tell a local class only by its name
+        local = (name for name, claim in claims.items() if class_of_claim(claim) in (LOCAL_CLASS, INSTANT_CLASS))
+        return without_layout(groups, pods, {*local, *(name for name in claims if not is_shared(claims[name]))}, bound)
     layout = find_layout(site, namespace, pods, possible)
     if layout.obstacle and await can_add_nodes(client):
-        return kept_apart(groups, pods)
+        return without_layout(groups, pods, possible, bound)
     if layout.obstacle:
         # The backup of a namespace can have workloads that will not run in this cluster.
         layout = find_layout(site, namespace, [pod for pod in pods if mounts_any(pod, names)], possible)

@@ -35,6 +35,11 @@ def has_chosen_class(claim: Object) -> bool:
     return chosen or annotation(claim, annotations.STORAGE_CLASS) is not None
 
 
+def is_shared(claim: Object) -> bool:
+    """Return whether the claim has an access mode for many nodes. A local volume still has all its Pods on one."""
+    return not {"ReadWriteMany", "ReadOnlyMany"}.isdisjoint(claim["spec"].get("accessModes") or ())
+
+
 def is_fully_bound(claim: Object) -> bool:
     """Return whether a Pod may use the claim. The phase is ignored because it is written last."""
     named = bool((claim.get("spec") or {}).get("volumeName"))

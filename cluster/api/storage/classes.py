@@ -9,6 +9,7 @@ from cluster.machinery.objects import Object, newest
 STORAGE_CLASSES = resources.named("storageclasses.storage.k8s.io")
 LOCAL_PROVISIONER = "local.hanse.io"
 """Hanse's provisioner, whose volumes are directories on Nodes. A CSIDriver of this name informs the scheduler."""
+LOCAL_CLASS = "local"
 INSTANT_CLASS = "instant"
 """The built-in StorageClass whose volumes have instant copies."""
 LOCAL_IMAGE = "disk.img"

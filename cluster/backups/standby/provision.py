@@ -9,7 +9,7 @@ from typing import NoReturn
 
 import msgspec
 
-from cluster.backups.claim_groups import claim_groups, kept_apart
+from cluster.backups.claim_groups import claim_groups, without_layout
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import is_lost
 from cluster.backups.instant.copies import Listing
@@ -178,7 +178,8 @@ class _Provision:
     async def _bind_with_pods(self, names: Mapping[str, str], new: Collection[str]) -> None:
         """The node autoscaler adds a node only for a pending Pod."""
         wanted = self._wanted
-        groups = kept_apart(claim_groups(wanted.claims.values(), wanted.pods, ()), wanted.pods)
+        groups = claim_groups(wanted.claims.values(), wanted.pods, ())
+        groups = without_layout(groups, wanted.pods, wanted.claims, wanted.claims.keys() - set(new))
         groups.sort(key=lambda group: any(name in new for name in group.claims))
         renamed = [
             msgspec.structs.replace(group, claims=tuple(names[name] for name in group.claims)) for group in groups

@@ -12,6 +12,7 @@ from cluster.api.storage import annotations
 from cluster.api.storage.classes import (
     BOOTSTRAPPED,
     INSTANT_CLASS,
+    LOCAL_CLASS,
     LOCAL_PROVISIONER,
     STORAGE_CLASSES,
     is_default_class,
@@ -29,7 +30,7 @@ NAMESPACE = "kube-system"
 
 def _desired_objects(*, default: bool) -> Iterable[tuple[Resource, Object]]:
     """Yield the objects to create. The CSIDriver is last, because it enables capacity checks that need the class."""
-    local = local_class("local")
+    local = local_class(LOCAL_CLASS)
     local["metadata"]["annotations"] = {annotations.DEFAULT_CLASS: "true" if default else "false"}
     yield STORAGE_CLASSES, local
     # A node whose kernel lacks Btrfs publishes no capacity for this class.
@@ -53,7 +54,7 @@ async def ensure_local_class(client: ApiClient) -> None:
         present = (await client.list(STORAGE_CLASSES)).get("items") or ()
     else:
         return
-    default = not any(is_default_class(c) and c["metadata"]["name"] != "local" for c in present)
+    default = not any(is_default_class(c) and c["metadata"]["name"] != LOCAL_CLASS for c in present)
     mark = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": MARK, "namespace": NAMESPACE}}
     made = f"The StorageClasses local and {INSTANT_CLASS}, and the CSIDriver {LOCAL_PROVISIONER}."
     message = {"made": f"{made} Delete this ConfigMap to recreate them."}

@@ -44,9 +44,6 @@ def volume_name(claim: Object) -> str:
 def unsupported_reason(claim: Object, storage_class: Object) -> str:
     """Return why a local volume cannot satisfy the claim, or "" if it can."""
     spec, name = claim["spec"], class_of_claim(claim)
-    shared = sorted(set(spec.get("accessModes") or ()) - {"ReadWriteOnce", "ReadWriteOncePod"})
-    if shared:
-        return f"{', '.join(shared)} is not supported: volumes of class {name} are on one Node; use ReadWriteOnce"
     backing = requested_backing(storage_class)
     if backing not in list(Backing):
         return f"class {name} has the parameter {BACKING}: {backing}, which is not directory, image or btrfs"

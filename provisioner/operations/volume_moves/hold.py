@@ -20,6 +20,7 @@ from cluster.backups.selection import list_all
 from cluster.backups.stopping import pods_using
 from cluster.backups.workloads import mounted_claims
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, is_ready, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, Forbidden, Invalid, NotFound
 from cluster.waiting import Wait
@@ -29,6 +30,7 @@ from provisioner.operations.volume_moves.temporary import new_spec
 
 POLICIES = resources.named("validatingadmissionpolicies.admissionregistration.k8s.io")
 BINDINGS = resources.named("validatingadmissionpolicybindings.admissionregistration.k8s.io")
+_BUDGETS = resources.named("poddisruptionbudgets.policy")
 _POLL_SECONDS = 0.2
 _POLICY_SECONDS = 60
 _WAKE_SECONDS = 2.0
@@ -142,6 +144,8 @@ async def stop_pods(client: ApiClient, move: VolumeMove, seconds: float, *, dry_
                 raise BackupError(why, "Stop the Pod yourself.")
             if not pod["metadata"].get("deletionTimestamp") and (why := await evict(client, pod, dry_run=dry_run)):
                 refusals.append(f"Pod {name_of(pod)} cannot be evicted: {why}")
+        if dry_run and not refusals and len(pods) > 1:
+            return _exceeded_budget(pods, await list_all(client, _BUDGETS, move.namespace))
         if refusals or dry_run or not pods:
             return next(iter(refusals), "")
         if dead := await dead_nodes(client) & {pod["spec"].get("nodeName") for pod in pods}:
@@ -149,6 +153,17 @@ async def stop_pods(client: ApiClient, move: VolumeMove, seconds: float, *, dry_
         return f"Pod {name_of(pods[0])} has not ended"
 
     await _wait(obstacle, seconds, "Change the disruption budget, or wait longer with --drain-timeout.")
+
+
+def _exceeded_budget(pods: Sequence[Object], budgets: Sequence[Object]) -> str:
+    """Return why the Pods cannot stop together. Otherwise the first would stay down while the others are refused."""
+    serving = [pod for pod in pods if is_ready(pod) and not pod["metadata"].get("deletionTimestamp")]
+    for budget in (each for each in budgets if each["spec"].get("selector") is not None):
+        count = sum(selector_of(budget["spec"]["selector"]).matches(labels_of(pod)) for pod in serving)
+        if count > (allowed := (budget.get("status") or {}).get("disruptionsAllowed", 0)):
+            why = f"the disruption budget {name_of(budget)} allows {allowed}"
+            return f"{count} Pods share a claim and must stop together, but {why}"
+    return ""
 
 
 async def users(client: ApiClient, move: VolumeMove) -> list[Object]:

@@ -102,6 +102,10 @@ def claim(name: str, size: str = "1Gi") -> Manifest:
     return CLAIMS, {"metadata": {"name": name}, "spec": storage(size)}
 
 
+def shared_claim(name: str, size: str = "1Gi") -> Manifest:
+    return CLAIMS, {"metadata": {"name": name}, "spec": {**storage(size), "accessModes": ["ReadWriteMany"]}}
+
+
 def job(name: str, **pod: Sequence[str]) -> Manifest:
     template = _pod(name, **pod)
     template["spec"]["restartPolicy"] = "OnFailure"

@@ -5,6 +5,7 @@ import random
 
 import pytest
 
+from cluster.backups.claim_groups import WORKLOAD, claim_groups, without_layout
 from cluster.backups.layout import Site, Storage, find_layout, possible_nodes
 from cluster.machinery.objects import name_of
 
@@ -157,3 +158,33 @@ def test_a_volume_needs_free_storage_on_its_node():
     }
     claim = {"metadata": {"name": "db", "namespace": "shop"}, "spec": spec}
     assert possible_nodes(Site(nodes=TWO), storage, {"db": claim}) == {"db": ["b"]}
+
+
+def shared_claim(name, storage_class):
+    spec = {"storageClassName": storage_class, "accessModes": ["ReadWriteMany"]}
+    return {"metadata": {"name": name, "namespace": "shop"}, "spec": spec}
+
+
+def test_a_shared_claim_needs_one_node_for_its_pods_only_if_its_volume_will_be_local():
+    classes = [
+        {"metadata": {"name": name}, "provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer"}
+        for name, provisioner in (("local", "local.hanse.io"), ("nfs", "nfs.csi.k8s.io"))
+    ]
+    claims = {name: shared_claim(name, name) for name in ("local", "nfs")}
+    assert possible_nodes(Site(nodes=TWO), Storage(classes=classes), claims) == {"local": ["a", "b"]}
+
+
+@pytest.mark.parametrize(("bound", "first"), [((), 0), (["data-1"], 1)])
+def test_without_a_layout_the_copy_pods_of_a_shared_local_claim_follow_one_of_them(bound, first):
+    pods = [pod("db-0", "data-0", "files"), pod("db-1", "data-1", "files"), pod("cache-0", "cache")]
+    names = ["data-0", "data-1", "files", "cache"]
+    groups = claim_groups([shared_claim(name, "local") for name in names], pods, ())
+
+    placed = without_layout(groups, pods, names, bound)
+
+    (term,) = placed[1 - first].scheduling["affinity"]["podAffinity"][REQUIRED]
+    assert [group.workload == term["labelSelector"]["matchLabels"][WORKLOAD] for group in placed] == [
+        number == first for number in range(3)
+    ]
+    assert (placed[first].scheduling, placed[2]) == (groups[first].scheduling, groups[2])
+    assert without_layout(groups, pods, set(names) - {"files"}, bound) == groups
