@@ -14,6 +14,7 @@ from cluster.machinery.objects import Object
 from federation.api import backup_schedules, cluster_profiles
 from federation.api.kinds import SYSTEM_NAMESPACE, definitions
 from federation.apiserver.admission.annotations import FederationAnnotations
+from federation.apiserver.admission.converted_claims import ClaimTemplate, ConvertedClaims
 from federation.apiserver.admission.data_operations import DataOperations
 from federation.apiserver.admission.host_claims import claim_times_plugin
 from federation.apiserver.admission.kept_deletions import KeptDeletions
@@ -122,6 +123,7 @@ def profile(
             DataOperations,
             claim_times_plugin(federation, name_servers),
             SharedNodePorts,
+            ConvertedClaims,
             PropagationWarnings,
             TemplateQuota,
             KeptDeletions,
@@ -135,6 +137,7 @@ def profile(
         public=lambda _: board_pages(federation),
         strategies={
             "csidrivers.storage.k8s.io": DriverTemplate,
+            "persistentvolumeclaims": ClaimTemplate,
             "statefulsets.apps": WithoutNewDefaults,
             "jobs.batch": JobTemplate,
             "replicationcontrollers": ControllerTemplate,

@@ -33,7 +33,7 @@ class PlacementStore:
         cluster_placements: Informer,
         clock: Callable[[], float] = monotonic,
     ) -> None:
-        self._client, self._clock = client, clock
+        self.client, self._clock = client, clock
         self.placements, self.cluster_placements = placements, cluster_placements
         self._newest: dict[Key, Object] = {}
         """Response to the last write, kept until the informer catches up."""
@@ -112,7 +112,7 @@ class PlacementStore:
             metadata = {"name": key.name, **({"namespace": key.namespace} if key.namespace else {})}
             obj = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata, "spec": spec}
             try:
-                response = await self._client.create(resource, obj)
+                response = await self.client.create(resource, obj)
             except AlreadyExists as existing:
                 raise Conflict(f"Placement {key} already exists but is not cached yet: {existing}") from None
             WRITTEN.inc("create")
@@ -130,7 +130,7 @@ class PlacementStore:
         key, metadata = key_of(stored), stored["metadata"]
         conditions = {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}
         try:
-            await self._client.delete(
+            await self.client.delete(
                 _resource(key), key.name, namespace=key.namespace, options={"preconditions": conditions}
             )
         except NotFound:
@@ -149,7 +149,7 @@ class PlacementStore:
             {"op": "replace", "path": "/spec", "value": spec},
         ]
         try:
-            return await self._client.patch(resource, key.name, patch, namespace=key.namespace, patch_type="json")
+            return await self.client.patch(resource, key.name, patch, namespace=key.namespace, patch_type="json")
         except Invalid as rejected:
             if (rejected.details or {}).get("causes"):
                 raise  # the spec is invalid, as opposed to a failed test operation

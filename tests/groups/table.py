@@ -107,6 +107,7 @@ _ONLY_IN_POOL = {
     "simulated-volume-moves": _simulated(5, "volume_moves moves_of_several_workloads"),
     "simulated-points": _simulated(3, "recovery_points undone_deletions deleted_claims"),
     "simulated-protection": _simulated(3, "protect real_applications standby_claims"),
+    "simulated-changes": _simulated(3, "everyday_changes"),
     "simulated-limits": _simulated(2, "protection_limits silent_members"),
     "simulated-node-losses": _simulated(2, "node_losses"),
     "simulated-groups": _simulated(5, "groups"),

@@ -118,3 +118,10 @@ def test_a_property_fails_without_its_safeguard(safeguard):
     run_disaster(0, script, shape)
     with mock.patch(safeguard, replacement), pytest.raises(AssertionError, match=f"WRONG.*{violation}"):
         run_disaster(0, script, shape)
+
+
+@pytest.mark.parametrize(
+    "shape", [Shape(copy_seconds=10, fencing=True, replicas=2), Shape(web="anywhere", files="1Gi", shares_files=True)]
+)
+def test_larger_volumes_and_shared_claims_survive_the_loss_of_a_site(shape):
+    run_disaster(0, ["expand", "wait 20", "lose_site"], shape)

@@ -1,9 +1,11 @@
 """The DefaultStorageClass, StorageObjectInUseProtection and PersistentVolumeClaimResize admission plugins."""
 
+from cluster.api.resources import NAMESPACES
 from cluster.api.storage.claims import has_chosen_class
 from cluster.api.storage.classes import STORAGE_CLASSES, default_class
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, refuse
+from cluster.backups.instant.conversion import convert_new_claim
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity
 
@@ -23,9 +25,11 @@ class DefaultStorageClass(Plugin):
         if request.subresource or request.obj is None:
             return
         spec = request.obj.setdefault("spec", {})
+        classes = self.reader.list(STORAGE_CLASSES)
+        convert_new_claim(request.obj, self.reader.get(NAMESPACES, "", request.namespace), classes)
         if has_chosen_class(request.obj):
             return
-        chosen = default_class(self.reader.list(STORAGE_CLASSES))
+        chosen = default_class(classes)
         if chosen is not None:
             spec["storageClassName"] = chosen["metadata"]["name"]
 

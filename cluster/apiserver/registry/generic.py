@@ -157,9 +157,10 @@ def _validate_create(kind: Kind, name: str, obj: Object, context: WriteContext) 
 def _validate_update(
     kind: Kind, name: str, new: Object, old: Object, context: WriteContext, subresource: str, validate: bool
 ) -> None:
-    errors = rules.validate_update(kind.resource, new, old, subresource) if validate else []
+    before = kind.strategy.old_for_validation(new, old)
+    errors = rules.validate_update(kind.resource, new, before, subresource) if validate else []
     if errors:
-        validator = functools.partial(rules.validate_update, kind.resource, old=old, subresource=subresource)
+        validator = functools.partial(rules.validate_update, kind.resource, old=before, subresource=subresource)
         raise invalid_error(kind, name, _errors_as_submitted(errors, new, context, validator))
     context.warnings.extend(warnings_of(kind.resource, new, old, "" if subresource == "scale" else subresource))
 

@@ -98,6 +98,10 @@ class Strategy:
         if self.generation and subresource != "status" and not json_equal(self.content(new), self.content(old)):
             new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
+    def old_for_validation(self, new: Object, old: Object) -> Object:
+        """Return the object that an update is validated against. A field that equals the new one counts as mutable."""
+        return old
+
     def content(self, obj: Object) -> object:
         """Return the part of the object whose changes increment the generation."""
         return {k: v for k, v in obj.items() if k not in ("metadata", "status", "kind", "apiVersion")}

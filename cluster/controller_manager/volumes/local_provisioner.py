@@ -15,10 +15,12 @@ from cluster.api.storage.claims import (
     class_of_claim,
     is_bound_to,
     is_fully_bound,
+    is_shared,
     requested_bytes,
 )
 from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER, STORAGE_CLASSES
 from cluster.api.storage.local_volumes import Backing, backing_at, host_of_volume, is_local, requested_backing
+from cluster.backups.instant.conversion import REPLACED_CLASS
 from cluster.client.controller import Controller, Requeue
 from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
@@ -160,11 +162,17 @@ class LocalProvisioner:
         await self._make_volume(claim, volume_for(claim, storage_class, node, location))
 
     async def _make_volume(self, claim: Object, volume: Object) -> None:
+        replaced = self._classes.get(Key("", annotation(claim, REPLACED_CLASS) or ""))
+        if replaced is not None and replaced.get("reclaimPolicy") == "Retain":  # its manifest still relies on that
+            volume["spec"]["persistentVolumeReclaimPolicy"] = "Retain"
         try:
             await self._client.create(VOLUMES, volume)
         except AlreadyExists:
             return  # created before a restart
         self._events.record(claim, "Normal", "ProvisioningSucceeded", provisioned(volume))
+        if is_shared(claim):
+            text = f"all Pods that use the claim will run on {host_of_volume(volume)}, because its volume is local"
+            self._events.record(claim, "Normal", "SharedOnOneNode", text)
         storage_class = self._classes.get(Key("", class_of_claim(claim)))
         if storage_class is not None and (warning := ignored_parameters(storage_class)):
             self._events.record(claim, "Warning", "IgnoredParameters", warning)

@@ -29,6 +29,7 @@ from federation.controllers.member_sync.decide import (
 from federation.controllers.member_sync.guards.field_support import FieldSupport
 from federation.controllers.member_sync.guards.write_guard import WriteGuard
 from federation.controllers.member_sync.rendering import render_for_member
+from federation.controllers.member_sync.replacement import Replacing
 from federation.controllers.member_sync.waiting import ForDeletionsAllowed, ForKind, ForObject
 from federation.controllers.member_sync.writes import AdoptionConflict
 from federation.failover.members.restores import POLL_SECONDS
@@ -42,6 +43,7 @@ CONFLICT_RECHECK_SECONDS = (
     60.0  # seconds between rechecks of conflicting objects, which are unmanaged and so not watched
 )
 CLAIM_RECHECK_SECONDS = 5.0
+REPLACEMENT_RECHECK_SECONDS, DELETION_RECHECK_SECONDS = 1.0, 5.0
 DRIFTS = Counter(
     "hanse_federation_drift_corrections_total", "Changes in member clusters that were reverted.", ("cluster",)
 )
@@ -128,6 +130,8 @@ class Applier:
             context.mark_attempted(ref)
             context.queue.add_after(ref, CLAIM_RECHECK_SECONDS)
             return
+        if isinstance(known, Copy) and known.deleting and not known.managed:  # no informer reports its end
+            context.queue.add_after(ref, DELETION_RECHECK_SECONDS)
         match action:
             case Wait(why):
                 if why:
@@ -249,6 +253,10 @@ class Applier:
             context.report(ref, part, CONFLICT, str(conflict))
             context.mark_attempted(ref)
             context.queue.add_after(ref, CONFLICT_RECHECK_SECONDS)
+            return
+        except Replacing as step:
+            context.report(ref, part, PENDING, str(step))
+            context.queue.add_after(ref, REPLACEMENT_RECHECK_SECONDS)
             return
         if copy is not None and copy.managed and part.assignment is not None:
             if shows_result(template, part.assignment) and not is_finished({"status": copy.status_object()}):

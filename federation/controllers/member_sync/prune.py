@@ -121,7 +121,7 @@ class Pruner:
                 if waits := self._quarantine():
                     context.waiting.add(ref, ForDeletionsAllowed())
                     return waits
-                await context.writer.release(resource, ref)
+                await context.writer.release(resource, ref, is_requested=tombstone.why == DELETED)
             case Terminating():
                 self._settle(ref, sent=True)
                 return "waiting for its finalizers in the cluster"

@@ -24,6 +24,7 @@ from federation.placement.rendering.render import (
     CARRIED,
     MANAGED,
     TEMPLATE_UID,
+    hash_of,
     render,
     replicas_path,
     with_hash,
@@ -32,7 +33,10 @@ from federation.placement.rollout.override_patches import with_overrides_patch
 from federation.placement.rollout.release import released_copy, released_overrides, released_template
 from federation.placement.rollout.revisions import SnapshotLookup
 
+ORPHANED = "federation.hanse.io/orphaned"
+"""Annotation of a workload that a user has orphaned: a digest of its spec at that time."""
 OWN_ANNOTATIONS = (
+    ORPHANED,
     APPLIED,
     TEMPLATE_UID,
     TEMPLATE_GENERATION,
@@ -154,13 +158,20 @@ def _first_change(before: object, after: object, path: str) -> str:
     return "" if json_equal(before, after) else path
 
 
-def release_patch(live: Object) -> Object:
+def spec_digest(workload: Object) -> str:
+    """Return a digest without the fields that an autoscaler and a release change."""
+    return hash_of({name: value for name, value in workload["spec"].items() if name not in ("replicas", POLICY_FIELD)})
+
+
+def release_patch(live: Object, *, marks_orphan: bool = False) -> Object:
     """Return a JSON merge patch that removes only the federation's label, annotations and field ownership."""
     metadata = live["metadata"]
     patch: Object = {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}
     for field, own in (("labels", OWN_LABELS), ("annotations", OWN_ANNOTATIONS)):
         if existing := {name: None for name in own if name in (metadata.get(field) or {})}:
             patch[field] = existing
+    if marks_orphan:
+        patch.setdefault("annotations", {})[ORPHANED] = spec_digest(live)
     entries = metadata.get("managedFields") or []
     others = [entry for entry in entries if entry.get("manager") not in (FIELD_MANAGER, HANDED_OVER)]
     if len(others) != len(entries):

@@ -5,10 +5,14 @@ Uses server-side apply where available, and otherwise a three-way merge against 
 `federation.hanse.io/last-applied`.
 """
 
+from dataclasses import replace
+
 import orjson
 
 from cluster.acme.tls_secrets import supersedes
 from cluster.api.resources import Resource, by_kind
+from cluster.api.storage.classes import INSTANT_CLASS
+from cluster.backups.kinds import CLAIMS
 from cluster.client.rest import PatchType
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, Invalid, NotFound
@@ -16,7 +20,13 @@ from federation.api.refs import Ref
 from federation.controllers.member_sync.copies import HANDED_OVER, LAST_APPLIED, Copy, copy_of, owns
 from federation.controllers.member_sync.decide import Adopt, Apply, Create, Rendered
 from federation.controllers.member_sync.member_api import MemberApi
-from federation.controllers.member_sync.rendering import change_between, release_patch, with_tracking_annotations
+from federation.controllers.member_sync.rendering import (
+    ORPHANED,
+    change_between,
+    release_patch,
+    with_tracking_annotations,
+)
+from federation.controllers.member_sync.replacement import is_orphaned, replace_if_different
 from federation.controllers.member_sync.three_way_patch import three_way_patch
 from federation.failover.members.restores import MemberRestores
 from federation.membership.retention.claims import MemberClaims
@@ -26,6 +36,7 @@ from federation.membership.retention.stateful_sets import has_claims, ordinals_o
 from federation.membership.retention.unmerged import mark_claims_of
 from federation.placement.kind_rules import value_at, with_value
 
+_WORKLOADS = frozenset({"statefulsets.apps", "deployments.apps", "daemonsets.apps", "replicasets.apps"})
 _IDENTITY = ("name", "namespace", "uid", "resourceVersion")
 
 
@@ -70,6 +81,8 @@ class Writer:
         wanted = with_tracking_annotations(
             rendered.obj, generation=generation, adopted=adopted, uid=copy.uid if copy else ""
         )
+        if resource.qualified == CLAIMS.qualified and not isinstance(action, Create):
+            wanted = _with_converted_class(wanted, await self._live(resource, wanted))
         if self._api.applies:
             if rendered.autoscaled:
                 await self._hand_over(action, resource, rendered, wanted)
@@ -102,13 +115,16 @@ class Writer:
         await self._api.apply(resource, with_value(held, path, max(count, least)), manager=HANDED_OVER)
 
     async def adopt(self, action: Adopt, resource: Resource, rendered: Rendered, generation: int | None) -> Object:
-        """Adopt an existing unmanaged object. Raises AdoptionConflict if it differs."""
+        """Adopt an existing unmanaged object. Raises AdoptionConflict if it differs, or Replacing."""
         live = await self._live(resource, rendered.obj)
         if live is None:
             raise Conflict(f"{resource.qualified} {rendered.obj['metadata']['name']} has just been deleted")
         wanted = with_tracking_annotations(
             rendered.obj, generation=generation, adopted=True, uid=live["metadata"]["uid"]
         )
+        wanted = _with_converted_class(wanted, live)
+        if resource.qualified in _WORKLOADS and is_orphaned(live):
+            return await self._adopt_orphan(resource, rendered, generation, live)
         # A member stops renewing its own certificate once the Ingress is federated.
         may_differ = action.overwrite or (resource.qualified == "secrets" and supersedes(rendered.obj, live))
         if not may_differ and (field := await self._would_change(resource, wanted, live)):
@@ -120,23 +136,33 @@ class Writer:
             return await self._api.apply(resource, wanted)
         return await self._merge(resource, wanted, live, rendered)
 
+    async def _adopt_orphan(
+        self, resource: Resource, rendered: Rendered, generation: int | None, live: Object
+    ) -> Object:
+        """Apply a template to the workload of its predecessor, whatever the difference. Raises Replacing."""
+        await replace_if_different(self._api, resource, rendered.obj, live)
+        result = await self.put(Apply(), resource, rendered, generation, replace(copy_of(live), adopted=True))
+        unmark = {"metadata": {"uid": live["metadata"]["uid"], "annotations": {ORPHANED: None}}}
+        return await self._api.patch(resource, result["metadata"], unmark, "merge")
+
     async def verify(self, resource: Resource, rendered: Rendered, copy: Copy) -> bool:
         """Return whether a server-side dry run shows the object as up to date."""
         live = copy.full_object() or await self._live(resource, rendered.obj)
         if live is None:
             raise Conflict(f"{resource.qualified} {rendered.obj['metadata']['name']} has just been deleted")
         wanted = with_tracking_annotations(rendered.obj, generation=None, adopted=copy.adopted, uid=copy.uid)
-        return not await self._would_change(resource, wanted, live)
+        return not await self._would_change(resource, _with_converted_class(wanted, live), live)
 
     async def set_status(self, resource: Resource, ref: Ref, uid: str, patch: Object) -> Object:
         metadata = {"namespace": ref.namespace, "name": ref.name, "uid": uid}
         return await self._api.patch_status(resource, {**patch, "metadata": metadata})
 
-    async def release(self, resource: Resource, ref: Ref) -> None:
+    async def release(self, resource: Resource, ref: Ref, *, is_requested: bool = False) -> None:
         """Remove the federation's label, annotations and field ownership, and keep the object."""
         live = await self._api.get(resource, ref.namespace, ref.name)
         if live is not None:
-            await self._api.patch(resource, live["metadata"], release_patch(live), "merge")
+            patch = release_patch(live, marks_orphan=is_requested and resource.qualified in _WORKLOADS)
+            await self._api.patch(resource, live["metadata"], patch, "merge")
 
     async def protect(
         self, resource: Resource, ref: Ref, uid: str, cause: str, template: Object | None, kept_for: str
@@ -196,6 +222,14 @@ class Writer:
         if not patch:
             return live
         return await self._api.patch(resource, wanted["metadata"], patch, patch_type)
+
+
+def _with_converted_class(wanted: Object, live: Object | None) -> Object:
+    """Return a claim with the class `instant` if the member's has that. Its template names the class from before."""
+    if (wanted["apiVersion"], wanted["kind"]) != (CLAIMS.api_version, CLAIMS.kind) or live is None:
+        return wanted
+    is_converted = live["spec"].get("storageClassName") == INSTANT_CLASS
+    return {**wanted, "spec": {**wanted["spec"], "storageClassName": INSTANT_CLASS}} if is_converted else wanted
 
 
 def _with_last_applied(wanted: Object) -> Object:

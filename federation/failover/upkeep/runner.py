@@ -13,6 +13,7 @@ from typing import NamedTuple
 from cluster.machinery.objects import Key
 from federation.failover.choice.situation import Situation
 from federation.failover.members.access import FAILURES, READ_TIMEOUT
+from federation.failover.upkeep.conversions import RecordConversions
 from federation.failover.upkeep.images import PullImages
 from federation.failover.upkeep.job import RETRY, TICK, Job, Tools
 from federation.failover.upkeep.kept_claims import MarkKeptClaims
@@ -25,7 +26,7 @@ from federation.failover.upkeep.standbys import CheckRepository, CheckStandby, C
 log = logging.getLogger(__name__)
 
 JOBS: tuple[type[Job], ...] = (
-    *(FindFirstBackup, ReadSource, MarkKeptClaims, CheckStandby, CheckRepository),
+    *(FindFirstBackup, ReadSource, MarkKeptClaims, CheckStandby, CheckRepository, RecordConversions),
     *(KeepReplica, KeepDrill, UpdateStandby, CleanStandby, PullImages, CheckServices),
 )
 _Name = tuple[type[Job], Key, str]

@@ -5,13 +5,13 @@ from dataclasses import dataclass, replace
 from typing import Protocol
 
 from cluster.api.resources import named
-from cluster.api.storage.claims import class_of_claim
+from cluster.api.storage.claims import class_of_claim, is_shared
 from cluster.api.storage.classes import INSTANT_CLASS, LOCAL_PROVISIONER, STORAGE_CLASSES, local_class
 from cluster.api.storage.local_volumes import Backing, requested_backing
+from cluster.backups.claims import volume_of
 from cluster.backups.errors import BackupError
 from cluster.backups.instant.availability import availability_of
 from cluster.backups.instant.copies import InstantCopies
-from cluster.backups.kinds import CLAIMS
 from cluster.backups.moving import REPLACES
 from cluster.backups.pod_start import is_exclusive
 from cluster.backups.selection import Application, list_all
@@ -19,10 +19,8 @@ from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, annotations_of, name_of
 from federation.errors import FederateError
 from federation.failover.inventory.patterns import is_excluded
-from federation.host.protection.contents import names_class
 from federation.host.protection.options import rejected
 from federation.host.protection.sites import is_current_claim
-from federation.membership.retention.marks import is_managed
 from federation.membership.storage_classes import StorageClassError, provide_class
 
 _CAPACITIES = named("csistoragecapacities.storage.k8s.io")
@@ -49,7 +47,7 @@ class ClaimPlan:
     downtime: str = ""
     """What its conversion would cost. Empty if it needs none or cannot have one."""
     not_convertible: str = ""
-    names_class: bool = False
+    is_shared: bool = False
 
 
 async def plan_claims(member: ApiClient, application: Application) -> list[ClaimPlan]:
@@ -80,7 +78,7 @@ async def plan_claims(member: ApiClient, application: Application) -> list[Claim
             omitted=omitted.get(name, ""),
             is_local_copy=name in found.local or future.get(name) == "",
             problem=problems.get(name, ""),
-            names_class=names_class(claim),
+            is_shared=is_shared(claim),
         )
         for name, claim in sorted(claims.items())
     ]
@@ -88,24 +86,25 @@ async def plan_claims(member: ApiClient, application: Application) -> list[Claim
 
 async def with_conversions(
     plans: Sequence[ClaimPlan],
-    clients: tuple[ApiClient, ApiClient],
+    member: ApiClient,
     cluster: str,
     application: Application,
     converter: Converter,
 ) -> list[ClaimPlan]:
-    """`clients` are those of the federation and of the member. Raises ApiError."""
-    (federation, member), namespace = clients, name_of(application.namespace)
+    """Return the plans with the cost of each conversion, or with its obstacle. Raises ApiError."""
+    namespace = name_of(application.namespace)
     claims = {name_of(claim): claim for claim in application.claims}
 
     async def converted(plan: ClaimPlan) -> ClaimPlan:
         claim = claims[plan.name]
-        template = await get_or_none(federation, CLAIMS, plan.name, namespace=namespace) if is_managed(claim) else None
+        volume = await volume_of(member, claim)
         target = await get_or_none(member, STORAGE_CLASSES, INSTANT_CLASS)
         obstacles = {
             "its access mode allows no instant copies": is_exclusive(claim),
             "it has no volume yet": not claim["spec"].get("volumeName"),
-            "its template in the federation names the class, which cannot change": template
-            and class_of_claim(template),
+            "its Pods can share it between nodes, and would then need one node": plan.is_shared
+            and volume is not None
+            and "local" not in volume["spec"],
             f"{cluster} needs a StorageClass {INSTANT_CLASS} with backing: btrfs": not _has_btrfs(target),
             await why_no_instant_space(member, cluster): True,
         }
@@ -142,22 +141,47 @@ class MissingClass:
 
 
 async def missing_classes(
-    member: ApiClient, standbys: Mapping[str, ApiClient], names: set[str], with_btrfs: set[str]
+    member: ApiClient,
+    standbys: Mapping[str, ApiClient],
+    plans: Sequence[ClaimPlan],
+    templates: Sequence[Object],
+    with_btrfs: set[str],
 ) -> list[MissingClass]:
-    """`with_btrfs` has the standbys that have Hanse's volumes. Raises WrongInputError or ApiError."""
+    """
+    Return the classes of these claims and claim templates that a standby lacks. Raises WrongInputError or ApiError.
+
+    `with_btrfs` has the standbys that have Hanse's volumes.
+    """
+    uses = {(plan.storage_class, plan.is_shared) for plan in plans}
+    uses |= {(class_of_claim(template), is_shared(template)) for template in templates}
     missing = []
-    for name in sorted(names - {""}):
-        is_instant = _has_btrfs(await get_or_none(member, STORAGE_CLASSES, name))
+    for name in sorted({name for name, _ in uses} - {""}):
+        original = await get_or_none(member, STORAGE_CLASSES, name)
         for cluster, standby in standbys.items():
             if await get_or_none(standby, STORAGE_CLASSES, name):
                 continue
+            is_instant = _has_btrfs(original) and cluster in with_btrfs
             try:
-                like = "" if is_instant and cluster in with_btrfs else await provide_class(standby, name, dry_run=True)
+                like = "" if is_instant else await provide_class(standby, name, dry_run=True)
             except StorageClassError as error:
                 why = f"{cluster} lacks the StorageClass {name}, and {error}"
                 raise rejected(why, f"Create a StorageClass {name} in {cluster}.") from error
             missing.append(MissingClass(cluster, name, like))
+            if like and (name, True) in uses:
+                await _require_same_provisioner(standby, missing[-1], original)
     return missing
+
+
+async def _require_same_provisioner(standby: ApiClient, missing: MissingClass, original: Object | None) -> None:
+    """Reject a copy for shared claims. A class does not say which access modes it serves, or between which nodes."""
+    if (await standby.get(STORAGE_CLASSES, missing.like))["provisioner"] != (original or {}).get("provisioner"):
+        cluster, name = missing.cluster, missing.name
+        why = f"{cluster} lacks the StorageClass {name}, whose claims are ReadWriteMany or ReadOnlyMany"
+        advice = f"Create a StorageClass {name} there that serves them, or join {cluster} again with "
+        raise rejected(
+            f"{why}, and its default class {missing.like} has another provisioner",
+            f"{advice}--storage-class {name}=CLASS.",
+        )
 
 
 def _has_btrfs(storage_class: Object | None) -> bool:

@@ -101,7 +101,6 @@ def _conversion(claim: ClaimPlan, is_converted: bool) -> Iterator[str]:
     elif claim.downtime:
         how = "it is converted first" if is_converted else "--convert gives it instant copies"
         yield f"{how}; downtime: {claim.downtime}"
-        yield f"then set the class {INSTANT_CLASS} in its manifest" * claim.names_class
 
 
 def _limits(plan: Plan) -> Iterator[str]:

@@ -4,7 +4,6 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from cluster.api.resources import NAMESPACES, SECRETS
-from cluster.api.storage.claims import class_of_claim
 from cluster.backups.errors import BackupError
 from cluster.backups.finished_jobs import JOBS, is_finished_job
 from cluster.backups.kinds import SCHEDULES, WORKLOADS
@@ -153,15 +152,14 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
     limits = [limit for each in abilities.values() for limit in each.limits]
     is_warm = abilities[primary].warm_standby and bool(warm)
     if is_warm:
-        planned = await claims.with_conversions(planned, (client, member), primary, application, converter)
+        planned = await claims.with_conversions(planned, member, primary, application, converter)
     copied = [claim for claim in planned if not claim.omitted]
     is_warm = is_warm and all(claim.is_local_copy or (options.convert and claim.downtime) for claim in copied)
     if is_warm and (why := await _why_cold(federation, warm & reachable.keys(), {c.storage_class for c in copied})):
         is_warm, limits = False, [*limits, f"No standby can be warm, because {why}."]
 
     workloads = [*stored.workloads, *(obj for obj in contents.promoted if obj["kind"] in _WORKLOAD_KINDS)]
-    templates = (each for obj in workloads for each in obj["spec"].get("volumeClaimTemplates") or ())
-    class_names = {claim.storage_class for claim in copied} | set(map(class_of_claim, templates))
+    templates = [each for obj in workloads for each in obj["spec"].get("volumeClaimTemplates") or ()]
     policy = objects.policy_object(
         options,
         stored.policy,
@@ -203,7 +201,7 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
         receivers=receivers,
         takeover=takeover,
         claims=planned,
-        classes=await claims.missing_classes(member, reachable, class_names, warm),
+        classes=await claims.missing_classes(member, reachable, copied, templates, warm),
         is_warm=is_warm,
         limits=[*limits, *contents.limits, *_host_paths(workloads), *_outranking(stored, priority)],
     )  # fmt: skip

@@ -9,6 +9,7 @@ import contextlib
 import msgspec
 
 from cluster.api.storage.claims import class_of_claim
+from cluster.api.storage.classes import INSTANT_CLASS
 from cluster.backups.claims import (
     VOLUMES,
     delete_claim,
@@ -16,6 +17,7 @@ from cluster.backups.claims import (
     retain_volume,
 )
 from cluster.backups.errors import BackupError
+from cluster.backups.instant.conversion import REPLACED_CLASS
 from cluster.backups.kinds import CLAIMS, CONTENTS
 from cluster.backups.moving import REPLACES
 from cluster.backups.rebinding import rebind
@@ -29,7 +31,7 @@ from provisioner.operations.volume_moves.record import MovedClaim, VolumeMove
 from provisioner.operations.volume_moves.temporary import delete_temporary, new_spec
 
 _SECONDS = 120
-_OF_THE_VOLUME = ("pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/", CONTENTS)
+_OF_THE_VOLUME = ("pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/", CONTENTS, REPLACED_CLASS)
 """Prefixes of annotations."""
 
 
@@ -39,10 +41,17 @@ def successor(original: Object, moved: MovedClaim, volume: str) -> Object:
     metadata = {field: old[field] for field in ("name", "namespace", "labels", "ownerReferences") if field in old}
     metadata["annotations"] = {
         key: value for key, value in annotations_of(original).items() if not key.startswith(_OF_THE_VOLUME)
-    }
+    } | _conversion_mark(original, moved)
     is_same_class = moved.storage_class == class_of_claim(original)
     spec = original["spec"] if is_same_class else new_spec(original, moved.storage_class, 0)
     return {"metadata": metadata, "spec": {**spec, "volumeName": volume}}
+
+
+def _conversion_mark(original: Object, moved: MovedClaim) -> dict[str, str]:
+    """Return the annotation from which a federation learns to convert the application's later claims too."""
+    old = class_of_claim(original)
+    replaced = annotations_of(original).get(REPLACED_CLASS) if old == INSTANT_CLASS else old
+    return {REPLACED_CLASS: replaced} if replaced and moved.storage_class == INSTANT_CLASS else {}
 
 
 async def switch(client: ApiClient, move: VolumeMove, moved: MovedClaim) -> None:
@@ -55,7 +64,7 @@ async def switch(client: ApiClient, move: VolumeMove, moved: MovedClaim) -> None
             raise BackupError(f"claim {move.temporary_name(name)} was deleted during the move", advice)
         await set_policy(client, moved.volume, "Retain")
         await record_copy(client, temporary, original)
-        patch = {"metadata": {"annotations": {REPLACES: name}}}
+        patch = {"metadata": {"annotations": {REPLACES: name, **_conversion_mark(original, moved)}}}
         temporary = await client.patch(CLAIMS, name_of(temporary), patch, namespace=namespace)
         await delete_claim(client, original, _SECONDS)
         claim = await _create(client, successor(original, moved, volume))

@@ -15,9 +15,11 @@ from dataclasses import dataclass
 import orjson
 
 from cluster.api.quota import is_terminal
-from cluster.api.resources import NAMESPACES, PODS, Resource
+from cluster.api.resources import NAMESPACES, PODS, Resource, named
+from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.apiserver import rules
 from cluster.apiserver.registry.deletion import check_preconditions, finalizers_for
+from cluster.backups.instant.conversion import convert_new_claim
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object, copy_object
 from cluster.machinery.server_side_apply import managed_fields
@@ -149,13 +151,15 @@ class Writes:
         obj = present.decode(resource)
         check_preconditions(resource, obj, options.get("preconditions") or {})
         metadata = obj["metadata"]
-        # There are no dependents here, so foreground deletion never waits.
+        # No garbage collector runs here, so neither finalizer waits.
         finalizers = finalizers_for(options, metadata.get("finalizers") or [], "Background")
         held = [name for name in finalizers if name not in ("orphan", "foregroundDeletion")]
         grace = self._grace_period(obj, options) if resource.qualified == PODS.qualified else 0
         held += ["the kubelet"] * bool(grace)
         if asked.dry_run:
             return present, not held
+        if "orphan" in finalizers:
+            self._orphan_dependents(metadata)
         if not held and resource.qualified != NAMESPACES.qualified:
             return self._removed(resource, key, asked), True
         if metadata.get("deletionTimestamp"):
@@ -168,6 +172,16 @@ class Writes:
         return self._stored(resource, obj, asked), False
 
     # --- helpers
+
+    def _orphan_dependents(self, owner: Object) -> None:
+        for kind in map(named, ("pods", "persistentvolumeclaims", "replicasets.apps")):
+            for stored in list(self._store.objects(kind, owner.get("namespace") or "")):
+                metadata = (obj := stored.decode(kind))["metadata"]
+                owners = metadata.pop("ownerReferences", [])
+                if (others := [each for each in owners if each["uid"] != owner["uid"]]) != owners:
+                    self._store.put(
+                        kind, {**obj, "metadata": metadata | ({"ownerReferences": others} if others else {})}
+                    )
 
     def _grace_period(self, pod: Object, options: Object) -> int:
         if not pod["spec"].get("nodeName") or is_terminal(pod) or not self._behaves.ends_gracefully(pod):
@@ -234,6 +248,10 @@ class Writes:
         """Fill in server-assigned fields: addresses, ports and a Namespace's finalizer."""
         if resource.qualified == "services":
             self._allocate(obj["spec"], (old or {}).get("spec") or {})
+        elif resource.qualified == "persistentvolumeclaims" and old is None:
+            namespace = self._store.get(NAMESPACES, Key("", obj["metadata"]["namespace"])).decode(NAMESPACES)
+            classes = [stored.decode(STORAGE_CLASSES) for stored in self._store.objects(STORAGE_CLASSES)]
+            convert_new_claim(obj, namespace, classes)
         elif resource.qualified == "jobs.batch" and old is None:
             self._select_pods(obj)
         elif resource.qualified == NAMESPACES.qualified and old is None:

@@ -145,10 +145,20 @@ class Disasters(BucketEvents, Deletions):
         self._properties.gives_up([f"data-{name}-0"])
 
     async def expand(self) -> None:
-        """The claims of a StatefulSet are expanded in the member."""
+        """A StatefulSet is orphaned and applied again. It is unprotected in between, so not during a fault."""
+        is_calm = not self._properties.has_faults and all(command.done() for command in self._commands)
         if self._shape.files:
             self._shape.files = f"{int(self._shape.files[:-2]) + 1}Gi"
             await self._apply(f"expand files to {self._shape.files}")
+        elif is_calm and not self._shape.has_operator:
+            self._properties.changes()
+            self._shape.size = f"{int(self._shape.size[:-2]) + 1}Gi"
+            options = {"propagationPolicy": "Orphan"}
+            deletion = self._stack.tenant.delete(STATEFUL_SETS, NAME, namespace=NAMESPACE, options=options)
+            await self._run(f"kubectl delete statefulset {NAME} --cascade=orphan", deletion)
+            await asyncio.sleep(1)
+            await self._apply(f"expand the volumes of {NAME} to {self._shape.size}")
+            await asyncio.sleep(10)
         elif claim := self._owner.claim():
             self._tell("$ kubectl patch pvc: expand data-db-0")
             self._owner.nodes.change(CLAIMS, claim, "spec", resources={"requests": {"storage": "5Gi"}})

@@ -36,6 +36,10 @@ class Shape:
     """Whether there is a Deployment, and whether it runs `near` the cache, `apart` from it, or `anywhere`."""
     files: str = ""
     """The size of a claim of the Deployment."""
+    shares_files: bool = False
+    """Whether that claim is ReadWriteMany, and the Deployment has two replicas."""
+    size: str = "1Gi"
+    """Of the claim templates of the database's StatefulSet."""
     added: list[str] = field(default_factory=list)
     """Further StatefulSets."""
     has_job: bool = False
@@ -62,7 +66,8 @@ class Shape:
     def pods(self) -> dict[str, int]:
         """Return the number of Pods of each workload that runs all the time."""
         others = [name for name in ("cache", "web") if getattr(self, name)]
-        return {NAME: self.replicas, **dict.fromkeys([*others, *self.added], 1)}
+        pods = {NAME: self.replicas, **dict.fromkeys([*others, *self.added], 1)}
+        return pods | ({"web": 2} if self.shares_files else {})
 
     def paths(self) -> dict[str, str]:
         """Return the workload for each path of the Ingress."""
@@ -93,14 +98,18 @@ class Shape:
             workloads = [manifests.quorum(NAME, self.replicas)]
         else:
             workloads = [manifests.stateful_set(NAME, self.replicas, volumes, self.when_scaled, apart=apart)]
+        for template in workloads[0][1]["spec"].get("volumeClaimTemplates", ()):
+            template["spec"] = manifests.storage(self.size)
         if self.has_budget:
             workloads.append(manifests.budget(NAME, maxUnavailable=1))
         if self.cache:
             workloads.append(manifests.stateful_set("cache", apart=[NAME] * (self.cache == "apart")))
         claims, rule = ["files"] * bool(self.files), {self.web: ["cache"]} if self.web in ("near", "apart") else {}
-        workloads += [manifests.claim(name, self.files) for name in claims]
+        workloads += [
+            (manifests.shared_claim if self.shares_files else manifests.claim)(name, self.files) for name in claims
+        ]
         if self.web:
-            workloads.append(manifests.deployment("web", claims=claims, **rule))
+            workloads.append(manifests.deployment("web", self.pods()["web"], claims=claims, **rule))
         if self.has_job:
             workloads.append(manifests.job("setup"))
         if self.has_cron_job:
@@ -126,5 +135,6 @@ def draw_shape(chance: random.Random) -> Shape:
     if not shape.is_replicated:
         shape.copy_seconds, shape.has_north = chance.choice((0, 0, 10, 20, 30)), often(0.15)
     shape.max_age = 150 * often(0.2)
+    shape.shares_files = bool(shape.files) and not shape.has_job
     shape.nodes = 3 if "apart" in (shape.cache, shape.web) else 2
     return shape

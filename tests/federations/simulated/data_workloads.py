@@ -139,7 +139,9 @@ class Workloads(StoreUser):
 
     def _create_replica(self, workload: Object, name: str, claims: dict[str, str], revision: str) -> Object | None:
         spec, namespace = copy_object(workload["spec"]), workload["metadata"]["namespace"]
-        if self._member.get(PODS, name, namespace):  # that of an earlier StatefulSet has not ended
+        if pod := self._member.get(PODS, name, namespace):  # that of an earlier StatefulSet
+            if not pod["metadata"].get("ownerReferences") and not is_deleted(pod):
+                self.change(PODS, pod, "metadata", ownerReferences=[reference(workload)])
             return None
         for template in spec.get("volumeClaimTemplates", ()):
             metadata = {**template["metadata"], "name": claims[name_of(template)], "namespace": namespace}

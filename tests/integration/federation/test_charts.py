@@ -21,7 +21,10 @@ from federation.api.resources import CLUSTERS
 from federation.host.protection.command import Protector
 from federation.host.protection.options import Options
 from federation.host.protection.plan import Federation
+from provisioner.operations.volume_moves.mover import Mover
+from provisioner.operations.volume_moves.planning import Request, plan_moves, read_namespace
 from tests.federations.simulated.data_protection import BUCKET, NoConversion
+from tests.federations.simulated.data_restic import simulated_restic
 from tests.helm_programs import PINS, helm_program
 from tests.integration.federation.members import controllers, join_members
 from tests.integration.federation.processes import Endpoint, federation_apiserver
@@ -93,7 +96,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         # The members call the charts' Services, whose simulated addresses must not be reachable.
         stack.enter_context(private_loopback())
         home = tmp_path_factory.mktemp("federation")
-        planes = {name: stack.enter_context(control_plane(hollow_nodes=1, job_seconds=0)) for name in EVERYWHERE}
+        planes = {name: stack.enter_context(control_plane(hollow_nodes=2, job_seconds=0)) for name in EVERYWHERE}
         federation = stack.enter_context(federation_apiserver(home))
         stack.enter_context(controllers(federation))
         members = {name: Endpoint(home, plane.url, plane.kubeconfig) for name, plane in planes.items()}
@@ -221,6 +224,70 @@ def test_helm_continues_a_release_that_protect_has_taken_from_a_member(site: Sit
     release.run("uninstall", name, "--wait")
     eventually(lambda: not release.images(), "the Deployment to be deleted in the member")
     eventually(lambda: not release.clusters_with("clusterrole", "nodes"), "the ClusterRole to be deleted")
+
+
+async def _convert(member: Endpoint, namespace: str, folder: Path) -> None:
+    """Move the claims as `federate protect --convert` does. Only the copying of their files is simulated."""
+    async with ApiClient.from_kubeconfig(member.kubeconfig) as client:
+        found = await read_namespace(client, namespace)
+        with simulated_restic(folder):
+            for move in plan_moves(found, Request(list(found.claims), storage_class="instant")):
+                await Mover(client, move, folder / "moves", TIMEOUT, print).run()
+
+
+@long_run
+@pytest.mark.parametrize(
+    ("version", "storage_class", "converts_first"),
+    [("4.3", "local", True), ("3.17", "local", False), ("4.3", "", True)],
+)
+def test_everyday_changes_need_no_other_manifest_after_a_conversion(
+    site: Site, version: str, storage_class: str, converts_first: bool, tmp_path: Path
+) -> None:
+    name, east, chart = f"wiki{version[0]}{storage_class}", site.members["east"], str(CHARTS.parent / "wiki")
+    release, namespace = Release(site, site.programs[version], name, Path(chart)), f"--namespace={name}"
+
+    def each(kind: str, field: str, *options: str) -> dict[str, str]:
+        columns = f"-ocustom-columns=NAME:.metadata.name,FIELD:{field}"
+        return dict(map(str.split, east.did("get", kind, namespace, columns, "--no-headers", *options).splitlines()))
+
+    def upgrade(*values: str) -> None:
+        release.run("upgrade", name, chart, "--wait", "--reuse-values", *(f"--set={value}" for value in values))
+
+    def has_claims(*names: str) -> None:
+        eventually(lambda: each("pvc", ".spec.storageClassName") == dict.fromkeys(names, "instant"), f"claims {names}")
+
+    in_member = replace(release, site=replace(site, federation=east))
+    in_member.run("install", name, chart, "--create-namespace", "--wait", f"--set=storageClass={storage_class}")
+    assert len(set(each("pods", ".spec.nodeName", "--selector=app=web").values())) == 1
+    steps = [_convert(east, name, tmp_path), _protect(site, name)]
+    for step in steps if converts_first else reversed(steps):
+        asyncio.run(step)
+    for member in site.members.values():
+        eventually(lambda member=member: "converted-classes" in member.did("get", "ns", name, "-oyaml"), "the record")
+
+    upgrade("replicas=2", "claims={files,later}")
+    has_claims("data-db-0", "data-db-1", "files", "later")
+    release.run("rollback", name, "1", "--wait")
+    has_claims("data-db-0", "files")
+    upgrade("replicas=2")
+    has_claims("data-db-0", "data-db-1", "files")
+
+    pods, claims = each("pods", ".metadata.uid", "--selector=app=db"), each("pvc", ".metadata.uid")
+    east.did("patch", "pvc/data-db-0", namespace, '--patch={"spec": {"resources": {"requests": {"storage": "128Mi"}}}}')
+    site.federation.did("delete", "statefulset/db", namespace, "--cascade=orphan")
+    upgrade("size=128Mi")
+    sizes = {"data-db-0": "128Mi", "data-db-1": "128Mi", "files": "64Mi"}
+    eventually(lambda: each("pvc", ".status.capacity.storage") == sizes, "the larger volumes")
+    assert each("statefulsets", "..requests.storage") == {"db": "128Mi"}
+    assert (each("pods", ".metadata.uid", "--selector=app=db"), each("pvc", ".metadata.uid")) == (pods, claims)
+    placements = json.loads(site.federation.did("get", "placements", namespace, "-ojson"))["items"]
+    states = {entry["state"] for placed in placements for entry in placed.get("status", {}).get("clusters", ())}
+    assert states.isdisjoint({"Conflict", "Failed"}), placements
+
+    release.run("uninstall", name, "--wait")
+    has_claims()
+    release.run("install", name, chart, "--wait", f"--set=storageClass={storage_class}")
+    has_claims("data-db-0", "files")
 
 
 def test_rollout_status_wait_and_delete_complete(site: Site) -> None:

@@ -8,8 +8,9 @@ import pytest
 
 from cluster.api import resources
 from cluster.api.storage import annotations
-from cluster.api.storage.classes import LOCAL_PROVISIONER, STORAGE_CLASSES
+from cluster.api.storage.classes import LOCAL_PROVISIONER, STORAGE_CLASSES, local_class
 from cluster.backups.history.contents import lost_patch
+from cluster.backups.instant.conversion import REPLACED_CLASS
 from cluster.client.metrics import exposition
 from cluster.controller_manager.volumes.local_capacity import CAPACITIES
 from cluster.controller_manager.volumes.local_class import DRIVERS
@@ -182,7 +183,6 @@ def test_image_backed_class_creates_images(mode: str) -> None:
 @pytest.mark.parametrize(
     ("spec", "why"),
     [
-        ({"accessModes": ["ReadWriteMany"]}, "are on one Node; use ReadWriteOnce"),
         ({"volumeMode": "Block"}, "volumeMode Block needs a class with backing: image"),
         ({"selector": {"matchLabels": {"a": "b"}}}, "Selector is not supported"),
     ],
@@ -197,6 +197,37 @@ def test_unsupported_claims_are_rejected_with_a_reason(spec: Object, why: str) -
             await settle(api)
         assert api.list(VOLUMES) == []
         assert why in events(api)["ProvisioningFailed"]
+
+    virtual_time.run(play())
+
+
+@pytest.mark.parametrize("mode", ["ReadWriteMany", "ReadOnlyMany"])
+def test_a_claim_for_many_nodes_gets_a_volume_on_one(mode: str) -> None:
+    async def play() -> None:
+        api = MemoryApi()
+        await add_node(api, "n1")
+        async with managed(api, CONTROLLERS):
+            await settle(api)
+            await ask(api, "data", "n1", accessModes=[mode])
+            await settle(api)
+        assert claim(api, "data")["status"]["accessModes"] == [mode]
+        assert "all Pods that use the claim will run on host-n1" in events(api)["SharedOnOneNode"]
+
+    virtual_time.run(play())
+
+
+def test_a_converted_claim_keeps_the_reclaim_policy_of_the_class_that_it_names() -> None:
+    async def play() -> None:
+        api = MemoryApi()
+        await add_node(api, "n1")
+        async with managed(api, CONTROLLERS):
+            await api.create(STORAGE_CLASSES, {**local_class("kept"), "reclaimPolicy": "Retain"})
+            await settle(api)
+            await ask(api, "data", "")
+            marks = {REPLACED_CLASS: "kept", annotations.SELECTED_NODE: "n1"}
+            await api.patch(CLAIMS, "default", "data", {"metadata": {"annotations": marks}})
+            await settle(api)
+        assert [volume["spec"]["persistentVolumeReclaimPolicy"] for volume in api.list(VOLUMES)] == ["Retain"]
 
     virtual_time.run(play())
 

@@ -12,16 +12,17 @@ import pytest
 import pytest_asyncio
 import yaml
 
-from cluster.api.resources import LEASES, NAMESPACES, NODES, PODS
+from cluster.api.resources import LEASES, NAMESPACES, NODES, PODS, named
 from cluster.backups.claims import VOLUMES
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import WHOLE, contents_of, is_retained
+from cluster.backups.instant.conversion import REPLACED_CLASS
 from cluster.backups.kinds import CLAIMS, SESSION
 from cluster.backups.moving import as_moved
 from cluster.backups.selection import list_all
 from cluster.backups.workloads import mounted_claims
 from cluster.client.informer import Informer
-from cluster.machinery.objects import Key, is_ready, labels_of, name_of
+from cluster.machinery.objects import Key, annotations_of, is_ready, labels_of, name_of
 from provisioner.operations.volume_moves import record, switch
 from provisioner.operations.volume_moves.hold import BINDINGS, POLICIES
 from provisioner.operations.volume_moves.mover import EndedError, Mover
@@ -226,6 +227,30 @@ async def test_the_claims_of_one_replica_move_together_and_the_other_replica_kee
     assert contents_of(after).ancestors == ((contents_of(before).id, WHOLE),)
     assert (await app.client.get(SETS, "db", namespace=app.namespace))["metadata"]["generation"] == 1
     assert not await app.plan("data-db-0", node=node, storage_class="second")
+
+
+async def test_the_pods_of_a_shared_claim_stop_together_or_not_at_all(app):
+    shared = UPLOADS.replace("ReadWriteOncePod", "ReadWriteMany").replace("  selector:", "  replicas: 3\n  selector:")
+    budget = BUDGET.replace("db", "web").replace("minAvailable: 2", "maxUnavailable: 1")
+    await app.install(f"{shared}---{budget}", 1)
+
+    def pods():
+        return {name_of(pod): pod["spec"].get("nodeName") for pod in app._pods.list() if SESSION not in labels_of(pod)}
+
+    await until(lambda: sum(map(is_ready, app._pods.list())) == 3, "all replicas run")
+    before, node = pods(), await app.free_node()
+    assert len(set(before.values())) == 1
+    [move] = await app.plan("uploads", node=node, storage_class="instant")
+    with pytest.raises(BackupError, match="3 Pods share a claim and must stop together, but the disruption budget web"):
+        await app.mover(move, seconds=2).run()
+    assert pods() == before
+
+    await app.client.delete(named("poddisruptionbudgets.policy"), "web", namespace=app.namespace)
+    await app.mover(*await unfinished_moves(app.client)).run()
+
+    await app.check_has_ended()
+    assert list(pods().values()) == [node] * 3
+    assert annotations_of(app.claim("uploads"))[REPLACED_CLASS] == "first"
 
 
 async def test_a_failed_copy_starts_the_pods_again_on_their_old_files(app):

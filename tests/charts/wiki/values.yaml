@@ -1,0 +1,4 @@
+storageClass: ""
+replicas: 1
+size: 64Mi
+claims: [files]
