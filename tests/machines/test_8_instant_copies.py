@@ -47,6 +47,29 @@ spec:
   - {{metadata: {{name: data}}, spec: {json.dumps(SPEC)}}}
   - {{metadata: {{name: log}}, spec: {json.dumps(SPEC)}}}
 """
+SHARED = f"""
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {{name: files}}
+spec: {{accessModes: [ReadWriteMany], resources: {{requests: {{storage: 64Mi}}}}}}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{name: db}}
+spec:
+  replicas: 2
+  selector: {{matchLabels: {{app: db}}}}
+  template:
+    metadata: {{labels: {{app: db}}}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers:
+      - name: main
+        image: "{WEB}"
+        command: [sh, -c, "hostname >> /data/starts; touch /tmp/at-start; sleep 86400"]
+        volumeMounts: [{{name: data, mountPath: /data}}]
+      volumes: [{{name: data, persistentVolumeClaim: {{claimName: files}}}}]
+"""
 CLAIMS = ["log-db-0", "data-db-0"]
 
 
@@ -150,6 +173,26 @@ def test_schedule_is_instant_by_default_and_says_when_it_is_not(source, cluster)
     assert "claim plain has no instant copies" in json.dumps(status["conditions"])
     source.kubectl("delete", "backupschedule", "backup")
     assert "backing: btrfs" in source.error("create", "--consistency=instant")
+
+
+def test_pods_share_a_claim_before_and_after_its_conversion(cluster, tmp_path):
+    shared, both = Database(cluster, "shared", tmp_path).install(SHARED), ["db-0", "db-1"]
+
+    def has_starts(count):
+        eventually(lambda: sorted(shared.sh("cat /data/starts").split()) == sorted(both * count), "both Pods write")
+
+    has_starts(1)
+    done = cluster.provision("nodes", "move-volume", NAME, "shared/files", "--storage-class=instant")
+    assert done.code == 0, done.out + done.err
+    has_starts(2)
+
+    shared.backup("create", "--consistency=instant")
+    saved = shared.restic("dump", "--path=/claims/files/data", "latest", "/claims/files/data/starts")
+    assert sorted(saved.split()) == sorted(both * 2)
+    shared.kubectl("scale", "statefulset/db", "--replicas=1")
+    shared.kubectl("wait", "pod/db-1", "--for=delete", "--timeout=60s")
+    assert shared.sh("echo kept > /data/last; cat /data/row /data/last") == "first\nkept\n"
+    cluster.kubectl("delete", "namespace", "shared", "--timeout=120s")
 
 
 def test_files_are_restored_and_found_after_the_image_was_unmounted(source, cluster):
