@@ -48,11 +48,11 @@ async def dispose_of_leftovers(
                 await storage.delete(claim)
             continue
         (name,) = part.claims
-        if (
-            name not in source.intact
-            and name not in (copy.claims if copy else ())
-            and _may_return(part, source, state, situation)
-        ):
+        if name in source.intact:  # if it is back with its files, the next update continues from this copy
+            is_needed = part.origin == state.origin and part.is_contained_in(source.intact)
+        else:
+            is_needed = _may_return(part, source, state, situation)
+        if is_needed and name not in (copy.claims if copy else ()):
             waiting[name] = part
             continue
         try:
@@ -72,4 +72,11 @@ def _may_return(part: StandbyCopy, source: SourceClaims, state: DataState, situa
     (name,) = part.claims
     is_recent = situation.declared.may_be_operated(name) and utc_now() - part.time < _OPERATOR_TIME
     is_deleted = part.origin == state.origin and matches(name, situation.deleted_claims)
-    return is_recent or is_deleted or name in (*source.broken, *(state.backup.claims if state.backup else ()))
+    # The claim of an orphaned StatefulSet is still in use, and belongs to the application again after the next apply.
+    is_orphaned = (reading := situation.source(state)) is not None and name in reading.others
+    return (
+        is_recent
+        or is_deleted
+        or is_orphaned
+        or name in (*source.broken, *(state.backup.claims if state.backup else ()))
+    )

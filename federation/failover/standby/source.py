@@ -1,7 +1,7 @@
 """Decides which of an application's claims a standby's copy may follow, and reads what else the copy records."""
 
 import contextlib
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from cluster.api.resources import SECRETS
@@ -15,6 +15,7 @@ from cluster.backups.kinds import RESTORING, WORKLOADS
 from cluster.backups.objects import cleaned
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import StandbyCopy
+from cluster.backups.workloads import mounted_claims
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.status_errors import NotFound
@@ -93,6 +94,21 @@ async def pods_to_place(
         batch = [obj for kind in WORKLOADS if kind.group == "batch" for obj in await list_all(member, kind, namespace)]
         pods += expected_pods(batch, (), unmounted)
     return tuple(pods[:MAX_PODS])
+
+
+def joining_pods(cron_jobs: Iterable[Object], nodes: Mapping[str, str], pods: Sequence[Object]) -> list[Object]:
+    """
+    Return the Pods of CronJobs that need claims on one node which `pods` use separately. Pure.
+
+    `nodes` has the node of each claim in the source. A CronJob that cannot run there needs no place in the standby.
+    """
+    joining = []
+    for pod in expected_pods(cron_jobs, (), nodes):
+        own = nodes.keys() & mounted_claims(pod).values()
+        is_joined = any(own <= set(mounted_claims(other).values()) for other in pods)
+        if len(own) > 1 and len({nodes[name] for name in own}) == 1 and not is_joined:
+            joining.append(pod)
+    return joining
 
 
 async def saved_secrets(member: ApiClient, schedule: Object) -> tuple[Object, ...]:

@@ -8,6 +8,7 @@ import msgspec
 
 from cluster.backups.copying.instant import MOVE_PREFIX, STANDBY_PREFIX, InstantCopier
 from cluster.backups.errors import BackupError
+from cluster.backups.expected_pods import MAX_PODS
 from cluster.backups.history.contents import contents_of, was_emptied
 from cluster.backups.instant.copies import InstantCopies, Taken, common_base
 from cluster.backups.kinds import MAY_BE_EMPTIED
@@ -26,7 +27,7 @@ from federation.failover.choice.situation import Situation
 from federation.failover.records.state import DataState, ReportedBackup
 from federation.failover.standby.leftovers import dispose_of_leftovers, retire
 from federation.failover.standby.recovery_points import record_copy, reduce_to_points
-from federation.failover.standby.source import SourceClaims, pods_to_place, saved_secrets, sort_claims
+from federation.failover.standby.source import SourceClaims, joining_pods, pods_to_place, saved_secrets, sort_claims
 from federation.membership.retention.unmerged import is_unmerged
 
 log = logging.getLogger(__name__)
@@ -64,9 +65,7 @@ class Transfer:
         identities = {name: contents.id for name, contents in last.contents.items()}
         if source.broken or (manifests, source.identities) != (last.claims, identities):
             return False
-        pods = await pods_to_place(
-            self.source, self.situation, self.data.essential_pods(key, self.cluster), last.claims, last
-        )
+        pods = await self._pods(last.claims, last)
         secrets = await saved_secrets(self.source, self.data.rendered(key, self.cluster))
         is_same = msgspec.json.encode((pods, secrets)) == msgspec.json.encode((last.pods, last.secrets))
         return is_same and not (await self.storage.leftovers(last) or await self.storage.promoted(last))
@@ -91,13 +90,7 @@ class Transfer:
         wanted = Wanted(
             claims=claims,
             copies=dict(zip(claims, await for_each(claims, self.copies.names), strict=True)),
-            pods=await pods_to_place(
-                self.source,
-                self.situation,
-                self.data.essential_pods(key, self.cluster),
-                [*claims, *source.broken],
-                last,
-            ),
+            pods=await self._pods([*claims, *source.broken], last),
             standby_claims={
                 name: claim for name, claim in standby_claims.items() if name in claims or name in source.broken
             },
@@ -126,6 +119,15 @@ class Transfer:
             await dispose_of_leftovers(storage, copy, self.series, source, state, self.situation)
         if why_not_moved:
             raise BackupError(f"in {self.cluster}, the copy cannot move to other nodes: {why_not_moved}")
+
+    async def _pods(self, claims: Collection[str], last: StandbyCopy | None) -> tuple[Object, ...]:
+        """Return the Pods that decide which nodes the standby's claims need."""
+        key, nodes = self.situation.key, self.state.claim_nodes
+        essential = self.data.essential_pods(key, self.cluster)
+        pods = await pods_to_place(self.source, self.situation, essential, claims, last)
+        cron_jobs = self.data.templates.list_kind("batch", "CronJob", key.namespace)
+        joining = joining_pods(cron_jobs, {name: nodes[name] for name in claims if name in nodes}, pods)
+        return (*pods, *joining)[:MAX_PODS]
 
     async def _undo_promotion(self, last: StandbyCopy) -> None:
         """Take back the volumes that a canceled failover has promoted, with their copies and recovery points."""

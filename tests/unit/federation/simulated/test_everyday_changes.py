@@ -24,7 +24,7 @@ from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import MOVED, NAMES, starting_application
 from tests.federations.simulated.data_protection import BUCKET, install, lasting_pods, protect, protector
-from tests.federations.simulated.data_scenarios import Application, protected_scenario
+from tests.federations.simulated.data_scenarios import Application, protected_scenario, scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
 from tests.long_runs import long_run
 
@@ -232,6 +232,29 @@ async def test_scaling_down_and_up_reports_no_lost_data(app, before):
 
     assert ([message for message in messages if "lost" in message], await app.results()) == ([], [])
     assert database in lasting_pods(app.history)
+
+
+ARCHIVED = manifests.protected(
+    *map(manifests.shared_claim, ("files", "images")),
+    manifests.deployment("web", claims=["files"]),
+    manifests.deployment("gallery", claims=["images"]),
+    manifests.cron_job("archive", 30, claims=["files", "images"]),
+    warmStandby={},
+)
+
+
+@scenario(
+    manifests=ARCHIVED,
+    names=NAMES[:2],
+    nodes={"east": 1, "west": 2},
+    warm=True,
+    pulls=False,
+    is_checked=False,
+    every_claim=True,
+)
+async def test_the_standby_has_claims_on_one_node_if_only_a_cron_job_mounts_both(app, before):
+    await is_warm_with(app, "files", "images")
+    assert app.west.node_of("files-standby") == app.west.node_of("images-standby")
 
 
 @long_run
