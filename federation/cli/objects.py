@@ -8,7 +8,7 @@ import click
 
 from federation.apiserver.views.member_request import RESPONSE_TIMEOUT
 from federation.cli.frame import FEDERATION, JSON, format_columns, print_json, report_errors
-from federation.host import home as homes, migrations
+from federation.host import home as homes, migrations, prerequisites
 from federation.host.fleet import fleet
 from federation.host.objects import Query, QueryResult, get as across
 
@@ -51,7 +51,7 @@ def get(kind: str, name: str, clusters: tuple[str, ...], federation: str | None,
 
 @click.group()
 def migrate() -> None:
-    """Promote objects to the federation, or move them between clusters."""
+    """Promote objects to the federation, or move or copy them between clusters."""
 
 
 OBJECTS = click.argument("objects", nargs=-1, required=True, metavar="KIND/NAME...")
@@ -141,6 +141,30 @@ def move(objects: tuple[str, ...], federation: str | None, as_json: bool, **opti
             print_json(done)
         if blockers:
             raise click.exceptions.Exit(1)
+
+
+@migrate.command()
+@OBJECTS
+@click.option("--from", "source", required=True, help="Cluster that has the objects.")
+@click.option("--to", "target", required=True, help="Cluster that lacks them.")
+@FEDERATION
+@JSON
+def copy(objects: tuple[str, ...], source: str, target: str, federation: str | None, as_json: bool) -> None:
+    """
+    Copy PriorityClasses, RuntimeClasses or CRDs to a standby, or to the target of a move.
+
+    Name them as priorityclass/NAME, runtimeclass/NAME or crd/NAME. The copies belong to the target, and an object that
+    it already has is not changed. Neither a CRD's operator nor a RuntimeClass's handler is installed.
+    """
+
+    with report_errors(as_json):
+        done = asyncio.run(prerequisites.copy(homes.select_home(federation), objects, source, target))
+        for title in done.created:
+            _printer(as_json)(f"Copied {title} to {target}.")
+        for title in done.existing:
+            _printer(as_json)(f"{target} already has {title}.")
+        if as_json:
+            print_json({"from": source, "to": target, "copied": done.created, "existing": done.existing})
 
 
 @click.command()

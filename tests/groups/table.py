@@ -109,6 +109,7 @@ _ONLY_IN_POOL = {
     "simulated-protection": _simulated(3, "protect real_applications standby_claims"),
     "simulated-changes": _simulated(3, "everyday_changes"),
     "simulated-limits": _simulated(2, "protection_limits silent_members"),
+    "simulated-refusals": _simulated(2, "dry_runs standby_refusals"),
     "simulated-node-losses": _simulated(2, "node_losses"),
     "simulated-groups": _simulated(5, "groups"),
     "simulated-leases": _simulated(3, "lease_faults"),

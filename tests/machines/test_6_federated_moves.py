@@ -85,6 +85,19 @@ def kill_at(trial: Trial, line: str, *arguments: str) -> tuple[str, str]:
     return f"dataoperation/{re.search(r'move-[0-9a-f]{8}', printed)[0]}", "--namespace=federation-system"
 
 
+def test_a_class_is_copied_to_another_member(trial: Trial) -> None:
+    name, east, west = f"urgent-{os.urandom(3).hex()}", member(trial, EAST), member(trial, WEST)
+    east.kubectl("create", "priorityclass", name, "--value=1000")
+
+    assert f"Copied PriorityClass {name} to west." in federate(
+        trial, "migrate", "copy", f"priorityclass/{name}", *THERE
+    )
+
+    assert west.kubectl("get", "priorityclass", name, "-o", "jsonpath={.value}") == "1000"
+    for cluster in (east, west):
+        cluster.kubectl("delete", "priorityclass", name)
+
+
 def test_a_move_outlives_its_killed_command_and_dns_follows_the_data(trial: Trial, namespace: str) -> None:
     federate(trial, "migrate", "promote", "deployment/counter", "-n", namespace, "--cluster=east")
     move = ("migrate", "move", "deployment/counter", "-n", namespace, *THERE, "--with-data")

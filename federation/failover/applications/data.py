@@ -25,6 +25,7 @@ from federation.caches.placement_store import PlacementStore
 from federation.caches.policy_index import PolicyIndex
 from federation.caches.templates import Change, Templates
 from federation.failover.applications.claim_owners import ownership_of
+from federation.failover.applications.unapplied import unapplied_objects
 from federation.failover.applications.workload_reports import ReportedWorkload, why_not_fresh
 from federation.failover.choice.deletions import keep_deleted_command
 from federation.failover.choice.evidence import Evidence
@@ -35,6 +36,7 @@ from federation.failover.choice.planning import (
     running_clusters,
     schedule_plan,
 )
+from federation.failover.choice.refusals import refuses
 from federation.failover.choice.risks import with_risks
 from federation.failover.choice.situation import Checks, Situation, status_for
 from federation.failover.choice.stopping import stopped_clusters
@@ -265,12 +267,6 @@ class ApplicationData:
             if (entry.kind, entry.name) not in saved and self.templates.get(Ref("", *entry[1:])) is None
         )
 
-    def unserved_kind(self, schedule: Key, cluster: str, operated: Collection[str]) -> str:
-        """Return the kind of one of these custom resources that a member does not serve."""
-        member = self.fleet.members[cluster]
-        own = (template for template in self._followers(schedule) if str(owner_of(template)) in operated)
-        return next((each["kind"] for each in own if not member.serves(each["apiVersion"], each["kind"])), "")
-
     def _built_in(self, schedule: Key, cluster: str) -> list[Object]:
         return [
             self._overridden(template, cluster) for template in self._followers(schedule) if not is_opaque(template)
@@ -362,6 +358,7 @@ class ApplicationData:
         followers, stored = list(self._followers(key)), self.store.get(ref)
         demands = [demand_of(template) for template in followers if is_divided(template)]
         candidates, reasons = candidates_for(str(ref), members, policy, demands)
+        candidates.sort(key=lambda name: refuses(self.checks_of(key), name))
         with_data = [template for template in followers if may_have_data(template)]
         records = list(map(self._record, with_data))
         excluded = [
@@ -419,6 +416,7 @@ class ApplicationData:
                 reported.readiness(template, state.cluster)
                 for template, reported in zip(serving, self._reported(serving), strict=True)
             ],
+            unapplied=unapplied_objects(self.templates, self.store, key, self.fleet.members.get(state.cluster)),
             strays=self._strays(key.namespace, followers, claims, state.cluster),
             images={str(owner_of(each)): images for each in serving if (images := images_of(each))},
             local_secrets=local_secrets(followers, schedule, federated),

@@ -17,6 +17,7 @@ from federation.failover.choice.availability import describe_node, node_hold, no
 from federation.failover.choice.deleted_claims import deleted_data_hold
 from federation.failover.choice.drills import failed_drills
 from federation.failover.choice.places import first_usable, places
+from federation.failover.choice.refusals import refusal_holds, unapplied_holds
 from federation.failover.choice.replicas import replica_warnings
 from federation.failover.choice.situation import Situation
 from federation.failover.inventory.patterns import missing_claims
@@ -44,6 +45,7 @@ def with_risks(state: DataState, situation: Situation) -> DataState:
         holds = [*_source_risks(state, situation, listed), *_backup_risks(state, situation)]
         holds += (*_place_risks(state, situation, listed, holds), *failed_drills(state, in_all=True))
         holds += situation.checks.services
+        holds += (*unapplied_holds(state, situation), *refusal_holds(state, situation, listed))
     message = state.message if state.cluster else _why_nowhere(state, situation).message[:_MAX_MESSAGE]
     shown = tuple(replace(place, obstacle=place.obstacle and _cut(place.obstacle)) for place in listed[:_MAX_PLACES])
     warnings = [warning for warning in warnings if warning not in holds]
@@ -215,11 +217,15 @@ def _warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
     cluster, spec, source = state.cluster, situation.schedule["spec"], situation.source(state)
     for results in (situation.checks.standbys, situation.checks.repositories):
         yield from filter(None, (results.get(name) for name in situation.candidates if name != cluster))
+    for name in situation.candidates:
+        yield from situation.checks.refusals.get(name, ()) if name != cluster else ()
     for workload, standbys in sorted(situation.strays.items()):
         why = f"{workload} uses the application, but also runs in {', '.join(standbys)}"
         yield Problem(Reason.RUNS_IN_STANDBY, f"{why}; add it to the resourceSelectors of the application's policy")
     if not state.is_busy:
-        yield from (*node_warnings(state, situation), *readiness_warnings(state, situation))
+        yield from node_warnings(state, situation)
+        stuck = {f"{each.title} is not fully ready" for each in situation.unapplied}  # they only report no status
+        yield from (warning for warning in readiness_warnings(state, situation) if warning.message not in stuck)
     yield from (*failed_drills(state, in_all=False), *replica_warnings(state))
     yield from filter(None, [situation.checks.images])
     if situation.evidence.warning:

@@ -43,6 +43,14 @@ class Readiness(NamedTuple):
     """A custom resource has them only through a KindRule. Without them, the federation cannot stop its Pods."""
 
 
+class Unapplied(NamedTuple):
+    """A federated object that the cluster with the data does not have as it should."""
+
+    title: str
+    why: str
+    has_pods: bool = False
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicaReading:
     """What was read in a standby that has a replica."""
@@ -121,6 +129,8 @@ class Checks:
     """By cluster, while none has the data."""
     standbys: dict[str, Problem | None] = field(default_factory=dict)
     """What each standby lacks to start the application."""
+    refusals: dict[str, tuple[Problem, ...]] = field(default_factory=dict)
+    """What each standby's API server refuses, or why that is not known."""
     repositories: dict[str, Problem | None] = field(default_factory=dict)
     """Why each standby cannot restore the backups."""
     kept: dict[str, Kept] = field(default_factory=dict)
@@ -186,6 +196,7 @@ class Situation:
     claims: tuple[str, ...] = ()
     declared: Declared = field(default_factory=Declared)
     workloads: Sequence[Readiness] = ()
+    unapplied: Sequence[Unapplied] = ()
     strays: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The standbys of each workload that uses the application, but does not follow its data."""
     images: Mapping[str, str] = field(default_factory=dict)

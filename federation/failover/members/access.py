@@ -22,18 +22,32 @@ FAILURES = (ApiError, BackupError, MemberError, TimeoutError)
 """What work in a member raises when the member cannot be reached, or refuses."""
 READ_TIMEOUT = 30.0  # seconds
 PRIORITY_CLASSES = named("priorityclasses.scheduling.k8s.io")
+ADMISSION_KINDS = (
+    *map(named, ("namespaces", "resourcequotas", "limitranges", "serviceaccounts", "services")),
+    *map(
+        named,
+        ("deployments.apps", "statefulsets.apps", "runtimeclasses.node.k8s.io", "ingressclasses.networking.k8s.io"),
+    ),
+    *(
+        named(f"{phase}{kind}.admissionregistration.k8s.io")
+        for phase in ("mutating", "validating")
+        for kind in ("webhookconfigurations", "admissionpolicies", "admissionpolicybindings")
+    ),
+    PRIORITY_CLASSES,
+    STORAGE_CLASSES,
+)
+"""A change to one of their objects can change what a standby accepts."""
 _USER_AGENT = "hanse-federation-operations"
 _OFTEN_READ = (
     CLAIMS,
     named("persistentvolumes"),
-    STORAGE_CLASSES,
     PODS,
     NODES,
     SECRETS,
     SCHEDULES,
     DRILLS,
     DEFINITIONS,
-    PRIORITY_CLASSES,
+    *ADMISSION_KINDS,
 )
 
 

@@ -1,21 +1,20 @@
-"""What blocks a move, and what the operator should know before it. Pure."""
+"""What blocks a move or is worth knowing before it, as far as no API server judges that. Pure."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cluster.api.storage.claims import volume_mode
 from cluster.api.storage.classes import default_class
-from cluster.backups.kinds import STOPPED
+from cluster.backups.kinds import CLAIMS, STOPPED
 from cluster.backups.workloads import is_using, pod_of
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.wording import pluralize
-from federation.api.refs import Ref, ref_of
+from federation.api.refs import ref_of
 from federation.failover.members.workloads import Workloads
 from federation.failover.moves.member_objects import MOVED, MemberObjects, is_left_behind
 from federation.failover.moves.record import MoveRecord
 from federation.membership.retention.marks import is_managed
 
-CLASS_KINDS = ("StorageClass", "IngressClass", "GatewayClass", "PriorityClass", "RuntimeClass")
 _CONTROLLERS = {
     "helm.cattle.io": "the Helm controller of k3s",
     "traefik.io": "Traefik",
@@ -92,23 +91,20 @@ def check_existing(findings: Findings, objects: MemberObjects, existing: Sequenc
         findings.warn(f"the move replaces {pluralize(len(left), 'object')} with the label {MOVED} in {target}")
 
 
-def check_kinds(findings: Findings, objects: MemberObjects, served: Collection[tuple[str, str]], target: str) -> None:
-    definitions = [obj["spec"] for obj in objects.shared if obj["kind"] == "CustomResourceDefinition"]
-    defined = {(spec["group"], spec["names"]["kind"]) for spec in definitions}
+def check_controllers(
+    findings: Findings, objects: MemberObjects, served: Collection[tuple[str, str]], target: str
+) -> None:
+    """Name the kinds whose definition the move would copy without their controller."""
     known = {(version.rpartition("/")[0], kind) for version, kind in served}
-    for obj in objects.all:
-        group, kind, _, _ = ref_of(obj)
-        if (obj["apiVersion"], kind) in served:
+    for spec in (obj["spec"] for obj in objects.shared if obj["kind"] == "CustomResourceDefinition"):
+        group, kind = spec["group"], spec["names"]["kind"]
+        if (group, kind) in known:
             continue
         if group in _CONTROLLERS:
             findings.block(f"{kind} needs {_CONTROLLERS[group]} in {target}: install it, or use --exclude {kind}")
-        elif (group, kind) in defined - known:
+        else:
             findings.warn(
                 f"the definition of {kind}.{group} is copied, but its operator only if it is in the namespace"
-            )
-        else:
-            findings.block(
-                f"{target} does not serve {kind} in {obj['apiVersion']}: install it, or use --exclude {kind}"
             )
 
 
@@ -132,35 +128,12 @@ def check_identity(findings: Findings, objects: MemberObjects, authority: str) -
             findings.warn(f"{ref} trusts the CA of the source cluster: give it a certificate that the target can renew")
 
 
-def check_classes(findings: Findings, objects: Sequence[Object], classes: Sequence[Object], target: str) -> None:
-    """Check that the target has the classes that `objects` name, in the form in which it gets them."""
-    available = {(obj["kind"], name_of(obj)) for obj in (*classes, *objects)}
-    has_default = default_class(obj for obj in classes if obj["kind"] == "StorageClass") is not None
-    for obj in objects:
-        for kind, name in _classes_of(obj):
-            if name and (kind, name) not in available:
-                advice = f", or use --storage-class {name}=NEW" if kind == "StorageClass" else ""
-                findings.block(f"{ref_of(obj)} needs {kind} {name}: create it in {target}{advice}")
-            elif kind == "StorageClass" and (name == "" or (name is None and not has_default)):
-                findings.warn(f"{ref_of(obj)} has no StorageClass, so it needs a free PersistentVolume in {target}")
-
-
-def _classes_of(obj: Object) -> Iterator[tuple[str, str | None]]:
-    if pod := pod_of(obj):
-        yield "PriorityClass", pod["spec"].get("priorityClassName")
-        yield "RuntimeClass", pod["spec"].get("runtimeClassName")
-    match ref_of(obj):
-        case Ref("", "PersistentVolumeClaim"):
-            yield "StorageClass", obj["spec"].get("storageClassName")
-        case Ref("apps", "StatefulSet"):
-            for template in obj["spec"].get("volumeClaimTemplates") or ():
-                yield "StorageClass", template["spec"].get("storageClassName")
-        case Ref("networking.k8s.io", "Ingress"):
-            yield "IngressClass", obj["spec"].get("ingressClassName")
-        case Ref("gateway.networking.k8s.io", "Gateway"):
-            yield "GatewayClass", obj["spec"].get("gatewayClassName")
-        case _:
-            pass
+def check_volumes(findings: Findings, objects: Sequence[Object], classes: Sequence[Object], target: str) -> None:
+    """Warn of the claims for which the target would provision no volume."""
+    for claim in (obj for obj in objects if obj["kind"] == CLAIMS.kind):
+        name = claim["spec"].get("storageClassName")
+        if name == "" or (name is None and default_class(classes) is None):
+            findings.warn(f"{ref_of(claim)} has no StorageClass, so it needs a free PersistentVolume in {target}")
 
 
 def check_nodes(findings: Findings, objects: Sequence[Object], nodes: Sequence[Object], target: str) -> None:

@@ -26,7 +26,7 @@ from federation.failover.moves.findings import Findings, check_claims, check_ide
 from federation.failover.moves.member_objects import MemberObjects, is_default_account, read_moving
 from federation.failover.moves.policies import CHOOSE_DATA, Move, refs_of
 from federation.failover.moves.record import Claims, MoveRecord, Request
-from federation.failover.moves.target_checks import check_target
+from federation.failover.moves.target_checks import check_target, plan_templates
 from federation.failover.moves.template_plan import TemplatePlanner
 from federation.membership.retention.marks import CLAIM, is_managed, is_retained
 from federation.migration.promote import Refused
@@ -93,7 +93,8 @@ async def plan_move(federation: ApiClient, request: Request, source: Site, targe
     check_claims(findings, record, claims, await target.workloads())
     check_identity(findings, objects, await _authority(source))
     created = [claims[name] for name in record.claims.moved if name not in record.claims.existing]
-    await check_target(findings, target, request, objects, created)
+    rendered = await plan_templates(findings, federation, record, member)
+    await check_target(findings, target, request, objects, created, rendered)
     return Plan(record, findings)
 
 

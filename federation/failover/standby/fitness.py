@@ -1,4 +1,8 @@
-"""Finds out what a cluster lacks to start an application. The status and the operations ask the same question."""
+"""
+Finds out what a cluster lacks to start an application, as far as its API server does not judge that.
+
+The status and the operations ask the same question.
+"""
 
 import asyncio
 
@@ -15,11 +19,13 @@ from cluster.machinery.objects import is_ready, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.problems import Problem
 from federation.failover.applications.data import ApplicationData
+from federation.failover.choice.refusals import is_optional, why_cannot_hand_over
 from federation.failover.choice.situation import ReplicaReading, Situation
 from federation.failover.inventory.patterns import matches
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, Members, describe_failure
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import DataState
+from federation.failover.standby.admission import Admission
 
 _STORAGE_CLASSES = resources.named("storageclasses.storage.k8s.io")
 
@@ -34,18 +40,32 @@ async def what_standby_lacks(
     cached: bool = False,
 ) -> Problem | None:
     """Return the first thing that the cluster lacks. One that cannot be read gets only a warning, and is tried."""
+    if is_optional(state, situation) and (problem := await _objection(data, members, cluster, state, situation)):
+        return problem
     try:
         async with asyncio.timeout(READ_TIMEOUT):
             member = members.client(cluster, cached=cached)
             sites = members.site_reader(cluster, cached=cached)
             problem = await _lacks_storage(data, member, cluster, situation)
             if cluster != state.cluster:
-                problem = problem or await _lacks_objects(data, member, cluster, state, situation)
+                problem = problem or await _lacks_objects(data, member, cluster, situation)
                 problem = problem or await _claim_in_use(member, cluster, state, situation)
                 problem = problem or await _lacks_nodes(data, member, cluster, situation, sites)
             return problem or await _lacks_upgrade(member, cluster)
     except FAILURES as error:
         return Problem(Reason.REPOSITORY_NOT_CHECKED, f"cannot check standby {cluster}: {describe_failure(error)}")
+
+
+async def _objection(
+    data: ApplicationData, members: Members, cluster: str, state: DataState, situation: Situation
+) -> Problem | None:
+    """Return why a healthy application must not be stopped for this cluster, which is asked afresh."""
+    if (problem := why_cannot_hand_over(state, situation)) or cluster == state.cluster:
+        return problem
+    problems = await Admission(data, members, situation.key, cluster).problems(state, situation, cached=False)
+    if (refusal := next((each for each in problems if each.reason == Reason.STANDBY_REFUSES), None)) is None:
+        return None
+    return Problem(refusal.reason, refusal.message + f"; run `{refusal.command}`" * bool(refusal.command))
 
 
 async def read_replica(member: ApiClient, state: DataState, situation: Situation) -> ReplicaReading:
@@ -97,15 +117,11 @@ async def _lacks_storage(
 
 
 async def _lacks_objects(
-    data: ApplicationData, member: ApiClient, cluster: str, state: DataState, situation: Situation
+    data: ApplicationData, member: ApiClient, cluster: str, situation: Situation
 ) -> Problem | None:
-    if kind := data.unserved_kind(situation.key, cluster, state.operated):
-        return Problem(
-            Reason.STANDBY_LACKS_OBJECT, f"standby {cluster} does not serve {kind}; install its operator there"
-        )
-    # An operator may create what the Pods use.
+    """Find a missing Secret or ConfigMap, which only the kubelet would notice. An operator may create them."""
     for needed in () if situation.declared.operated else data.unfederated_objects(situation.key, cluster):
-        if not await _exists(member, needed.kind, needed.name, needed.namespace):
+        if needed.kind != "ServiceAccount" and not await _exists(member, needed.kind, needed.name, needed.namespace):
             remedy = "add it to the schedule's spec.secrets, or " * (needed.kind == "Secret")
             why = f"standby {cluster} lacks {needed.kind} {needed.name}; {remedy}create it in the federation"
             return Problem(Reason.STANDBY_LACKS_OBJECT, why)

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterable
 
+from cluster.machinery.objects import Key
 from cluster.problems import Problem
 from federation.failover.choice.places import ADVISORY
 from federation.failover.choice.situation import Checks, Situation
@@ -11,9 +12,10 @@ from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_
 from federation.failover.records.operation import Operation, Stage, Type
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import DataState, DrillReport
+from federation.failover.standby.admission import Admission, unanswered
 from federation.failover.standby.fitness import what_standby_lacks
 from federation.failover.upkeep.drills import delete_drill, keep_drill
-from federation.failover.upkeep.job import RETRY, STANDBY_SECONDS, Job
+from federation.failover.upkeep.job import RETRY, STANDBY_SECONDS, Job, Tools
 from federation.failover.upkeep.source import inspect
 
 FITNESS_SECONDS, DRILL_SECONDS = 15.0, 10.0
@@ -25,7 +27,13 @@ def _standbys(state: DataState, situation: Situation) -> list[str]:
 
 
 class CheckStandby(Job):
+    """Finds what the standby lacks, and asks its API server what it would refuse."""
+
     gives_way = True
+
+    def __init__(self, tools: Tools, key: Key, cluster: str) -> None:
+        super().__init__(tools, key, cluster)
+        self._admission = Admission(tools.data, tools.members, key, cluster)
 
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
@@ -39,10 +47,13 @@ class CheckStandby(Job):
             self.data, self.tools.members, self.cluster, state, situation, cached=self.is_routine
         )
         self.checks.standbys[self.cluster] = problem
+        self.checks.refusals.setdefault(self.cluster, (unanswered(self.cluster, "it has not answered yet"),))
+        self.checks.refusals[self.cluster] = await self._admission.problems(state, situation, cached=self.is_routine)
         return FITNESS_SECONDS if problem is None or problem.reason in ADVISORY else 2 * RETRY
 
     def forget(self, checks: Checks) -> None:
         checks.standbys.pop(self.cluster, None)
+        checks.refusals.pop(self.cluster, None)
 
 
 class CheckRepository(Job):

@@ -622,7 +622,7 @@ async def test_a_dry_run_reports_every_blocker_and_writes_nothing(sites):
 
     report = await sites.command("east", "west", writes=1, with_data=False).move(dry_run=True)
 
-    expected = ("--with-data", "debug cannot be", "twice already", "controller of k3s", "of-k3s=NEW", "Class traefik")
+    expected = ("--with-data", "debug cannot be", "twice already", "controller of k3s", "Class traefik", "of-k3s=NEW")
     assert "--privileged" in report["blockers"].pop(0)
     assert "hanse-restore" not in str(await west.list(named("rolebindings.rbac.authorization.k8s.io")))
     assert [text in blocker for text, blocker in zip(expected, report["blockers"], strict=True)] == [True] * 6, report

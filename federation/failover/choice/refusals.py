@@ -1,0 +1,51 @@
+"""Decides what it means that a standby refuses the application's objects, or that its own cluster lacks some. Pure."""
+
+from collections.abc import Iterator, Sequence
+
+from cluster.problems import Problem
+from federation.failover.choice.places import first_usable
+from federation.failover.choice.situation import Checks, Situation
+from federation.failover.records.operation import Stage, Type
+from federation.failover.records.reasons import Reason
+from federation.failover.records.state import DataState, Place
+
+_MAX_LISTED = 5
+_BEFORE_STOP = (None, Stage.PLANNING, Stage.WAITING)
+
+
+def refuses(checks: Checks, cluster: str) -> bool:
+    return any(problem.reason == Reason.STANDBY_REFUSES for problem in checks.refusals.get(cluster, ()))
+
+
+def refusal_holds(state: DataState, situation: Situation, listed: Sequence[Place]) -> Iterator[Problem]:
+    """Yield every refusal, and the open questions of the standby that a failover would choose."""
+    chosen = first_usable(listed)
+    for cluster in (name for name in situation.candidates if name != state.cluster):
+        for problem in situation.checks.refusals.get(cluster, ()):
+            if problem.reason == Reason.STANDBY_REFUSES or (chosen is not None and chosen.cluster == cluster):
+                yield problem
+
+
+def unapplied_holds(state: DataState, situation: Situation) -> list[Problem]:
+    """Name the first few, beginning with the workloads."""
+    return [
+        Problem(Reason.NOT_APPLIED, f"{each.title} is not applied in {state.cluster}: {each.why}")
+        for each in sorted(situation.unapplied, key=lambda each: not each.has_pods)[:_MAX_LISTED]
+    ]
+
+
+def is_optional(state: DataState, situation: Situation) -> bool:
+    """
+    Return whether the operation is a restore that is about to stop an application whose data is intact.
+
+    Only such an operation ends because of a refusal. A failover is needed, and the cause can be fixed after it.
+    """
+    own = next((each for each in situation.operations if state.operation and each.uid == state.operation.uid), None)
+    is_requested = own is not None and own.spec.type == Type.RESTORE and own.status.stage in _BEFORE_STOP
+    return is_requested and situation.is_whole(state) and not situation.has_lost_claims(state)
+
+
+def why_cannot_hand_over(state: DataState, situation: Situation) -> Problem | None:
+    """Name a workload that the federation cannot write to, and so cannot stop."""
+    has_stuck_pods = any(each.has_pods for each in situation.unapplied)
+    return unapplied_holds(state, situation)[0] if has_stuck_pods else None

@@ -1,0 +1,53 @@
+"""Finds the missing classes and the taken addresses that an API server accepts in a dry run."""
+
+from collections.abc import Collection, Sequence
+
+from cluster.api.resources import SERVICES, Resource
+from cluster.backups.kinds import title_of
+from cluster.backups.selection import list_all
+from cluster.client.rest import ApiClient, get_or_none
+from cluster.machinery.objects import Object, key_of
+from federation.api.refs import Ref, ref_of
+from federation.failover.dry_runs.refusals import Refusal
+
+_CLASSES = {
+    ("", "PersistentVolumeClaim"): ("storageClassName", "storage.k8s.io", "StorageClass"),
+    ("networking.k8s.io", "Ingress"): ("ingressClassName", "networking.k8s.io", "IngressClass"),
+    ("gateway.networking.k8s.io", "Gateway"): ("gatewayClassName", "gateway.networking.k8s.io", "GatewayClass"),
+}
+
+
+async def missing_classes(
+    client: ApiClient, objects: Sequence[Object], served: Collection[Resource], planned: Collection[Ref]
+) -> list[Refusal]:
+    """Raises ApiError."""
+    users = dict[Ref, Object]()
+    for obj in objects:
+        field, group, kind = _CLASSES.get(ref_of(obj)[:2], ("", "", ""))
+        if field and (name := (obj.get("spec") or {}).get(field)) and Ref(group, kind, "", name) not in planned:
+            users.setdefault(Ref(group, kind, "", name), obj)
+    refusals = []
+    for ref, obj in users.items():
+        resource = next((each for each in served if (each.group, each.kind) == ref[:2]), None)
+        if resource is None or await get_or_none(client, resource, ref.name) is None:
+            refusals.append(Refusal(f"lacks {ref.kind} {ref.name}, which {title_of(obj)} needs", ref))
+    return refusals
+
+
+async def taken_addresses(client: ApiClient, objects: Sequence[Object]) -> list[Refusal]:
+    """Find the cluster IPs and node ports that other Services have. A dry run need not ask the allocators."""
+    wanted = {address: obj for obj in objects for address in fixed_addresses(obj)}
+    return [
+        Refusal(f"has given {address} of {title_of(wanted[address])} to another Service")
+        for service in (await list_all(client, SERVICES) if wanted else ())
+        for address in fixed_addresses(service) & wanted.keys()
+        if key_of(service) != key_of(wanted[address])
+    ]
+
+
+def fixed_addresses(obj: Object) -> set[str]:
+    """Name what a Service competes for with those of other namespaces."""
+    spec = obj["spec"] if ref_of(obj)[:2] == ("", "Service") else {}
+    addresses = {spec.get("clusterIP"), *(spec.get("clusterIPs") or ())} - {None, "", "None"}
+    ports = {spec.get("healthCheckNodePort"), *(port.get("nodePort") for port in spec.get("ports") or ())} - {None, 0}
+    return {*(f"cluster IP {each}" for each in addresses), *(f"node port {each}" for each in ports)}

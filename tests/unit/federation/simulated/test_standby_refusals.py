@@ -1,0 +1,103 @@
+"""An application is not Protected while a cluster refuses one of its objects, and still fails over when it must."""
+
+import asyncio
+
+import pytest
+
+from cluster.api.resources import SERVICES, Resource
+from cluster.backups.kinds import DEFINITIONS
+from cluster.machinery.objects import copy_object
+from federation.errors import FederateError
+from federation.failover.dry_runs.prerequisites import copy_prerequisites
+from federation.failover.members.access import ADMISSION_KINDS
+from federation.migration.promote import Refused
+from federation.placement.not_propagated import LOCAL
+from tests.fakes.member.controllers import STATEFUL_SETS
+from tests.federations.simulated import data_applications as manifests
+from tests.federations.simulated.data_history import MOVED
+from tests.federations.simulated.data_scenarios import protected_scenario, scenario
+from tests.federations.simulated.data_sites import NAME, NAMESPACE
+
+DATABASE = manifests.stateful_set(NAME)
+NOTES = Resource("notes.test", "v1", "notes", "Note", namespaced=True)
+_VERSION = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+_SPEC = {"group": NOTES.group, "scope": "Namespaced", "names": {"kind": NOTES.kind, "plural": NOTES.plural}}
+DEFINITION = {
+    **{"apiVersion": DEFINITIONS.api_version, "kind": DEFINITIONS.kind, "metadata": {"name": NOTES.qualified}},
+    "spec": {**_SPEC, "versions": [_VERSION]},
+}
+
+
+async def hold_with(app, reason):
+    status = await app.until(lambda now: any(hold["reason"] == reason for hold in now["holds"]), 90)
+    assert status["state"] == "AtRisk"
+    return next(hold for hold in status["holds"] if hold["reason"] == reason)
+
+
+@protected_scenario(DATABASE, drills=False)
+async def test_custom_resource_without_its_kind_is_a_hold_before_and_after_a_failover(app, first):
+    app.east.member.put(DEFINITIONS, copy_object(DEFINITION))
+    await app.api.create(DEFINITIONS, {**DEFINITION, "metadata": {"name": NOTES.qualified, "labels": {LOCAL: "true"}}})
+    await app.api.create(NOTES, manifests.in_namespace(NOTES, {"metadata": {"name": "settings"}}))
+
+    hold = await hold_with(app, "StandbyRefuses")
+    assert hold["message"] == "standby west does not serve Note in notes.test/v1"
+    with pytest.raises(FederateError, match="does not serve Note"):
+        await app.operate("Restore", to="west")
+    await app.keeps_running(app.east, 2)
+
+    await app.east.change(power=False)
+    await app.runs_in(app.west, first)
+    assert "Note settings is not applied in west" in (await hold_with(app, "NotApplied"))["message"]
+
+    await app.east.change(power=True)
+    members = app.history.commands.members
+    await copy_prerequisites(members["east"], members["west"], hold["command"].split()[3:4])
+    await app.until(lambda now: now["state"] == "Protected" and app.west.member.get(NOTES, "settings", NAMESPACE))
+
+
+@protected_scenario(DATABASE, manifests.service(NAME), warm=False, drills=False)
+async def test_standby_is_asked_again_only_after_a_change_and_silence_is_not_healthy(app, first):
+    west = app.west.member
+    west.requests.clear()
+    await asyncio.sleep(45)
+    kinds = {kind.qualified for kind in ADMISSION_KINDS}
+    assert {(verb, kind) for verb, kind in west.requests if kind in kinds and verb in ("list", "apply")} == set()
+
+    west.put(SERVICES, manifests.in_namespace(SERVICES, {"metadata": {"name": NAME}, "spec": {"ports": [{"port": 1}]}}))
+    assert "has an unmanaged Service db that differs" in (await hold_with(app, "StandbyRefuses"))["message"]
+
+    west.behaves.refused = {"Pod": 'user "federation" cannot create resource "pods"'}
+    west.remove(SERVICES, NAME, NAMESPACE)
+    assert "could not try the Pods of StatefulSet db" in (await hold_with(app, "StandbyNotChecked"))["message"]
+    west.behaves.refused = {}
+    await app.protected()
+
+
+@scenario()
+async def test_failover_prefers_the_standby_that_accepts(app, first):
+    app.west.member.behaves.refused = {"Deployment": "not here"}
+    await app.tenant.patch(STATEFUL_SETS, NAME, {"metadata": {"labels": {"changed": "yes"}}}, namespace=NAMESPACE)
+
+    assert "standby west refuses Deployment web" in (await hold_with(app, "StandbyRefuses"))["message"]
+    assert (await app.status())["prediction"]["cluster"] == "north"
+    await app.east.change(power=False)
+    await app.runs_in(app.north, first)
+
+
+@protected_scenario(DATABASE, drills=False)
+async def test_workload_in_conflict_is_not_protected_and_is_neither_moved_nor_restored_elsewhere(app, first):
+    template = await app.api.get(STATEFUL_SETS, NAME, namespace=NAMESPACE)
+    await app.api.delete(STATEFUL_SETS, NAME, namespace=NAMESPACE, options={"propagationPolicy": "Orphan"})
+    await asyncio.sleep(5)
+    changed = {"metadata": {"name": NAME}, "spec": {**template["spec"], "serviceName": "other"}}
+    await app.api.create(STATEFUL_SETS, manifests.in_namespace(STATEFUL_SETS, changed))
+
+    hold = await hold_with(app, "NotApplied")
+    assert hold["message"].startswith("StatefulSet db is not applied in east: the cluster has an unmanaged object")
+    assert "NotReady" not in str((await app.status())["warnings"])
+    with pytest.raises(FederateError, match="StatefulSet db is not applied in east"):
+        await app.operate("Restore", to="west")
+    with pytest.raises(Refused, match="is not applied in east, so it cannot be stopped"):
+        await app.history.commands.command("east", "west", objects=MOVED).move()
+    await app.keeps_running(app.east, 2)
