@@ -40,6 +40,12 @@ SAFEGUARDS = {
         Shape(cache="apart", schedule=DAILY),
         ["cordon west-1 lasting", "lose_site"],
     ),
+    "federation.failover.standby.admission.ask": (
+        mock.AsyncMock(side_effect=lambda *_: []),
+        "has not become ready",
+        Shape(schedule=DAILY),
+        ["take_name", "lose_site"],
+    ),
     "federation.failover.choice.availability._outage": (
         lambda *_: None,
         "the application does not run",

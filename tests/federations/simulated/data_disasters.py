@@ -23,6 +23,7 @@ from cluster.process.environment import collect_garbage_rarely
 from federation.host.data import operate
 from tests.fakes import virtual_time
 from tests.fakes.member.controllers import STATEFUL_SETS
+from tests.federations.simulated.data_applications import in_namespace, stateful_set
 from tests.federations.simulated.data_buckets import BucketEvents
 from tests.federations.simulated.data_deletions import Deletions
 from tests.federations.simulated.data_faults import LASTING, memory_folder
@@ -41,10 +42,10 @@ CHANGES = {
 }  # fmt: skip
 FAULTS = {
     "replace_claim": 4, "dead_node": 3, "cordon": 3, "drain": 2, "cut_route": 5, "partition": 1, "power_loss": 1,
-    "api_outage": 1, "standby_outage": 2, "full_disk": 1, "crash": 1, "federation_outage": 1,
+    "api_outage": 1, "standby_outage": 2, "full_disk": 1, "crash": 1, "federation_outage": 1, "take_name": 0,
 }  # fmt: skip
 DISASTERS = {"lose_site": 4, "isolate_site": 3, "lose_node": 4, "lose_bucket_and_site": 2}
-"""The methods of Disasters, with their weights."""
+"""The methods of Disasters, with their weights. Only scripts use `take_name`, which a person has to repair."""
 START_SECONDS = 180
 """An application without faults is Protected after this long."""
 NODE_SECONDS = 600
@@ -245,6 +246,12 @@ class Disasters(BucketEvents, Deletions):
             case _:
                 (site := self._site(name)).has_peers = False
                 self._for_a_while(f"{site.name} without replication", seconds, lambda: setattr(site, "has_peers", True))
+
+    async def take_name(self) -> None:
+        """Someone creates another StatefulSet with the database's name in the standby."""
+        kind, other = stateful_set(NAME, replicas=0)
+        self._site(self._standby()).member.put(kind, in_namespace(kind, other))
+        self._for_a_while("another StatefulSet in the standby", self._duration(LASTING), lambda: None)
 
     async def standby_outage(self, seconds: str = "") -> None:
         await super().standby_outage(self._duration(seconds))
