@@ -465,3 +465,7 @@ spec:
                   source: {type: string, enum: [Backup, StandbyCopy], description: Where the files came from.}
                   backup: {type: string, description: The name of the backup.}
                   dataTime: {type: string, format: date-time, description: The time of the backup or the copy.}
+                  limits:
+                    type: array
+                    description: How the drill differed from a real recovery, such as the workloads that it left out.
+                    items: {type: string}

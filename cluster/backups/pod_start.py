@@ -56,7 +56,7 @@ async def start_pods(
     await require_live_nodes(client, (claims[name] for name in (repository.claim, *originals) if name))
     # restic finds the previous snapshot, and the locks of killed processes, by host name. The Lease makes it exclusive.
     hostname = f"{session.name}-{(await client.get(NAMESPACES, namespace))['metadata']['uid']}"
-    image = image or await _default_image(client)
+    image = image or await default_image(client)
     if isinstance(repository.location, Bucket):
         repository = replace(repository, location=(bucket := await _with_proxy(client, repository.location)))
         await _allow_egress(session, replace(bucket, url=proxy_for(bucket.url, bucket.variables) or bucket.url))
@@ -94,7 +94,7 @@ def _require_mountable(name: str, claim: Object | None, pods: Sequence[Object]) 
         raise BackupError(why, reason=Reason.CLAIM_IN_USE)
 
 
-async def _default_image(client: ApiClient) -> str:
+async def default_image(client: ApiClient) -> str:
     try:
         await client.request("GET", SCHEDULES.root)
     except NotFound:

@@ -1,6 +1,8 @@
 """Assign the cluster DNS address to a dummy interface, so that every node serves its own pods."""
 
+import re
 import subprocess
+from collections.abc import Set
 
 from cluster.dns.access import is_own_address
 
@@ -36,6 +38,17 @@ def ensure_address(interface: str, address: str) -> bool:
             f"cannot listen on {address}: {failure}. Run as root, or create {interface} with {own} first."
         )
     return True
+
+
+def set_view_addresses(interface: str, addresses: Set[str]) -> None:
+    """Give the interface these further IPv4 addresses, and remove earlier ones. Raises InterfaceError."""
+    label = ("label", f"{interface}:v")
+    listed = subprocess.run(["ip", "-o", "address", "show", *label], capture_output=True, text=True, check=False).stdout
+    present = set(re.findall(r"inet ([\d.]+)/32", listed))
+    for verb, changed in (("delete", present - addresses), ("add", addresses - present)):
+        for address in changed:
+            if failure := _ip("address", verb, f"{address}/32", "dev", interface, *label):
+                raise InterfaceError(failure)
 
 
 def _ip(*arguments: str) -> str:

@@ -13,6 +13,7 @@ from cluster.dns.forwarding import TRY_TIMEOUT, Reply, reply_message
 from cluster.dns.routes import Routes
 from cluster.dns.server import MAX_TCP_MESSAGE, Send
 from cluster.dns.splicing import fits, read_ordinary
+from cluster.dns.views import View
 from cluster.dns.wire import HEADER, Answer, BadQuery, Query, Rcode, Record, Type, parse_query, query_flags, refusal
 from cluster.dns.zone import Zone
 
@@ -22,7 +23,7 @@ ANSWERED = Counter("coredns_dns_responses_total", "Responses by rcode, except pr
 class Responder:
     """Turns queries into responses, independently of the transport."""
 
-    def __init__(self, zone: Zone, forwarder: Routes, access: Access) -> None:
+    def __init__(self, zone: Zone | View, forwarder: Routes, access: Access) -> None:
         self._zone = zone
         self._forwarder = forwarder
         self._access = access

@@ -29,6 +29,8 @@ from cluster.dns.records import service_records
 from cluster.dns.responder import Responder
 from cluster.dns.routes import Routes
 from cluster.dns.server import DnsServer
+from cluster.dns.view_servers import ViewServers
+from cluster.dns.views import View
 from cluster.dns.zone import Zone
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.process.systemd import notify, notify_ready
@@ -127,7 +129,8 @@ async def serve_dns(settings: DnsSettings, client: ApiClient) -> None:
     if not resolvers:
         log.warning("%s lists no name server, so names outside the cluster cannot be resolved", settings.forward)
     routes = Routes(resolvers, settings.bind_address)
-    responder = Responder(zone, routes, Access(settings.cluster_cidr.split(",")))
+    access = Access(settings.cluster_cidr.split(","))
+    responder = Responder(zone, routes, access)
     server = DnsServer(responder, settings.bind_address, settings.port)
     server.bind(lasting=True)
     live = LiveSettings(client, zone, routes, settings.names)
@@ -135,6 +138,11 @@ async def serve_dns(settings: DnsSettings, client: ApiClient) -> None:
     slices = Informer(client, resources.ENDPOINT_SLICES, projection=SLICE_NAMES, share=True)
     ZoneFeeder(zone, services, slices)
     imports = Imports(client, zone, slices)
+    views = ViewServers(
+        services,
+        settings.interface,
+        lambda address, namespaces: DnsServer(Responder(View(zone, namespaces), routes, access), address, server.port),
+    )
     FAST_ANSWERS.set_function(lambda: float(responder.fast_answers))
     SERVICES.set_function(lambda: float(zone.owners))
 
@@ -154,6 +162,8 @@ async def serve_dns(settings: DnsSettings, client: ApiClient) -> None:
             tasks.create_task(slices.run())
             tasks.create_task(live.run())
             tasks.create_task(imports.run())
+            if settings.interface:
+                tasks.create_task(views.run())
             tasks.create_task(_follow_resolv_conf(routes, settings))
             tasks.create_task(_announce(zone, services, slices))
             with contextlib.suppress(TimeoutError):

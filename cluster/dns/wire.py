@@ -8,7 +8,7 @@ Source: RFC 1035, 2308 (negative answers), 2782 (SRV), 6891 (EDNS), 8482 (ANY).
 """
 
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple
@@ -219,6 +219,12 @@ class Answer:
     @property
     def answers(self) -> tuple[Record, ...]:
         return self._sections[0]
+
+    def rewritten(self, question_name: bytes, change: Callable[[Record], Record]) -> "Answer":
+        """Return the answer to a question for another name, with each record changed."""
+        answers, authority, extra = (list(map(change, section)) for section in self._sections)
+        flags = {"authoritative": self._authoritative, "recursive": self._recursive}
+        return Answer(question_name, self.rcode, answers, authority, extra, leads_outside=self.leads_outside, **flags)
 
     def message(self, identity: bytes, flags: int, question: bytes, opt: bytes) -> bytes:
         """Return the complete message. In `flags`, 1 means RD and 2 means CD."""

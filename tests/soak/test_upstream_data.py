@@ -58,7 +58,6 @@ spec:
   timeZone: Europe/Berlin
   consistency: Stopped
   repository: {{url: "{repository}", secretName: repository}}
-  {drill}
 ---
 """
 
@@ -142,8 +141,8 @@ def clusters(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> It
         done = run(init, env=operator.env)
         assert done.code == 0, done.out + done.err
         manifests = {
-            namespace: PROTECTION.format(standby=standby, repository=repository, drill=drill) + SINGLE_SERVER
-            for (namespace, standby), drill in zip(STANDBYS.items(), ("", "drill: {schedule: '@weekly'}"), strict=True)
+            namespace: PROTECTION.format(standby=standby, repository=repository) + SINGLE_SERVER
+            for namespace, standby in STANDBYS.items()
         }
         yield World(operator, primary, pulling, Kubectl(operator.home / "clusters" / HANSE / "kubeconfig"), manifests)
 
@@ -217,9 +216,22 @@ def test_databases_in_an_upstream_member_are_protected(world: World) -> None:
     print(world.status("--details"))
 
 
-def test_the_agent_of_an_upstream_standby_runs_the_drill(world: World) -> None:
-    passed = ("wait", "drills", "--all", "-n", "wiki", "--for=jsonpath={.status.lastResult.result}=Passed")
-    wait_until(lambda: not world.pulling.try_kubectl(*passed).code, "the drill has passed")
+def test_the_agent_of_an_upstream_standby_refuses_a_drill_that_no_plugin_isolates(world: World) -> None:
+    name = world.federation.kubectl("get", "backupschedules", "-n", "wiki", "-oname").strip()
+
+    def set_drill(drill: dict | None) -> None:
+        world.federation.kubectl(
+            "patch", name, "-n", "wiki", "--type=merge", "-p", json.dumps({"spec": {"drill": drill}})
+        )
+
+    def message() -> str:
+        return world.pulling.try_kubectl("get", "drills", "-n", "wiki", "-ojsonpath={..lastResult.message}").out
+
+    set_drill({"schedule": "@weekly"})
+    wait_until(message, "the drill has ended")
+    assert "the cluster does not enforce NetworkPolicies" in message()
+    set_drill(None)
+    world.wait_for_all(lambda each: each["state"] == "Protected", "both are Protected without drills")
 
 
 def test_the_member_admits_only_authors_who_could_do_what_the_controller_does(world: World) -> None:

@@ -6,11 +6,12 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from cluster.api.pod_references import containers_of
 from cluster.api.resources import by_kind
+from cluster.backups.copy_pods import DEFAULT_USER
 from cluster.backups.errors import BackupError
 from cluster.backups.finished_jobs import is_finished_job
-from cluster.backups.kinds import CLAIMS, FEDERATION, GROUP, NETWORK_POLICIES, SESSION, kind_of, title_of
+from cluster.backups.kinds import CLAIMS, FEDERATION, GROUP, SESSION, kind_of, title_of
 from cluster.backups.objects import RBAC, cleaned, is_helm_record, runs_pods
-from cluster.backups.workloads import pod_of, replica_claims, wanted_replicas
+from cluster.backups.workloads import mounted_claims, pod_of, replica_claims, wanted_replicas
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.timestamps import format_time, parse_time
 
@@ -36,7 +37,10 @@ _REFERENCES = {
     **dict.fromkeys(("secret", "secretRef", "secretKeyRef"), "Secret"),
     **dict.fromkeys(("configMap", "configMapRef", "configMapKeyRef"), "ConfigMap"),
 }
-_DOMAINS = ("", ".svc", ".svc.cluster.local")
+
+
+class CannotIsolate(BackupError):
+    """A second copy of the application cannot be kept apart from production, however sound its backups are."""
 
 
 def namespace_name(source: str, prefix: str = "drill") -> str:
@@ -73,25 +77,6 @@ def namespace_for(source: Object, preview_until: dt.datetime | None = None) -> O
     return copy
 
 
-def isolating_policy(namespace: str, dns_addresses: Sequence[str], api_servers: Sequence[tuple[str, int]]) -> Object:
-    """The Pods reach only each other, the cluster's DNS and these API servers."""
-
-    def block(address: str) -> Object:
-        return {"ipBlock": {"cidr": f"{address}/{128 if ':' in address else 32}"}}
-
-    dns_ports = [{"protocol": protocol, "port": 53} for protocol in ("UDP", "TCP")]
-    egress: list[Object] = [{"to": [{"podSelector": {}}]}]
-    egress += [{"to": [block(address)], "ports": dns_ports} for address in dns_addresses]
-    egress += [{"to": [block(address)], "ports": [{"protocol": "TCP", "port": port}]} for address, port in api_servers]
-    rules = {"ingress": [{"from": [{"podSelector": {}}]}], "egress": egress}
-    return {
-        "apiVersion": NETWORK_POLICIES.api_version,
-        "kind": NETWORK_POLICIES.kind,
-        "metadata": {"name": "drill", "namespace": namespace},
-        "spec": {"podSelector": {}, "policyTypes": ["Ingress", "Egress"], **rules},
-    }
-
-
 def drilled_kinds(spec: Object) -> tuple[str, ...]:
     return (*CONFIGURATION, *((*PERMISSIONS, "Job.batch") if spec.get("apiServer") else ()), *WORKLOADS)
 
@@ -114,13 +99,38 @@ def chosen(objects: Iterable[Object], spec: Object) -> list[Object]:
     return [obj for key, obj in by_name.items() if key != credentials or key in mentioned]
 
 
-def isolated(obj: Object, namespace: str, aliases: Sequence[Object] = ()) -> Object:
-    """Return the copy for a drill's namespace. Raises BackupError if it would reach outside of it."""
+def shared_with_node(obj: Object) -> str:
+    """Name what would let the Pods of a workload reach outside their namespace, or return an empty string."""
+    if not runs_pods(obj) or (pod := pod_of(obj)) is None:
+        return ""
+    spec = pod["spec"]
+    shared = [field for field in ("hostNetwork", "hostPID", "hostIPC") if spec.get(field)]
+    shared += [f"the volume {each['name']}" for each in spec.get("volumes") or () if each.keys() - _PRIVATE_VOLUMES]
+    if any((container.get("securityContext") or {}).get("privileged") for container in containers_of(spec)):
+        shared.append("a privileged container")
+    return next(iter(shared), "")
+
+
+def is_left_out(obj: Object) -> bool:
+    """Return whether a drill does without a workload: it cannot be isolated, and has no data to recover."""
+    if not shared_with_node(obj) or (pod := pod_of(obj)) is None:
+        return False
+    return not (mounted_claims(pod) or obj["spec"].get("volumeClaimTemplates"))
+
+
+def describe_shared(workload: Object) -> str:
+    return f"{title_of(workload)}, which has {shared_with_node(workload)}"
+
+
+def isolated(obj: Object, namespace: str) -> Object:
+    """Return the copy for a drill's namespace. Raises CannotIsolate if it would reach outside of it."""
+    if shared := shared_with_node(obj):
+        raise CannotIsolate(f"{title_of(obj)} cannot be kept apart from production, because it has {shared}")
     copy = cleaned(obj, namespace)
     if kind_of(copy) == "Service":
         _make_internal(copy)
     if runs_pods(obj) and (pod := pod_of(copy)) is not None:
-        _confine(pod, title_of(copy), aliases)
+        _confine(pod)
         # A federation may have stopped it for the backup.
         (pod["spec"].get("nodeSelector") or {}).pop(f"{FEDERATION}stopped", None)
         if copy["spec"].get("replicas") == 0:
@@ -163,14 +173,8 @@ def _make_internal(service: Object) -> None:
         port.pop("nodePort", None)
 
 
-def _confine(pod: Object, title: str, aliases: Sequence[Object]) -> None:
+def _confine(pod: Object) -> None:
     spec = pod["spec"]
-    shared = [field for field in ("hostNetwork", "hostPID", "hostIPC") if spec.get(field)]
-    shared += [f"the volume {each['name']}" for each in spec.get("volumes") or () if each.keys() - _PRIVATE_VOLUMES]
-    if any((container.get("securityContext") or {}).get("privileged") for container in containers_of(spec)):
-        shared.append("a privileged container")
-    if shared:
-        raise BackupError(f"{title} cannot be kept apart from production, because it has {shared[0]}")
     labels_of(pod).pop(SESSION, None)  # the Pods of the restore may reach the bucket
     for field in ("priorityClassName", "priority", "preemptionPolicy"):  # it must not preempt production
         spec.pop(field, None)
@@ -178,29 +182,32 @@ def _confine(pod: Object, title: str, aliases: Sequence[Object]) -> None:
         for port in container.get("ports") or ():
             port.pop("hostPort", None)
             port.pop("hostIP", None)
-    if aliases:
-        spec["hostAliases"] = [*aliases, *(spec.get("hostAliases") or ())]
 
 
-def host_aliases(services: Iterable[Object], source: str) -> list[Object]:
-    """Lead the names that include the application's namespace to the drill's Services."""
-    return [
-        {"ip": address, "hostnames": [f"{name_of(service)}.{source}{domain}" for domain in _DOMAINS]}
-        for service in services
-        if (address := service["spec"].get("clusterIP")) not in (None, "", "None")
-    ]
+def own_container(name: str, image: str, command: Sequence[str]) -> Object:
+    """Return a container of the drill itself, which every Pod Security level admits."""
+    security = {
+        "runAsNonRoot": True,
+        "runAsUser": DEFAULT_USER,
+        "allowPrivilegeEscalation": False,
+        "readOnlyRootFilesystem": True,
+        "capabilities": {"drop": ["ALL"]},
+        "seccompProfile": {"type": "RuntimeDefault"},
+    }
+    resources = {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"cpu": "500m", "memory": "128Mi"}}
+    return {"name": name, "image": image, "command": [*command], "securityContext": security, "resources": resources}
 
 
-def public_name_aliases(routes: Iterable[Object]) -> list[Object]:
-    """A NetworkPolicy cannot keep a Pod from the Ingress on its own node, so the application's hosts lead nowhere."""
-    specs = [route.get("spec") or {} for route in routes]
-    hosts = {host for spec in specs for host in spec.get("hostnames") or ()}
-    hosts |= {rule["host"] for spec in specs for rule in spec.get("rules") or () if rule.get("host")}
-    names = sorted(host for host in hosts if not host.startswith("*"))
-    return [{"ip": "127.0.0.1", "hostnames": names}] if names else []
+def own_pod_spec(container: Object) -> Object:
+    return {
+        "containers": [container],
+        "terminationGracePeriodSeconds": 1,
+        "automountServiceAccountToken": False,
+        "enableServiceLinks": False,
+    }
 
 
-def check_pod(check: Object, namespace: str, aliases: Sequence[Object]) -> Object:
+def check_pod(check: Object, namespace: str) -> Object:
     """The name of each volume mount is that of a claim."""
     mounts = check.get("volumeMounts") or ()
     volumes = {claim: f"claim-{number}" for number, claim in enumerate(sorted({mount["name"] for mount in mounts}))}
@@ -213,7 +220,7 @@ def check_pod(check: Object, namespace: str, aliases: Sequence[Object]) -> Objec
         "terminationGracePeriodSeconds": 1,
     }
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": CHECK, "namespace": namespace}, "spec": spec}
-    return isolated(pod, namespace, aliases)
+    return isolated(pod, namespace)
 
 
 def missing_reference(workloads: Iterable[Object], present: Collection[tuple[str, str]]) -> str:

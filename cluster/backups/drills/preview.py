@@ -26,8 +26,8 @@ from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
 
-_START_MARGIN = dt.timedelta(minutes=10)
-"""How long after its timeout the cluster deletes a preview whose creator was killed."""
+_START_MARGIN = dt.timedelta(minutes=20)
+"""How long after its timeout the cluster deletes a preview whose creator was killed. The probe may wait for a node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +36,8 @@ class Preview:
     until: dt.datetime
     problem: str = ""
     """Why the workloads are not ready. The claims have their files nevertheless."""
+    limits: tuple[str, ...] = ()
+    """How it differs from a real recovery, as in a Drill's status."""
 
 
 def check_duration(keep: dt.timedelta) -> None:
@@ -107,7 +109,7 @@ async def _start(client: ApiClient, recovery: Recovery, temporary: Object, keep:
     until = format_time(min(utc_now() + keep, latest))
     metadata = {"uid": temporary["metadata"]["uid"], "annotations": {KEPT_UNTIL: until}}
     await client.patch(NAMESPACES, name, {"metadata": metadata})
-    return Preview(name, parse_time(until), problem)
+    return Preview(name, parse_time(until), problem, tuple(recovery.limits))
 
 
 async def _exists(client: ApiClient, temporary: Object) -> bool:

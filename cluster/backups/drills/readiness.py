@@ -23,6 +23,10 @@ class CheckFailed(BackupError):
     """The check has run, and ended with an error."""
 
 
+class CannotStart(BackupError):
+    """A Pod has lacked its image, its configuration or a node for so long that waiting will not help."""
+
+
 class Readiness:
     """Its methods are obstacles for `wait_until`."""
 
@@ -49,21 +53,31 @@ class Readiness:
         return "" if status.get("phase") == "Succeeded" else f"the check has not ended{await self._cause()}"
 
     async def _cause(self) -> str:
-        """Raises BackupError if waiting will not help."""
+        """Raises CannotStart."""
         pods = [pod for pod in await list_all(self._client, PODS, self._namespace) if SESSION not in labels_of(pod)]
         troubles = [(name_of(pod), *trouble) for pod in pods for trouble in _troubles(pod)]
         permanent = {(pod, _TIMEOUTS[reason]): text for pod, reason, text in troubles if reason in _TIMEOUTS}
         self._stuck_since = {cause: self._stuck_since.get(cause, monotonic()) for cause in permanent}
         for (pod, seconds), text in permanent.items():
             if monotonic() - self._stuck_since[pod, seconds] >= seconds:
-                raise BackupError(text)
+                raise CannotStart(text)
         if troubles:
             return f": {troubles[0][2]}"
         listed = await self._client.list(EVENTS, namespace=self._namespace, field_selector="type=Warning")
-        last = max(listed["items"] or (), key=lambda event: event.get("lastTimestamp") or "", default=None)
+        last = _last_warning(
+            listed["items"] or (), sorted(name_of(pod) for pod in pods if not is_ready(PODS.kind, pod))
+        )
         return (
             f"; the last warning is about {last['involvedObject'].get('name')}: {last.get('message')}" if last else ""
         )
+
+
+def _last_warning(events: Sequence[Object], unready: Sequence[str]) -> Object | None:
+    """Prefer the first Pod that is not ready, so that the message does not alternate between replicas."""
+    ordered = sorted(events, key=lambda event: event.get("lastTimestamp") or "")
+    about = {(event["involvedObject"].get("kind"), event["involvedObject"].get("name")): event for event in ordered}
+    others = (event for event in reversed(ordered) if event["involvedObject"].get("kind") != PODS.kind)
+    return next((about[PODS.kind, name] for name in unready if (PODS.kind, name) in about), next(others, None))
 
 
 def is_ready(kind: str, workload: Object) -> bool:

@@ -3,17 +3,20 @@
 import asyncio
 import base64
 import contextlib
+import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
 from cluster.api.gateway_api.kinds import GRPC_ROUTES, HTTP_ROUTES, TLS_ROUTES
-from cluster.api.resources import NAMESPACES, SECRETS, Resource, by_kind, named
+from cluster.api.resources import NAMESPACES, SECRETS, SERVICES, Resource, by_kind, named
 from cluster.backups.backup import WARNING, Report
 from cluster.backups.creation import Author, copy_result
 from cluster.backups.drills import isolation
-from cluster.backups.drills.namespace import SERVICES, confine_namespace
-from cluster.backups.drills.readiness import CheckFailed, Readiness
+from cluster.backups.drills.confinement import Confinement, confine
+from cluster.backups.drills.isolation import CannotIsolate
+from cluster.backups.drills.names import Names, public_name_aliases, service_aliases, with_production_names
+from cluster.backups.drills.readiness import CannotStart, CheckFailed, Readiness
 from cluster.backups.drills.schedule import FROM_BACKUP, FROM_COPY, OBJECTS_KEY, timeout_of, unpack_objects
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.choice import Choice
@@ -36,6 +39,8 @@ from cluster.machinery.timestamps import format_time
 
 CHECK_ATTEMPTS, CHECK_PAUSE = 3, 5.0
 """A Service leads to a Pod only shortly after that has become ready."""
+WITHOUT_DRILLS = "repeat `federate protect` with --no-drill, or remove `drill` from the BackupSchedule"
+_MAX_LEFT_OUT, _SHOW_SECONDS = 10, 5
 _INGRESSES = named("ingresses.networking.k8s.io")
 _LOCAL_KINDS = tuple(
     map(named, ("secrets", "configmaps", "serviceaccounts", "services", f"roles.{RBAC}", f"rolebindings.{RBAC}"))
@@ -72,19 +77,33 @@ class Recovery:
         self._client, self._spec, self._source = client, spec, source
         self._repository, self._report = repository, report
         self._namespace, self._began, self._deadline = "", 0.0, 0.0
+        self.limits: list[str] = []
+        """How the recovery differs from a real one. Each continues "it has recovered the application, but"."""
 
     async def run(self, namespace: str) -> Object:
         """Recover into a new namespace, and return `status.lastRecovery`. Raises BackupError or ApiError."""
         try:
             return await self._run(namespace)
+        except CannotIsolate as error:
+            if self._is_preview:
+                raise
+            raise BackupError(
+                error.why, f"{error.next_step} To do without drills, {WITHOUT_DRILLS}.".strip()
+            ) from error
         except (KeyError, TypeError, AttributeError, ValueError) as error:  # another cluster writes the backup
             raise BackupError(f"an object of the application is malformed: {error!r}") from error
 
     async def _run(self, namespace: str) -> Object:
         spec, self._namespace = self._spec, namespace
-        await confine_namespace(self._client, namespace, self._source, reaches_api=bool(spec.get("apiServer")))
-        self._began = monotonic()
-        self._deadline = self._began + timeout_of(spec)
+        await self._show("the isolation is being tested")
+        confinement = await confine(
+            self._client,
+            {self._source: namespace},
+            image=spec.get("image", ""),
+            reaches_api=bool(spec.get("apiServer")),
+        )
+        self._began = monotonic() - confinement.node_seconds
+        self._deadline = monotonic() + timeout_of(spec)
         await self._show("the claims are being restored")
         try:
             async with asyncio.timeout(timeout_of(spec)):
@@ -95,9 +114,13 @@ class Recovery:
             if error.reason is not Reason.DAMAGED:
                 raise
             raise BackupError(f"the repository is damaged: {error.why}", reason=error.reason) from error
+        self.limits += _unresolved_names(objects, confinement)
         async with namespace_administrator(self._client, self._namespace) as author:
-            await self._start(author, objects)
-        return {"time": format_time(utc_now()), "seconds": max(1, round(monotonic() - self._began)), **data}
+            await self._start(author, objects, confinement.names)
+        for limit in () if self._is_preview else self.limits:
+            self._report(f"{WARNING}{limit}")
+        result = {"time": format_time(utc_now()), "seconds": max(1, round(monotonic() - self._began)), **data}
+        return result | ({"limits": self.limits} if self.limits else {})
 
     async def _restore(self) -> tuple[list[Object], Object]:
         """Fill the claims. Return the other objects, and the fields that say where the data came from."""
@@ -121,7 +144,7 @@ class Recovery:
         storage = await read_storage(self._client)
         for obj in (*claims, *objects):
             if claim := provided_claim(obj, self._namespace, storage):
-                raise BackupError(f"claim {claim} needs an existing volume, and a drill uses only new ones")
+                raise CannotIsolate(f"claim {claim} needs an existing volume, and a drill uses only new ones")
         await self._require_unprivileged(objects, [*saved, *(copy.secrets if copy else ())])
         if copy is not None or found is None:
             self._began = monotonic()  # a failover from the copy does not open the repository
@@ -177,7 +200,7 @@ class Recovery:
         ]
         if titles := ", ".join(map(title_of, await find_privileged(self._client, checked, self._namespace))):
             why = f"the backup {EXCEEDS}: {titles}"
-            raise BackupError(why, "A drill starts only what a restore without --privileged would.")
+            raise CannotIsolate(why, "A drill starts only what a restore without --privileged would.")
 
     async def _objects(
         self, saved: Sequence[Object], copied_secrets: Sequence[Object], claims: Sequence[str]
@@ -191,20 +214,26 @@ class Recovery:
             secrets += [obj for obj in copied_secrets if kind_of(obj) == SECRETS.kind]
             saved = [*filter(isolation.is_from_operator, saved), *local, *secrets, *given]
         objects = isolation.chosen(saved, spec)
+        left_out = [f"it left out {isolation.describe_shared(obj)}" for obj in objects if isolation.is_left_out(obj)]
+        if len(left_out) > _MAX_LEFT_OUT:
+            left_out[_MAX_LEFT_OUT - 1 :] = [f"it left out {len(left_out) - _MAX_LEFT_OUT + 1} more workloads"]
+        self.limits += left_out
+        objects = [obj for obj in objects if not isolation.is_left_out(obj)]
         for workload, replicas in isolation.scaled_down(objects, claims) if self._is_preview else ():
             workload["spec"]["replicas"] = replicas
         workloads = [isolation.isolated(obj, self._namespace) for obj in objects if runs_pods(obj)]
         if "check" in spec:
-            workloads.append(isolation.check_pod(spec["check"], self._namespace, ()))
+            workloads.append(isolation.check_pod(spec["check"], self._namespace))
         if not any(workload["spec"].get("replicas") != 0 for workload in workloads):
             what = "a preview starts" if self._is_preview else "a drill starts, and the drill has no check"
-            raise BackupError(f"the application has no workload that {what}")
+            raise CannotIsolate("; ".join([f"the application has no workload that {what}", *left_out]))
         if missing := isolation.missing_reference(workloads, {(kind_of(obj), name_of(obj)) for obj in objects}):
             raise BackupError(missing)
         return objects
 
-    async def _start(self, author: Author, objects: Sequence[Object]) -> None:
+    async def _start(self, author: Author, objects: Sequence[Object], names: Names) -> None:
         namespace, readiness = self._namespace, Readiness(self._client, self._namespace)
+        named_copy = partial(with_production_names, names=names, reaches_api=bool(self._spec.get("apiServer")))
         ordered = in_creation_order(objects)
         account = {
             "apiVersion": "v1",
@@ -212,24 +241,27 @@ class Recovery:
             "metadata": {"name": "default", "namespace": namespace},
         }
         for obj in (account, *(obj for obj in ordered if not runs_pods(obj))):
-            copy = isolation.isolated(obj, namespace)
+            copy = named_copy(isolation.isolated(obj, namespace), aliases=())
             await _create(author, copy)
             await copy_result(self._client, obj, copy)
-        aliases = isolation.host_aliases(await list_all(self._client, SERVICES, namespace), self._source)
+        aliases = [] if names.resolver else service_aliases(await list_all(self._client, SERVICES, namespace), names)
         for kind in (_INGRESSES, HTTP_ROUTES, GRPC_ROUTES, TLS_ROUTES):
             with contextlib.suppress(NotFound):  # the cluster does not serve the Gateway API
-                aliases += isolation.public_name_aliases(await list_all(self._client, kind, self._source))
+                aliases += public_name_aliases(await list_all(self._client, kind, self._source))
         owner = await self._client.get(NAMESPACES, namespace)
-        workloads = [
-            (await _create(author, isolation.owned(isolation.isolated(obj, namespace, aliases), owner)), name_of(obj))
-            for obj in filter(runs_pods, ordered)
-        ]
+        copies = [named_copy(isolation.isolated(obj, namespace), aliases=aliases) for obj in ordered if runs_pods(obj)]
+        workloads = [(await _create(author, isolation.owned(copy, owner)), name_of(copy)) for copy in copies]
         try:
             await self._wait(partial(readiness.of_workloads, workloads))
+        except CannotStart as error:
+            raise NotReady(error.why) from error
         except BackupError as error:
-            raise NotReady(error.why, error.next_step, error.reason) from error
+            advice = f"If the application cannot start apart from production, {WITHOUT_DRILLS}."
+            if self._is_preview:
+                raise NotReady(error.why) from error
+            raise NotReady(". Unlike a real recovery, ".join([error.why.rstrip("."), *self.limits]), advice) from error
         for attempt in range(1, CHECK_ATTEMPTS + 1) if "check" in self._spec else ():
-            pod = isolation.check_pod(self._spec["check"], namespace, aliases)
+            pod = named_copy(isolation.check_pod(self._spec["check"], namespace), aliases=aliases)
             pod["metadata"]["name"] += f"-{attempt}"
             await _create(author, isolation.owned(pod, owner))
             try:
@@ -241,11 +273,32 @@ class Recovery:
         return None
 
     async def _wait(self, obstacle: Callable[[], Awaitable[str]]) -> None:
+        """Show each new obstacle. Its details can change at every poll, so they are shown at doubling intervals."""
+        subject, text, began, shown_at = "", "", 0.0, 0.0
+
         async def shown() -> str:
-            await self._show(why := await obstacle())
+            nonlocal subject, text, began, shown_at
+            why, now = await obstacle(), monotonic()
+            if (current := re.split("[:;]", why)[0]) != subject:
+                subject, began, shown_at = current, now, now
+            if why != text and (now == began or now - shown_at >= max(_SHOW_SECONDS, shown_at - began)):
+                text, shown_at = why, now
+                await self._show(why)
             return why
 
         await wait_until(shown, max(1, self._deadline - monotonic()))
+
+
+def _unresolved_names(objects: Sequence[Object], confinement: Confinement) -> list[str]:
+    """Return the limit of a drill without a resolver, if the application has Services that /etc/hosts cannot name."""
+    specs = [obj["spec"] for obj in objects if kind_of(obj) == SERVICES.kind]
+    if confinement.without_resolver and any(
+        spec.get("clusterIP") == "None" or spec.get("externalName") for spec in specs
+    ):
+        return [
+            f"it had only the short names of headless and ExternalName Services, because {confinement.without_resolver}"
+        ]
+    return []
 
 
 async def _create(author: Author, obj: Object) -> Resource:

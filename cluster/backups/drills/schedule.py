@@ -81,7 +81,8 @@ def describe_recovery(recovery: Object | None) -> str:
     if not recovery:
         return "has never recovered the application"
     source = "the standby's copy" if recovery["source"] == FROM_COPY else "a backup"
-    return f"last recovered the application at {recovery['time']} from {source}, in {recovery['seconds']} s"
+    text = f"last recovered the application at {recovery['time']} from {source}, in {recovery['seconds']} s"
+    return f"{text}, but {', and '.join(limits)}" if (limits := recovery.get("limits")) else text
 
 
 def pack_objects(objects: Sequence[Object]) -> bytes:

@@ -6,6 +6,7 @@ import logging
 from collections.abc import AsyncIterator, Mapping
 
 from cluster.api.resources import SECRETS
+from cluster.backups.drills.isolation import preview_name
 from cluster.backups.drills.preview import start_preview
 from cluster.backups.drills.schedule import drill_for
 from cluster.backups.repository import declared_repository
@@ -76,6 +77,12 @@ class _Steps:
         claims = as_fields([name for name in state.claims if name not in lacking])
         drill = {"apiServer": (schedule["spec"].get("drill") or {}).get("apiServer"), "timeoutSeconds": _START_SECONDS}
         fields = {"drill": drill, "origin": "", "claims": [], "claimTemplates": [], **claims}
+
+        async def show(obstacle: str) -> None:
+            await context.save(
+                message=as_message(obstacle and f"in namespace {preview_name(namespace)} of {cluster}, {obstacle}")
+            )
+
         try:
             objects = objects_after_failover(data, self._key, cluster)
         except ValueError as error:
@@ -93,7 +100,7 @@ class _Steps:
                 copy=operation.copy.name if operation.copy else "",
                 objects=objects,
                 report=log.info,
-                show=lambda obstacle: context.save(message=as_message(obstacle)),
+                show=show,
             )
         except FAILURES as error:
             return Outcome(Event.FAILED, as_message(f"in {cluster}, {describe_failure(error)}"))
@@ -102,6 +109,7 @@ class _Steps:
             describe_point(point) if point else f"backup {operation.backup}" if operation.backup else "the newest data"
         )
         parts = [f"namespace {preview.namespace} in {cluster} has {what} until {until}", preview.problem]
+        parts += preview.limits
         return Outcome(
             Event.DONE,
             as_message("; ".join(filter(None, (*parts, *(image_warnings(state, point.time) if point else ()))))),

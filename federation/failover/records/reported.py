@@ -24,6 +24,8 @@ MAX_MESSAGE = 2048
 _MAX_VALUE_BYTES = 256 * 1024
 """A Placement has a backup in its spec and in its status, and must stay below the size limit of an object."""
 _MAX_CONDITIONS, _MAX_BACKUPS = 32, 200
+_MAX_LIMITS, _MAX_LIMIT = 12, 500
+"""The number of a drill's limits, and the length of each."""
 
 
 class _Condition(msgspec.Struct):
@@ -96,6 +98,10 @@ def drill_report(cluster: str, status: object) -> DrillReport:
             raise ValueError("the source is unknown")
     except ValueError as error:
         return DrillReport(cluster, obstacle=_invalid("drill", error))
+    if recovery:
+        recovery = replace(
+            recovery, limits=tuple(as_message(each[:_MAX_LIMIT]) for each in recovery.limits[:_MAX_LIMITS])
+        )
     failure = as_message(last.message or FAILED) if last.result == FAILED else ""
     return DrillReport(cluster, time=last.time, error=failure, recovery=recovery)
 

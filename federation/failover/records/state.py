@@ -235,6 +235,8 @@ class Recovery(Stored, frozen=True):
     time: str
     seconds: int
     source: str
+    limits: tuple[str, ...] = ()
+    """How it differed from a real recovery."""
 
 
 class DrillReport(Stored, frozen=True):

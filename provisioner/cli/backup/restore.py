@@ -230,6 +230,7 @@ def _preview(target: Target, request: RestoreRequest, keep: dt.timedelta) -> Non
     target.print_result(
         f"Namespace {preview.namespace} has backup {backup.name} until {_local(preview.until)}.",
         *([f"Its claims have the files, but {preview.problem}"] if preview.problem else []),
+        *(f"Unlike a restore, {limit}." for limit in preview.limits),
         f"See `kubectl get pods --namespace {preview.namespace}`. To end it earlier, use --preview 0.",
         backup=msgspec.to_builtins(backup),
         preview={"namespace": preview.namespace, "until": format_time(preview.until), "problem": preview.problem},

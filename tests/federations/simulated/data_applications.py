@@ -3,7 +3,7 @@
 import base64
 from collections.abc import Iterable, Mapping, Sequence
 
-from cluster.api.resources import DEPLOYMENTS, SECRETS, SERVICES, Resource
+from cluster.api.resources import DAEMON_SETS, DEPLOYMENTS, SECRETS, SERVICES, Resource
 from cluster.api.storage.local_volumes import HOSTNAME
 from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import Object, copy_object, name_of
@@ -65,6 +65,13 @@ def quorum(name: str, members: int = 3) -> Manifest:
     kind, manifest = stateful_set(name, members, apart=[name])
     manifest["spec"]["template"]["spec"]["containers"][0]["env"] = [{"name": MEMBERS, "value": str(members)}]
     return kind, manifest
+
+
+def node_agent(name: str) -> Manifest:
+    """Return a workload that a drill cannot isolate."""
+    spec = {"selector": {"matchLabels": {"app": name}}, "template": _pod(name)}
+    spec["template"]["spec"]["hostNetwork"] = True
+    return DAEMON_SETS, {"metadata": {"name": name}, "spec": spec}
 
 
 def budget(name: str, **spec: int | str) -> Manifest:

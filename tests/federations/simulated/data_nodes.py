@@ -17,12 +17,14 @@ from cluster.api.resources import (
     NODES,
     PODS,
     REPLICA_SETS,
+    SERVICES,
     by_kind,
 )
 from cluster.api.storage.annotations import BIND_COMPLETED, PROVISIONED_BY, SELECTED_NODE
 from cluster.api.storage.classes import LOCAL_PROVISIONER, LOCAL_SUBVOLUME
 from cluster.api.storage.local_volumes import HOSTNAME
 from cluster.backups.claims import VOLUMES
+from cluster.backups.drills import probe
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.workloads import mounted_claims
 from cluster.clock import unix_time
@@ -39,6 +41,7 @@ from tests.federations.simulated.data_restic import Storage
 from tests.federations.simulated.data_routes import INGRESSES
 from tests.federations.simulated.data_scheduling import choose_node
 from tests.federations.simulated.data_workloads import BUDGETS, CRON_JOBS, DATABASES, OWNERS, Workloads
+from tests.federations.simulated.drill_probes import CLUSTER_DNS, address_of
 
 POOL = {"name": "spare", "maxNodes": 1, "labels": {"pool": "spare"}, "allocatable": {"cpu": "4", "memory": "8Gi"}}
 BOOT_SECONDS, EVICTION_SECONDS = 8, 300
@@ -254,4 +257,7 @@ class Nodes(StoreUser):
         claims = [self._member.get(CLAIMS, name, pod["metadata"]["namespace"]) for name in mounted_claims(pod).values()]
         if all(claim["spec"].get("volumeName") or self.provision(claim, node) for claim in claims):
             pod["spec"]["nodeName"] = node
-            self.change(PODS, pod, "status", phase="Pending", conditions=conditions_with(pod, "PodScheduled", True))
+            conditions = conditions_with(pod, "PodScheduled", True)
+            self.change(PODS, pod, "status", phase="Pending", conditions=conditions, podIP=address_of(pod))
+            if name_of(pod) == probe.CLIENT and not self._member.get(SERVICES, "kube-dns", "kube-system"):
+                self.create(SERVICES, {"name": "kube-dns", "namespace": "kube-system"}, spec=CLUSTER_DNS)

@@ -25,6 +25,7 @@ from cluster.api.resources import PODS
 from cluster.api.storage.local_volumes import MOUNT_COPY
 from cluster.backups import restic
 from cluster.backups.copy_pods import SCRATCH
+from cluster.backups.drills import probe
 from cluster.backups.kinds import CLAIMS
 from cluster.bucket_versions import protection
 from cluster.client.pod_exec import STDERR
@@ -33,6 +34,7 @@ from cluster.clock import monotonic, utc_now
 from cluster.fencing.bucket import Response
 from cluster.machinery.objects import Key, Object, annotations_of, name_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
+from tests.federations.simulated.drill_probes import Network
 
 COPY_SECONDS, STALE_LOCK_SECONDS = 1.0, 1800.0
 _SHELL = "exec 3<&0 </dev/null; sync() { :; }; "  # a real sync would wait for the disks of this machine
@@ -104,6 +106,7 @@ class Storage:
         """The nodes on which scheduled backups fail."""
         self.instant_copies: dict[str, dict[str, tuple[str, Files]]] = defaultdict(dict)
         """The time and the files of each, by volume and name."""
+        self.network = Network(self.reach)
         self.numbers = itertools.count()
         self._mounts: dict[str, dict[str, Path]] = {}
 
@@ -433,6 +436,7 @@ def simulated_restic(folder: Path) -> Iterator[Storage]:
     with (
         mock.patch.multiple(restic, pod_command=pod_command, DirectoryServer=Server),
         mock.patch.object(protection, "send", send),
+        mock.patch.object(probe, "pod_command", storage.network.pod_command),
     ):
         yield storage
     shutil.rmtree(folder / "pods", ignore_errors=True)

@@ -77,6 +77,14 @@ def test_every_part_of_a_restore_is_checked():
         require_harmless(report.backup, report.current_line)
 
 
+def test_a_drills_limits_are_kept_but_bounded():
+    def limits(*texts):
+        return drill_report("east", {"lastRecovery": {**DRILL["lastRecovery"], "limits": texts}}).recovery.limits
+
+    assert limits("it left out DaemonSet agent") == ("it left out DaemonSet agent",)
+    assert len("".join(limits(*["a" * 10_000] * 1000))) < 10_000
+
+
 def test_every_part_of_a_drill_is_checked():
     for status in variants(DRILL):
         require_harmless(report := drill_report("east", status))

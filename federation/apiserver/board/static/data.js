@@ -16,7 +16,7 @@ function drillNow(drill, now) {
   const recovered = recovery ? `recovered ${ago(recovery.time, now)} in ${recovery.seconds} s` : "never recovered";
   const isOverdue = now > Date.parse(drill.overdueTime);
   const problem = drill.error ? "the last drill failed" : isOverdue ? "the drill is overdue" : "";
-  return { text: [`${drill.cluster}: ${recovered}`, problem, drill.obstacle].filter(Boolean).join(", "), miss: isOverdue ? `the drill in ${drill.cluster} is overdue` : "" };
+  return { text: [`${drill.cluster}: ${recovered}`, ...(recovery?.limits ?? []), problem, drill.obstacle].filter(Boolean).join(", "), miss: isOverdue ? `the drill in ${drill.cluster} is overdue` : "" };
 }
 
 function objectiveNow(what, accepted, seconds, source) {

@@ -209,7 +209,7 @@ async def test_a_preview_that_fails_stays_only_if_it_has_the_data(tmp_path):
         with pytest.raises(BackupError, match=r"was deleted while .* Hanse 0\.3\.0"):
             await preview(east, backup=name, show=lambda _: end_preview(east.client, NAMESPACE))
 
-        with mock.patch("cluster.backups.drills.readiness.is_ready", return_value=False):
+        with mock.patch("cluster.backups.drills.readiness.is_ready", lambda kind, _: kind == PODS.kind):
             assert "StatefulSet db is not ready" in (await preview(east, seconds=20, backup=name)).problem
         assert numbers_on(east.folder(east.member.get(CLAIMS, CLAIM, PREVIEW))) == saved(bucket)[name]
 
@@ -218,6 +218,6 @@ async def test_a_preview_that_fails_stays_only_if_it_has_the_data(tmp_path):
 
         with mock.patch.object(previews, "delete_namespace"), pytest.raises(asyncio.CancelledError):
             await preview(east, backup=name, show=kill)
-        await asyncio.sleep(450)
+        await asyncio.sleep(1050)
         assert east.member.get(NAMESPACES, PREVIEW)
         await east.until(lambda: not east.member.get(NAMESPACES, PREVIEW))

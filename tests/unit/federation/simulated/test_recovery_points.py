@@ -284,9 +284,11 @@ async def test_a_preview_has_the_earlier_data_and_ends_by_itself(app, status):
     before, at = app.east.volume, ago(30)
     assert {point.source for point in all_points(await state_of(app))} == {"Copy", "Backup"}
 
-    operation = await app.operate("Preview", at=at, keepSeconds=60)
+    with mock.patch("federation.failover.operations.previews.as_message", side_effect=str) as messages:
+        operation = await app.operate("Preview", at=at, keepSeconds=60)
 
     namespace = operation["status"]["preview"]["namespace"]
+    assert messages.mock_calls[0] == mock.call(f"in namespace {namespace} of west, the isolation is being tested")
     numbers = numbers_on(west.folder(west.member.get(CLAIMS, CLAIM, namespace)))
     assert numbers == before[: len(numbers)]
     assert 0 <= parse_time(at).timestamp() - app.history.writes[numbers[-1]].time <= 61
