@@ -278,6 +278,7 @@ POOL = {
     "going-back": _soak(8, "going_back", on_hosts=True),
     "full-claims": _soak(5, "full_claims", on_hosts=True),
     "drills-and-replicas": _soak(10, "drills_and_replicas", on_hosts=True),
+    "drill-names": _soak(6, "drill_names", on_hosts=True),
     "sites-lose-link": _soak(8, "sites_lose_link", on_hosts=True),
     "sites-lose-power": _soak(10, "sites_lose_power", on_hosts=True),
     "tutorial-services": _soak(1, "tutorial_services"),

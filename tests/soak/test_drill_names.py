@@ -18,19 +18,19 @@ from cluster.backups.drills.isolation import namespace_name
 from cluster.backups.drills.resolver import corefile
 from cluster.settings import WEB_DEMO_IMAGE
 from tests.fakes.oci_images import layer_archive
+from tests.integration.network.drill_views import DNS, NAMESPACES, RECORDS, Lab, lab as lab
 from tests.integration.network.namespaces import program
-from tests.integration.network.test_drill_names import DNS, NAMESPACES, RECORDS, Lab, lab as lab
 from tests.machines.conftest import Kubectl, Operator, operator as operator
-from tests.package_layers import CONDA_PREFIX, CondaForge, layer_file
+from tests.package_layers import CONDA_PREFIX, CondaForge, Debian, layer_file
 from tests.s3_server import BUCKET, ENVIRONMENT, seaweedfs
 from tests.soak.guestbook import wait_until
-from tests.soak.test_quorum import ETCD
 from tests.tutorial_services import new_address
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(900)
 NAME, NAMESPACE, IN_NAMESPACE = "drill-names", "records", "--namespace=records"
 TEMPORARY = namespace_name(NAMESPACE)
+ETCD = Debian("bookworm", ("etcd-server", "etcd-client"))
 COREDNS = CondaForge(("coredns",), with_dependencies=False, keep=("bin/coredns",))
 ETCD_IMAGE, COREDNS_IMAGE = "hanse.local/etcd:3", "hanse.local/coredns:1"
 MEMBERS = f"members.{NAMESPACE}.svc.cluster.local"

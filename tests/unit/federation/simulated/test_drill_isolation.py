@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import re
 from unittest import mock
 
 import pytest
@@ -20,7 +21,7 @@ from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.backup_sites import backup_sites
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.drill_probes import CLUSTER_DNS
-from tests.unit.federation.simulated.test_drills import CHECKED, PREVIEW, TEMPORARY, preview, status, take_backup
+from tests.federations.simulated.drill_runs import CHECKED, PREVIEW, TEMPORARY, preview, status, take_backup
 
 QUOTAS = named("resourcequotas")
 HEADLESS = {"clusterIP": "None", "selector": {"app": NAME}, "ports": [{"port": 5432}]}
@@ -54,8 +55,7 @@ async def test_nothing_starts_unless_the_probe_proves_the_isolation(sites, fault
         lambda change: change.stored.key.namespace in (TEMPORARY, PREVIEW) and created.add(change.place[1])
     )
 
-    with pytest.raises(BackupError, match=why):
-        raise BackupError((await result(east))["message"])
+    assert re.search(why, (await result(east))["message"])
     with pytest.raises(BackupError, match=why.removesuffix(".*--no-drill")) as refused:
         await preview(east)
 

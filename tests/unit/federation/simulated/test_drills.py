@@ -7,11 +7,10 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import NAMESPACES, PODS, SECRETS, named
-from cluster.backups.backup import BackupRequest, back_up
 from cluster.backups.claims import VOLUMES
 from cluster.backups.drills import preview as previews
-from cluster.backups.drills.isolation import CHECK, DRILL, KEPT_UNTIL, kept_until, namespace_name, preview_name
-from cluster.backups.drills.preview import end_preview, start_preview
+from cluster.backups.drills.isolation import CHECK, DRILL, KEPT_UNTIL, kept_until
+from cluster.backups.drills.preview import end_preview
 from cluster.backups.errors import BackupError
 from cluster.backups.finished_jobs import JOBS, is_finished_job
 from cluster.backups.kinds import BEFORE_STOP, CLAIMS, DRILLS, EXCLUDE, NETWORK_POLICIES, SCHEDULES
@@ -19,17 +18,10 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import name_of
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.finished_jobs import job
-from tests.federations.simulated.backup_sites import DECLARED, REPOSITORY, backup_sites, saved
+from tests.federations.simulated.backup_sites import backup_sites, saved
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE, numbers_on
+from tests.federations.simulated.drill_runs import CHECKED, HOUR, PREVIEW, TEMPORARY, preview, status, take_backup
 from tests.long_runs import long_run
-
-TEMPORARY = namespace_name(NAMESPACE)
-PREVIEW, HOUR = preview_name(NAMESPACE), dt.timedelta(hours=1)
-CHECKED = {"schedule": "@every 1h", "check": {"image": "check"}}
-
-
-def status(site):
-    return (site.member.get(DRILLS, NAME, NAMESPACE) or {}).get("status") or {}
 
 
 async def result(site, request):
@@ -137,16 +129,6 @@ async def test_a_drill_with_the_api_has_the_results_of_finished_jobs_and_runs_no
             copy["status"]["completionTime"] == east.member.get(JOBS, "prepare", NAMESPACE)["status"]["completionTime"]
         )
         assert {name_of(pod) for pod in east.member.objects(PODS, TEMPORARY)} == {f"{NAME}-0", f"{CHECK}-1"}
-
-
-async def preview(site, keep=HOUR, seconds=60, show=None, **point):
-    spec = {"backupSchedule": NAME, "repository": DECLARED, "timeoutSeconds": seconds}
-    show = show or (lambda _: asyncio.sleep(0))
-    return await start_preview(site.client, NAMESPACE, spec, REPOSITORY, keep=keep, report=print, show=show, **point)
-
-
-async def take_backup(site):
-    return (await back_up(site.client, BackupRequest(namespace=NAMESPACE, repository=REPOSITORY), print)).backup.name
 
 
 async def test_a_preview_has_the_named_backup_and_outlasts_a_drill_and_a_restart(tmp_path):
