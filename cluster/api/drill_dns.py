@@ -9,6 +9,8 @@ SERVICE = "hanse-drill-dns"
 NAMESPACES = "backup.hanse.io/namespaces"
 """Annotation of that Service: `PRODUCTION=TEMPORARY` for each of the drill's namespaces, separated by commas."""
 _PREFIXES = ("drill-", "preview-")
+_MAX_NAMESPACES = 100
+"""Each query is compared with all of them."""
 
 
 def view_service(namespace: str, namespaces: Mapping[str, str]) -> Object:
@@ -33,4 +35,4 @@ def requested_view(service: Object) -> dict[str, str]:
     if name != SERVICE or not namespace.startswith(_PREFIXES):
         return {}
     pairs = dict(pair.partition("=")[::2] for pair in annotations_of(service).get(NAMESPACES, "").split(","))
-    return {} if any(map(dns_label, (*pairs, *pairs.values()))) else pairs
+    return {} if len(pairs) > _MAX_NAMESPACES or any(map(dns_label, (*pairs, *pairs.values()))) else pairs

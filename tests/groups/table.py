@@ -106,7 +106,7 @@ _SIMULATIONS = ("unit/federation/simulated",)
 _ONLY_IN_POOL = {
     "simulated-volume-moves": _simulated(5, "volume_moves moves_of_several_workloads"),
     "simulated-points": _simulated(3, "recovery_points undone_deletions deleted_claims"),
-    "simulated-protection": _simulated(3, "protect real_applications standby_claims"),
+    "simulated-protection": _simulated(3, "protect protect_drills real_applications standby_claims"),
     "simulated-changes": _simulated(3, "everyday_changes"),
     "simulated-limits": _simulated(2, "protection_limits silent_members"),
     "simulated-refusals": _simulated(2, "dry_runs standby_refusals"),

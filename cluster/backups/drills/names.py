@@ -60,7 +60,7 @@ def with_production_names(copy: Object, names: Names, aliases: Sequence[Object],
     """
     Change an object of a temporary namespace so that it sees production's names, and return it.
 
-    `aliases` are further entries for /etc/hosts. A Pod that reaches the API server is told its actual namespace,
+    `aliases` are further entries for /etc/hosts. A Pod that reaches the API server gets its actual namespace,
     because it has rights only there.
     """
     namespace = key_of(copy).namespace

@@ -17,7 +17,14 @@ from cluster.backups.drills.confinement import Confinement, confine
 from cluster.backups.drills.isolation import CannotIsolate
 from cluster.backups.drills.names import Names, public_name_aliases, service_aliases, with_production_names
 from cluster.backups.drills.readiness import CannotStart, CheckFailed, Readiness
-from cluster.backups.drills.schedule import FROM_BACKUP, FROM_COPY, OBJECTS_KEY, timeout_of, unpack_objects
+from cluster.backups.drills.schedule import (
+    FROM_BACKUP,
+    FROM_COPY,
+    OBJECTS_KEY,
+    WITHOUT_DRILLS,
+    timeout_of,
+    unpack_objects,
+)
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.choice import Choice
 from cluster.backups.history.contents import ClaimSet
@@ -39,7 +46,6 @@ from cluster.machinery.timestamps import format_time
 
 CHECK_ATTEMPTS, CHECK_PAUSE = 3, 5.0
 """A Service leads to a Pod only shortly after that has become ready."""
-WITHOUT_DRILLS = "repeat `federate protect` with --no-drill, or remove `drill` from the BackupSchedule"
 _MAX_LEFT_OUT, _SHOW_SECONDS = 10, 5
 _INGRESSES = named("ingresses.networking.k8s.io")
 _LOCAL_KINDS = tuple(

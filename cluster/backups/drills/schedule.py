@@ -17,6 +17,8 @@ PASSED, FAILED = "Passed", "Failed"
 FROM_BACKUP, FROM_COPY = "Backup", "StandbyCopy"
 OBJECTS_KEY = "objects.json.gz"
 """The key in the Secret that `spec.objectsFrom` names."""
+WITHOUT_DRILLS = "repeat `federate protect` with --no-drill, or remove `drill` from the BackupSchedule"
+"""The advice in the message of a drill that may never pass."""
 RETRY = dt.timedelta(hours=1)
 _DEFAULT_TIMEOUT = 1800
 _MAX_OBJECTS_BYTES = 64 * 2**20

@@ -22,6 +22,7 @@ from federation.host.protection import claims, objects, sites
 from federation.host.protection.bucket import RepositoryPlan, plan_receivers, plan_repository
 from federation.host.protection.claims import ClaimPlan, Converter, MissingClass
 from federation.host.protection.contents import operated_objects, sort_contents
+from federation.host.protection.drill_limits import isolation_limits
 from federation.host.protection.options import Options, rejected
 from federation.host.protection.services import service_limits
 from federation.host.protection.takeover import Takeover, pin_name, plan_takeover
@@ -180,6 +181,8 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
         if options.drills is None and not (stored.schedule or check or any(map(is_service_workload, workloads))):
             limits[-1] = f"There is no drill, because it would not start {', '.join(operated)}. --check adds one."
             settings = replace(options, drills=False)
+    if settings.drills or (settings.drills is None and (not stored.schedule or "drill" in stored.schedule["spec"])):
+        limits += isolation_limits(workloads, (federation.clusters[each] for each in standbys))
     if (hosts := federation.hosts) is not None:
         limits += single_host_warnings(hosts)
         limits += await shared_fate_warnings(client, hosts, federation.clusters[primary], [repository.url])

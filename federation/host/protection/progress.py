@@ -5,7 +5,7 @@ import secrets
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
-from cluster.backups.drills.schedule import failure_of
+from cluster.backups.drills.schedule import WITHOUT_DRILLS, failure_of
 from cluster.backups.kinds import DRILLS, SCHEDULES
 from cluster.backups.selection import list_all
 from cluster.client.rest import get_or_none
@@ -166,8 +166,9 @@ class Progress:
             if reported.get("lastTime") != last["time"]:
                 return f"Drill in {standby}: it has ended"
             if failure := failure_of(drill):
-                next_step = "Fix the cause, and repeat this command. The backups and copies continue meanwhile."
-                raise FederateError(f"the drill in {standby} has failed", why=failure, next_step=next_step)
+                advice = "" if WITHOUT_DRILLS in failure else "Fix the cause, and repeat this command. "
+                next_step = f"{advice}The backups and copies continue meanwhile."
+                raise FederateError(f"the drill in {standby} has failed", why=failure.rstrip("."), next_step=next_step)
             return ""
 
         if standby in self.federation.ready:

@@ -1,9 +1,10 @@
-"""What a drill's Pods are told about their names, and which name servers its policy lets them ask."""
+"""Which names a drill's Pods see, and which name servers its policy lets them ask."""
 
 import subprocess
 
 import pytest
 
+from cluster.api.drill_dns import requested_view, view_service
 from cluster.api.resources import NAMESPACES, PODS, SERVICES
 from cluster.backups.drills.names import SOURCE, Names, ResolvConf, service_aliases, with_production_names
 from cluster.backups.drills.policies import dns_policy, isolating_policy
@@ -11,6 +12,7 @@ from cluster.backups.drills.resolver import find_cluster_dns, resolver_objects
 from cluster.backups.privileges import violates_baseline
 from cluster.client.rest import ApiClient
 from cluster.kubelet.network.name_resolution import hosts_file
+from cluster.machinery.objects import copy_object
 from tests.fakes.fake_member import FakeMember
 
 GROUP = {"wiki": "drill-wiki", "shop": "drill-shop"}
@@ -48,7 +50,7 @@ def test_a_pod_asks_the_resolver_with_productions_search_list_and_keeps_its_own_
 
 
 def test_the_downward_api_gives_productions_namespace():
-    pod = template({"env": [{**OWN_NAMESPACE, "valueFrom": {"fieldRef": {"fieldPath": "metadata.namespace"}}}]})
+    pod = template({"env": [copy_object(OWN_NAMESPACE)]})
     assert pod["metadata"]["annotations"] == {SOURCE: "shop"}
     assert "metadata.namespace" not in str(pod)
     assert str(pod).count(f"metadata.annotations['{SOURCE}']") == 2  # the variable, and the file beside the token
@@ -103,6 +105,12 @@ def test_without_a_resolver_a_pod_keeps_its_own_names_and_services_get_aliases()
     assert service_aliases(services, names) == [
         {"ip": "10.43.1.1", "hostnames": ["db.shop", "db.shop.svc", "db.shop.svc.site.test"]}
     ]
+
+
+def test_only_a_valid_mapping_of_a_few_namespaces_gets_a_view():
+    assert requested_view(view_service("drill-wiki", GROUP)) == GROUP
+    for namespaces in ({}, {"a.b": "drill-wiki"}, {f"a{number}": "drill-wiki" for number in range(101)}):
+        assert not requested_view(view_service("drill-wiki", namespaces))
 
 
 def test_the_namespaces_of_a_drill_reach_each_other():

@@ -1,0 +1,49 @@
+"""What `federate protect` says about drills that cannot start everything."""
+
+import pytest
+
+from federation.errors import FederateError
+from federation.failover.status.preparedness import describe_drill
+from federation.host.protection.drill_limits import isolation_limits
+from tests.federations.simulated import data_applications as manifests
+from tests.federations.simulated.data_history import NAMES, starting_application
+from tests.federations.simulated.data_protection import install, protect
+from tests.federations.simulated.data_sites import NAME
+
+
+def on_host_network(kind, manifest):
+    manifest["spec"]["template"]["spec"]["hostNetwork"] = True
+    return kind, manifest
+
+
+def test_the_plan_foresees_what_a_drill_leaves_out_or_refuses():
+    objects = (
+        manifests.node_agent("agent"),
+        on_host_network(*manifests.stateful_set(NAME)),
+        manifests.deployment("web"),
+    )
+    standbys = [{"metadata": {"name": name}, "status": {"upstream": name == "edge"}} for name in ("west", "edge")]
+
+    assert list(isolation_limits([manifests.in_namespace(*each) for each in objects], standbys)) == [
+        "A drill leaves out DaemonSet agent, which has hostNetwork.",
+        "A drill will fail, because it cannot isolate StatefulSet db, which has hostNetwork. Add --no-drill.",
+        "A drill starts only if cluster edge enforces NetworkPolicies. If it does not, add --no-drill.",
+    ]
+
+
+async def test_the_command_names_the_way_out_and_the_status_what_was_left_out(tmp_path):
+    settings = {"names": NAMES[:2], "nodes": {"east": 1, "west": 1}, "pulls": False, "is_checked": False}
+    async with starting_application(tmp_path, manifests=(), **settings) as history:
+        await install(history, [manifests.stateful_set(NAME), on_host_network(*manifests.deployment("agent"))])
+        network = history.bucket.network
+        network.enforces_policies = False
+        with pytest.raises(FederateError, match=r"does not enforce NetworkPolicies.*--no-drill") as refused:
+            await protect(history, privileged=True)
+        assert "Fix the cause" not in str(refused.value)
+        network.enforces_policies = True
+
+        lines = await protect(history, privileged=True)
+
+        assert "  A drill leaves out Deployment agent, which has hostNetwork." in lines
+        (drill,) = history.status()["drills"]
+        assert describe_drill(drill).endswith("but it left out Deployment agent, which has hostNetwork")
