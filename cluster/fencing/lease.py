@@ -35,21 +35,26 @@ class Lease(msgspec.Struct):
         return not is_confirmed and not self.is_valid(now + timers.lease - timers.renewal)
 
     def record_read(self, fence: Fence, requested: float) -> None:
-        """
-        Extend the lease with the result of a consistent read that began at `requested`.
-
-        The next renewal may have been on its way for any time. The one after it cannot have been decided before the
-        next was stored, so it proves that the federation still agreed after this read began.
-        """
+        """Take the fence that a consistent read has returned, which began at `requested`."""
         if fence.renewals < self.fence.renewals:
             self.seen.clear()
         self.fence = fence
         if self.deadline is not None:  # an earlier term or release may have given it a longer one
             self.deadline = min(self.deadline, requested + fence.timers.lease)
-        for renewals in [renewals for renewals in self.seen if renewals <= fence.renewals - 2]:
-            self.confirmed = self.seen.pop(renewals)
+        self.record_counter(fence.renewals, requested)
+
+    def record_counter(self, renewals: int, requested: float) -> None:
+        """
+        Extend the lease with the counter that a consistent read has returned. Such reads may end in any order.
+
+        The next renewal may have been on its way for any time. The one after it cannot have been decided before the
+        next was stored, so it proves that the federation still agreed after this read began.
+        """
+        for earlier in [earlier for earlier in self.seen if earlier <= renewals - 2]:
+            # A read that began before the other may be from before the counter started again.
+            self.confirmed = max(min(self.seen.pop(earlier), requested), self.confirmed or 0.0)
             self.extend(self.confirmed)
-        self.seen[fence.renewals] = requested
+        self.seen[renewals] = max(requested, self.seen.get(renewals, requested))
 
     def record_bucket_renewal(self, term: str, began: float, now: float, *, is_sealed: bool = False) -> None:
         """

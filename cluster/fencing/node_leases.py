@@ -22,14 +22,17 @@ from cluster.fencing.enforcement import Enforcer, PodProcesses
 from cluster.fencing.fences import NAME, NAMESPACE, Fence, fences_in
 from cluster.fencing.lease import Lease
 from cluster.fencing.renewal import Renewal
+from cluster.fencing.timers import STANDARD
 from cluster.machinery.objects import Key
-from cluster.machinery.status_errors import NotFound
+from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.process.atomic_file import write_atomically
 
 log = logging.getLogger(__name__)
 
 TICK_SECONDS = 1.0
 REQUEST_SECONDS = 5.0
+LATE_SECONDS = STANDARD.renewal + TICK_SECONDS / 2
+"""The age of the last read of the fences at which further reads no longer wait for each other."""
 
 
 class Saved(msgspec.Struct):
@@ -65,7 +68,8 @@ class NodeLeases(ABC):
         self._own_file, self._other_file = files
         self._enforcer = Enforcer(processes, self._save)
         self._leases: dict[Key, Lease] = {}
-        self._read_at = 0.0
+        self._read_at = self._counted_at = 0.0
+        """When the request began that returned the fences, and the last one that only asked for their counters."""
         self._renewals: dict[str, Renewal] = {}
         """By term, for the leases that have Pods here."""
         self._other: Saved | None = None
@@ -83,7 +87,7 @@ class NodeLeases(ABC):
 
     @abstractmethod
     def _renews(self, lease: Lease) -> bool:
-        """Return whether this program renews the lease in the bucket now."""
+        """Return whether this program sends requests to renew the lease now."""
 
     @abstractmethod
     def _is_node_silent(self) -> bool:
@@ -119,6 +123,23 @@ class NodeLeases(ABC):
             lease.record_read(fences[key], requested)
         if is_changed or self._is_urgent:
             self._needs_tick.set()
+
+    def _are_counters_due(self) -> bool:
+        """Return whether to begin a read while others are on their way. That needs no more requests than usual."""
+        pauses = [lease.fence.timers.renewal for lease in self._leases.values() if lease.pods and self._renews(lease)]
+        is_late = bool(pauses) and self._clock() > self._read_at + LATE_SECONDS
+        return is_late and self._clock() > self._counted_at + min(pauses) - TICK_SECONDS / 10
+
+    async def _read_counters(self) -> None:
+        """Take only the confirmations from a read, because its response may be older than one that has arrived."""
+        try:
+            fences, requested = await self._get_fences()
+        except (ApiError, TimeoutError, ValueError) as error:
+            log.debug("cannot read the confirmations: %s", str(error) or "timed out")  # the regular read warns
+            return
+        for key, fence in fences.items():
+            if (lease := self._leases.get(key)) is not None and lease.fence.term == fence.term:
+                lease.record_counter(fence.renewals, requested)
 
     def _merge(self, other: Saved) -> None:
         """Take what the other program knows."""
@@ -158,6 +179,9 @@ class NodeLeases(ABC):
                     is_silent = self._is_node_silent() and any(map(self._enforcer.has_processes, lease.pods))
                     if self._renewals[term].is_due(lease, is_silent=is_silent):
                         attempts[term] = tasks.create_task(self._renew(self._renewals[term], lease, is_silent))
+                if self._are_counters_due():
+                    self._counted_at = self._clock()
+                    tasks.create_task(self._read_counters())
                 left = [(lease.deadline or 0.0) - self._clock() for lease in leases.values()]
                 self._is_urgent = any(seconds < 2 * TICK_SECONDS for seconds in left)
                 with contextlib.suppress(TimeoutError):

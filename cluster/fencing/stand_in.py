@@ -147,7 +147,7 @@ class _LeaseKeeper:
             await asyncio.sleep(max(pause, 0.1))
 
     async def _renew_and_confirm(self) -> None:
-        """Store a confirmation that rests on a write after its predecessor was read, as `Lease.record_read` needs."""
+        """Store a confirmation that rests on a write after its predecessor was read, for `Lease.record_counter`."""
         began, key = self._clock(), self._lease.fence.key
         if (before := fences_in(await _stored(self._client)).get(key)) is None:
             return

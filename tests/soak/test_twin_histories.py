@@ -54,6 +54,12 @@ SAFEGUARDS = {
         ProtectedShape(copy_seconds=5, nodes=1),
         ["stop_federation 70", "absent_bucket 40"],
     ),
+    "reads of a slow member overlap": (
+        {"cluster.fencing.node_leases.NodeLeases._are_counters_due": lambda _: False},
+        "the twin has never been down",
+        ProtectedShape(copy_seconds=5, nodes=1),
+        ["slow_member_without_bucket 70 4.5"],
+    ),
     "a deletion is no loss": (
         {"federation.failover.choice.transitions.with_deleted_claims": lambda state, _: state},
         "has the deleted writes",

@@ -51,6 +51,8 @@ class MemberLink:
         self._blocked = blocked
         self._has_data, self._has_fences, self._needs_survey = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._survey, self._described = FenceSurvey(name, member, caches), -DESCRIBE_SECONDS
+        self._written: Object | None = None
+        """The ConfigMap that the last round has stored. It saves the next one a read, unless that finds a conflict."""
         self._received: dict[str, float] = {}
         """When each announcement was first seen."""
 
@@ -109,8 +111,9 @@ class MemberLink:
     # Fences.
 
     async def _confirm(self) -> float | None:
-        """Write the fences to the member. The nodes rely on the order of the requests: see `Lease.record_read`."""
-        stored = await self._get(fences.NAME)
+        """Write the fences to the member. The nodes rely on the order of the requests: see `Lease.record_counter`."""
+        written, self._written = self._written, None
+        stored = written or await self._get(fences.NAME)
         try:
             before = fences_in(stored)
         except ValueError as error:
@@ -131,7 +134,7 @@ class MemberLink:
         elif stored is None and after:
             await self._member.create(resources.CONFIG_MAPS, config_map_with(None, after.values()))
         elif after != before:
-            await self._member.update(resources.CONFIG_MAPS, config_map_with(stored, after.values()))
+            self._written = await self._member.update(resources.CONFIG_MAPS, config_map_with(stored, after.values()))
         if self._survey.end_round(after, reports_of(cluster)):
             self._needs_survey.set()
         terms = {grant.term for grant in grants.values() if grant.term} | {fence.term for fence in after.values()}

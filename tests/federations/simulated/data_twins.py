@@ -43,7 +43,7 @@ from tests.federations.simulated.stack import background
 EVENTS = {
     "stop_kubelet": 4, "stop_runtime": 2, "reboot": 4, "upgrade_member": 2, "upgrade_federation": 1, "slow_member": 2,
     "stop_federation": 3, "sleeping_federation": 2, "slow_bucket": 2, "absent_bucket": 2, "missing_credential": 3,
-    "lose_link": 1, "lose_uplink": 2, "reinstall": 2,
+    "lose_link": 1, "lose_uplink": 2, "reinstall": 2, "slow_member_without_bucket": 2,
 }  # fmt: skip
 QUORUM_EVENTS = {"lose_member": 12}
 """The methods of HarmlessEvents, with their weights."""
@@ -164,6 +164,11 @@ class HarmlessEvents(Disasters):
 
     async def absent_bucket(self, seconds: str = "") -> None:
         self._set_for_a_while("an outage of the bucket", seconds, self._bucket, "is_down", value=True)
+
+    async def slow_member_without_bucket(self, seconds: str = "", latency: str = "") -> None:
+        """Either fault alone leaves the nodes a quick way to renew their lease."""
+        await self.slow_member("east", seconds := self._seconds(seconds), latency)
+        await self.absent_bucket(seconds)
 
     async def missing_credential(self, which: str = "", seconds: str = "") -> None:
         """The Secret of the `member` or the `repository` is deleted and created again, or the `keys` may not write."""

@@ -54,6 +54,13 @@ def test_a_restored_store_that_counts_again_confirms_nothing():
     assert lease.deadline is None
 
 
+def test_a_read_that_overlaps_a_new_start_of_the_counter_confirms_only_from_its_own_beginning():
+    lease = Lease(fence())
+    lease.record_read(fence(1), 104)
+    lease.record_counter(50, 100)
+    assert lease.deadline == 100 + STANDARD.lease
+
+
 def test_the_bucket_extends_a_lease_but_revives_one_only_with_the_seal():
     lease = Lease(fence(), deadline=30, confirmed=0)
     assert [lease.needs_bucket(now) for now in (5, 15, 30)] == [False, True, True]
@@ -141,27 +148,32 @@ def test_silence_alone_would_not_end_a_lease_that_can_be_regained(monkeypatch):
 
 @pytest.mark.parametrize("seed", range(200))
 def test_a_short_lease_is_counted_from_the_last_confirmation_whatever_is_delayed(seed):
-    """Two syncs confirm, as when the leader changes. The node also writes to the bucket. Each step takes any time."""
+    """
+    Two syncs confirm, as when the leader changes, and the node's reads overlap. It also writes to the bucket. Each step
+    takes any time.
+    """
     chance, now, short = random.Random(seed), 0.0, replace(fence(), term="db-aaaaaa-s1")
     member, status, objects = [0], {"confirmation": "first"}, {"lease": b"first"}
     lease, withdrawal = Lease(short, deadline=SHORT.lease), Withdrawal("id", 0, SHORT.wait)
 
     def sync():
+        written = None
         while True:
-            renewals = member[0]
+            renewals = written or member[0]
             yield
             status["confirmation"], is_withdrawn = chance.randbytes(8).hex(), "withdrawn" in status
             yield
-            member[0] += not is_withdrawn and member[0] == renewals
+            written = renewals + 1 if not is_withdrawn and member[0] == renewals else None
+            member[0] = written or member[0]
             yield
 
-    def node():
+    def node(record):
         while True:
             requested = now
             yield
             renewals = member[0]
             yield
-            lease.record_read(replace(short, renewals=renewals), requested)
+            record(renewals, requested)
             if chance.random() < 0.05:
                 objects["lease"] = chance.randbytes(8)
                 yield
@@ -182,10 +194,11 @@ def test_a_short_lease_is_counted_from_the_last_confirmation_whatever_is_delayed
             yield
             withdrawal.record_lease(content, requested, now)
 
-    actors, weights, has_expired = (sync(), sync(), node(), guard()), (1, 1, 1, 1), False
+    regular = node(lambda renewals, requested: lease.record_read(replace(short, renewals=renewals), requested))
+    actors, weights, has_expired = (sync(), sync(), regular, node(lease.record_counter), guard()), (1,) * 5, False
     for _ in range(1500):
         now += chance.expovariate(5)
-        weights = (*(chance.randint(0, 1) for _ in range(3)), 1) if chance.random() < 0.02 else weights
+        weights = (*(chance.randint(0, 1) for _ in range(4)), 1) if chance.random() < 0.02 else weights
         next(chance.choices(actors, weights)[0])
         has_expired |= withdrawal.is_lapsed
         assert not (has_expired and lease.is_valid(now - SHORT.margin))

@@ -145,6 +145,14 @@ def test_a_federation_that_is_rolled_back_also_ends_the_right_to_regain_the_leas
 
 
 @protected_scenario(DATABASE, nodes=2)
+async def test_a_slow_member_keeps_its_lease_without_the_bucket_also_without_a_kubelet(app, before):
+    app.history.bucket.is_down, app.east.member.behaves.latency = True, 4
+    await app.keeps_running(app.east, 40)
+    await app.east.change_node(app.east.node_of(), kubelet=False)
+    await app.keeps_running(app.east, 40)
+
+
+@protected_scenario(DATABASE, nodes=2)
 async def test_a_stopped_kubelet_and_a_bucket_that_rejects_writes_stop_nothing(app, before):
     await app.east.change_node(app.east.node_of(), kubelet=False)
     await app.keeps_running(app.east, 20)
