@@ -28,7 +28,7 @@ SAFEGUARDS = {
         "while the application answered",
         ["api_outage east 40", "wait 40"],
     ),
-    "federation.failover.fencing.guard.why_data_stays": (
+    "federation.failover.fencing.lease_state.why_data_stays": (
         lambda *_: "",
         "during announced maintenance",
         ["reboot 50", "wait 50"],

@@ -11,7 +11,7 @@ from cluster.fencing import fences, maintenance
 from cluster.fencing.node import NodeFences
 from cluster.shares.turns import Slots
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLICIES
-from federation.failover.fencing import guard
+from federation.failover.fencing import bucket_watch
 from federation.failover.members.access import PRIORITY_CLASSES
 from federation.failover.records.requests import RESTORE_IN
 from tests.fakes.member.controllers import STATEFUL_SETS
@@ -160,7 +160,7 @@ async def test_removing_a_node_begins_a_new_term_and_ends_the_lease_of_a_node_th
 
 @long_run
 async def test_the_status_names_a_bucket_that_the_federation_cannot_write(tmp_path, monkeypatch):
-    monkeypatch.setattr(guard, "TRIAL_SECONDS", 10)
+    monkeypatch.setattr(bucket_watch, "TRIAL_SECONDS", 10)
     async with running_application(tmp_path, fencing=True) as history:
         await wait_for_fence(history)
         history.bucket.is_read_only = True
