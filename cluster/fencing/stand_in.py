@@ -22,6 +22,7 @@ from cluster.fencing.fences import NAME, NAMESPACE, Fence, answers_of, config_ma
 from cluster.fencing.lease import Lease
 from cluster.fencing.renewal import Renewal
 from cluster.fencing.timers import STANDARD
+from cluster.fencing.unsealing import Unsealing
 from cluster.fencing.witness import signed
 from cluster.machinery.objects import Key, Object, annotations_of, name_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
@@ -123,15 +124,22 @@ class _LeaseKeeper:
         self._written, self._heard = fence.renewals, clock()
         """The last value of `renewals` that is no news, and when the federation last changed it."""
         self._challenge, self._challenged = "", -math.inf
-        self._error = ""
+        self._error, self._unsealing = "", Unsealing(client)
 
     def record_read(self, fence: Fence, requested: float) -> None:
         before = self._lease.fence
-        if fence.renewals not in (before.renewals, self._written) or fence.pauses != before.pauses:
+        if is_confirmed := fence.renewals not in (before.renewals, self._written):
+            self._unsealing.record_confirmation(fence)
+        if is_confirmed or fence.pauses != before.pauses:
             self._heard = self._clock()
         self._lease.record_read(fence, requested)
 
     async def run(self) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._unsealing.run())
+            tasks.create_task(self._stand_in())
+
+    async def _stand_in(self) -> None:
         while True:
             if (pause := self._heard + self._lease.fence.timers.silence - self._clock()) <= 0:
                 pause, error = ROUND_SECONDS, ""

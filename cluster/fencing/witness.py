@@ -1,7 +1,9 @@
-"""Presigns the URLs of a term's objects, which are next to the namespace's backups. Pure, except for `signed`."""
+"""Presigns the URLs of a term's objects, which are next to the namespace's backups. Only the keys need requests."""
 
 import datetime as dt
 import hashlib
+import re
+import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -20,7 +22,7 @@ from cluster.machinery.status_errors import NotFound
 
 LEASE, REVOCATION, TRIAL = "lease", "revocation", "trial"
 LEASE_BYTES = 32
-FIXED_LEASE = b"renewed\n"
+FIXED_LEASE, REVOKED = b"renewed\n", b"revoked\n"
 SILENT_MARK = b"silent"
 """Begins the lease object if a node has written it whose Pods run although its cluster may take it for dead."""
 
@@ -33,6 +35,15 @@ def seal_term(term: str) -> str:
     there, and `provision backup rewind` never goes back to an earlier version of it.
     """
     return f"{term.rpartition('-')[0]}-all"
+
+
+def new_seal(term: str) -> bytes:
+    return f"not revoked: {term} {secrets.token_hex(16)}\n".encode()
+
+
+def sealed_term(seal: bytes | None) -> str:
+    """Return the term that a seal names, or an empty string if the seal is missing or was overwritten."""
+    return match[1].decode() if (match := re.match(rb"not revoked: ([\w.-]+) ", seal or b"")) else ""
 
 
 def seal_of(stamped: bytes | None) -> str:
@@ -86,11 +97,16 @@ def term_objects(repository: str, secret: Object, namespace: str, term: str, reg
     return TermObjects(location, term, region)
 
 
-async def signed(client: ApiClient, fence: Fence) -> Fence:
-    """Return the fence with today's URLs, from the Secret in its own cluster. Raises ApiError or BucketError."""
+async def objects_of(client: ApiClient, fence: Fence) -> TermObjects:
+    """Return the objects of the fence's term, with the keys in its own cluster. Raises ApiError or BucketError."""
     try:
         secret = await client.get(resources.SECRETS, fence.secret_name, namespace=fence.namespace)
     except NotFound as error:
         raise BucketError(f"the cluster has no Secret {fence.secret_name}") from error
-    objects = term_objects(fence.repository, secret, fence.namespace, fence.term, fence.region)
+    return term_objects(fence.repository, secret, fence.namespace, fence.term, fence.region)
+
+
+async def signed(client: ApiClient, fence: Fence) -> Fence:
+    """Return the fence with today's URLs. Raises ApiError or BucketError."""
+    objects = await objects_of(client, fence)
     return replace(fence, witness=objects.witness(utc_now(), any_size=bool(fence.has_old_nodes)))

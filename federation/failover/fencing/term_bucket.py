@@ -1,12 +1,21 @@
 """The federation's requests to the bucket of one application."""
 
 import logging
-import secrets
 
 from cluster.clock import monotonic
 from cluster.fencing import trial
 from cluster.fencing.bucket import BucketError
-from cluster.fencing.witness import LEASE, REVOCATION, TRIAL, TermObjects, seal_of, seal_term, term_objects
+from cluster.fencing.witness import (
+    LEASE,
+    REVOCATION,
+    REVOKED,
+    TRIAL,
+    TermObjects,
+    new_seal,
+    seal_of,
+    seal_term,
+    term_objects,
+)
 from cluster.machinery.objects import Key
 from federation.api.refs import Ref
 from federation.failover.fencing.caches import Caches, schedule_ref
@@ -38,7 +47,7 @@ class TermBucket:
 
     async def write_seal(self, term: str) -> str:
         """Write a new seal, and identify it. Raises BucketError."""
-        content = f"not revoked: {term} {secrets.token_hex(16)}\n".encode()
+        content = new_seal(term)
         await self._request(seal_term(term), "PUT", REVOCATION, content)
         stored = await self._request(seal_term(term), "GET", REVOCATION)
         if stored is None or not stored.startswith(content):
@@ -63,7 +72,7 @@ class TermBucket:
         try:
             if revokes and not withdrawal.is_revoked:
                 for name in (*([seal_term(term)] if is_current else []), term):
-                    await self._request(name, "PUT", REVOCATION, b"revoked\n")
+                    await self._request(name, "PUT", REVOCATION, REVOKED)
                 withdrawal.revoked_at = monotonic()
                 log.info("revoked the term %s of %s", term, self._schedule)
         except BucketError as failure:

@@ -4,6 +4,7 @@ import asyncio
 
 from cluster.api.resources import CONFIG_MAPS
 from cluster.fencing import fences
+from federation.api.resources import CLUSTERS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import NAMES, starting_application
 from tests.federations.simulated.data_protection import install, protect, protector
@@ -136,6 +137,34 @@ def test_a_federation_that_is_rolled_back_also_ends_the_right_to_regain_the_leas
 
         history.bucket.is_read_only = False
         await seconds_until(lambda: app.west.has_database)
+        await history.stack.stop_manager()
+        await app.east.change(power=True)
+        await app.keeps_running(app.west, 20)
+
+    with manager.importable(tmp_path, "76bce883"):
+        roll_back(tmp_path)
+
+
+def test_the_standby_revokes_a_sealed_term_that_a_restored_federation_of_that_release_does_not_know(tmp_path):
+    """Its store is from before the upgrade, and the term has changed since."""
+
+    @protected_scenario(DATABASE)
+    async def roll_back(app, _):
+        history, api = app.history, app.history.stack.api
+        await history.stack.stop_manager()
+        await app.east.change(power=False)
+        status = (await api.get(CLUSTERS, "east"))["status"]
+        [grant], [report] = status["applications"], status["fences"]
+        term = grant["term"][:-6] + "000000"
+        earlier = {
+            "applications": [{"namespace": grant["namespace"], "name": grant["name"], "term": term}],
+            "fences": [report | {"term": term}],
+        }
+        await api.patch(CLUSTERS, "east", {"status": earlier}, subresource="status")
+
+        await manager.start_released_manager(history.stack)
+        await seconds_until(lambda: app.west.has_database)
+        await asyncio.sleep(10)
         await history.stack.stop_manager()
         await app.east.change(power=True)
         await app.keeps_running(app.west, 20)
