@@ -25,5 +25,5 @@ def test_a_generated_application_survives_as_its_status_has_promised(seed):
 
 
 def test_a_protected_application_is_no_worse_off_than_its_twin():
-    """In this history, the federation sleeps through an outage of the bucket."""
-    assert any("the protected application serves" in line for line in run_twins(18))
+    story = run_twins(18, ["sleeping_federation 60", "absent_bucket 40"])
+    assert any("the protected application serves" in line for line in story)
