@@ -10,6 +10,8 @@ import math
 from collections.abc import Callable
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.earlier_releases import for_releases_until
@@ -52,14 +54,15 @@ class LeaseGuard(NodeLeases):
         if self._is_node_silent():
             for lease in self._leases.values():
                 lease.deadline = min(lease.deadline or 0.0, self._clock())
-            self._enforcer.enforce(self._leases.values(), self._clock(), self._is_ending)
+            self._enforce()
         self._save(is_running=False)
 
     def _merge(self, other: Saved) -> None:
-        if _is_from_kubelet_without_guard(other):
-            self._leases, self._read_at = {}, 0.0
-        else:
-            super()._merge(other)
+        super()._merge(replace(other, frozen=set()) if _is_from_kubelet_without_guard(other) else other)
+
+    def _enforce(self) -> None:
+        is_left_to_kubelet = self._other is not None and _is_from_kubelet_without_guard(self._other)
+        self._enforcer.enforce(() if is_left_to_kubelet else self._leases.values(), self._clock(), self._is_ending)
 
     def _update_pods(self) -> None:
         for theirs in self._other.leases if self._other else ():
@@ -92,5 +95,9 @@ class LeaseGuard(NodeLeases):
 
 @for_releases_until("0.4.0")
 def _is_from_kubelet_without_guard(saved: Saved) -> bool:
-    """Return whether the kubelet enforces its leases alone. It does not say whether it still runs."""
+    """
+    Return whether the kubelet enforces its leases alone. It does not say whether it still runs.
+
+    The guard renews them nevertheless. In an upgrade, the next kubelet may need longer than a lease to start.
+    """
     return saved.read_at is None

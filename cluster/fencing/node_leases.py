@@ -96,6 +96,9 @@ class NodeLeases(ABC):
     def _is_ending(self, _uid: str) -> bool:
         return False
 
+    def _enforce(self) -> None:
+        self._enforcer.enforce(self._leases.values(), self._clock(), self._is_ending)
+
     def _is_idle(self) -> bool:
         """Return whether there is nothing to do until the fences change."""
         return False
@@ -143,8 +146,8 @@ class NodeLeases(ABC):
 
     def _merge(self, other: Saved) -> None:
         """Take what the other program knows."""
-        if other.read_at is not None and other.read_at > self._read_at:
-            self._record_fences({lease.fence.key: lease.fence for lease in other.leases}, other.read_at)
+        if (read_at := _last_read_of(other)) > self._read_at:
+            self._record_fences({lease.fence.key: lease.fence for lease in other.leases}, read_at)
         for theirs in other.leases:
             if (lease := self._leases.get(theirs.fence.key)) is not None:
                 lease.merge(theirs)
@@ -167,7 +170,7 @@ class NodeLeases(ABC):
                 self._read_other()
                 self._needs_tick.clear()
                 self._update_pods()
-                self._enforcer.enforce(self._leases.values(), self._clock(), self._is_ending)
+                self._enforce()
                 if had_work or self._leases:
                     self._save()
                 leases = {lease.fence.term: lease for lease in self._leases.values() if lease.pods}

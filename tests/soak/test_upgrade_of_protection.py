@@ -49,6 +49,8 @@ def test_no_pod_restarts_the_lease_is_guarded_and_a_lost_site_is_survived(upgrad
 
         assert guestbook.member(east)["fences"][0].get("short")
         assert east.shell("systemctl is-active lease-guard") == "active\n"
-        assert "has lapsed" not in east.shell("journalctl -u kubelet -u lease-guard")
+        print(journal := east.shell("journalctl -u kubelet -u lease-guard"))
         assert "Failover" not in guestbook.federation.kubectl("get", "dataoperations", "--all-namespaces")
         upgrade.lose_the_site(writes)
+
+    assert "has lapsed" not in journal

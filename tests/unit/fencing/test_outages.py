@@ -456,6 +456,26 @@ def test_a_released_node_keeps_its_lease_beside_a_new_one_and_in_an_upgrade_and_
     play(tmp_path, story)
 
 
+def test_an_upgrade_pauses_nothing_although_the_new_kubelet_needs_longer_than_a_lease_to_start(tmp_path, monkeypatch):
+    released = released_node(monkeypatch, "0.4.0")
+
+    async def story(member):
+        await member.stop("a", "guard a")
+        member.programs["a"], member.fence = released, SHORT_FENCE
+        member.start("a", "federation")
+        await member.run_on("a")
+        await member.stop("a")
+        await asyncio.sleep(SHORT.lease)
+        member.start("guard a")
+        await asyncio.sleep(5)
+        del member.programs["a"]
+        member.start("a")
+        await asyncio.sleep(SHORT.lease)
+        assert (member.killed, member.pauses) == ([], set())
+
+    play(tmp_path, story, ["a"])
+
+
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=long_run) for seed in range(2, 20))])
 def test_nothing_writes_once_the_federation_has_seen_the_lease_expire(tmp_path, seed, monkeypatch):
     """
