@@ -161,7 +161,6 @@ class NodeLeases(ABC):
 
     async def _keep(self) -> None:
         """Enforce each lease when it ends. Each renewal has its own task, so that a slow bucket delays nothing else."""
-        attempts: dict[str, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as tasks:
             while True:
                 if self._is_idle():
@@ -175,13 +174,12 @@ class NodeLeases(ABC):
                     self._save()
                 leases = {lease.fence.term: lease for lease in self._leases.values() if lease.pods}
                 self._renewals = {term: self._renewals.get(term) or Renewal(self._clock) for term in leases}
-                attempts = {term: task for term, task in attempts.items() if not task.done()}
                 for term, lease in leases.items():
-                    if term in attempts or not self._renews(lease):
+                    if not self._renews(lease):
                         continue
                     is_silent = self._is_node_silent() and any(map(self._enforcer.has_processes, lease.pods))
                     if self._renewals[term].is_due(lease, is_silent=is_silent):
-                        attempts[term] = tasks.create_task(self._renew(self._renewals[term], lease, is_silent))
+                        tasks.create_task(self._renew(self._renewals[term], lease, is_silent))
                 if self._are_counters_due():
                     self._counted_at = self._clock()
                     tasks.create_task(self._read_counters())

@@ -38,7 +38,8 @@ def _cannot_read_lease(witness: Witness) -> bool:
 
 class Renewal:
     """
-    The requests of one node in one term. All intervals vary by chance, so that the nodes drift apart.
+    The requests of one node in one term. All intervals vary by chance, so that the nodes drift apart. An attempt
+    may begin before the last one has ended, because with a slow bucket two in a row take as long as a short lease.
 
     `is_silent` says that the node's Pods run, although its cluster may take it for dead. Such a node marks its writes,
     and writes even if it has a lease, so that the federation does not take it for dead too.
@@ -54,7 +55,9 @@ class Renewal:
         """The lease object, and the start of the last request that returned it."""
         self._marked = -math.inf
         """A time after which a silent node has written the lease object."""
-        self._next_renewal = self._next_trial = self._next_write_trial = -math.inf
+        self._written = self._writing = -math.inf
+        """When this node began its last write that has succeeded, and its last one that has not failed."""
+        self._began = self._next_renewal = self._next_trial = self._next_write_trial = -math.inf
         self._failing_since = math.inf
         self._needs_digest = False
 
@@ -64,12 +67,15 @@ class Renewal:
 
     async def renew(self, lease: Lease, *, is_silent: bool = False) -> None:
         """Extend or regain the lease, or set `error` or `obstacle`."""
-        began = self._clock()
+        began = self._began = self._clock()
         is_lapsed = not lease.is_valid(began)
+        self._schedule(bucket.TIMEOUT if is_lapsed else lease.fence.timers.bucket_read, TRIAL_SECONDS)
         try:
             await self._renew(lease, lease.fence, is_lapsed=is_lapsed, is_silent=is_silent)
         except BucketError as error:
-            pauses = RETRIAL_SECONDS if isinstance(error, _RefusedError) else RETRY_SECONDS, RETRIAL_SECONDS
+            pause = RETRIAL_SECONDS if isinstance(error, _RefusedError) else RETRY_SECONDS
+            if began == self._began:  # otherwise the next attempt has begun already
+                self._schedule(pause, RETRIAL_SECONDS)
             if is_lapsed:
                 self.obstacle = str(error)
             else:
@@ -78,10 +84,12 @@ class Renewal:
                     self.error = str(error)
         else:
             self.error, self.obstacle, self._failing_since = "", "", math.inf
-            pauses = lease.fence.timers.bucket_read, TRIAL_SECONDS
-        self._next_renewal, self._next_trial = (began + pause * random.uniform(0.75, 1.25) for pause in pauses)  # noqa: S311
         if is_lapsed:  # a node tests the bucket as soon as it has the lease
             self._next_trial = -math.inf
+
+    def _schedule(self, *pauses: float) -> None:
+        """Set the next renewal and the next trial, in seconds after the beginning of the last attempt."""
+        self._next_renewal, self._next_trial = (self._began + each * random.uniform(0.75, 1.25) for each in pauses)  # noqa: S311
 
     async def _renew(self, lease: Lease, fence: Fence, *, is_lapsed: bool, is_silent: bool) -> None:
         if is_lapsed or lease.is_revoked:  # a write that renews nothing would only delay a failover
@@ -92,15 +100,22 @@ class Renewal:
         written = await self._read(fence.witness, None if is_trial else max(RETRY_SECONDS, spare))
         now = self._clock()
         last = self._marked if is_silent else max(written, (lease.deadline or -math.inf) - timers.lease)
-        if now >= self._next_write_trial if is_trial else last <= now - timers.bucket_write:
-            self._next_write_trial = -math.inf
-            await self.write(fence.witness, SILENT_MARK if is_silent else b"")
-            written, self._next_write_trial = now, now + WRITE_TRIAL_SECONDS
-            self._marked = now if is_silent else self._marked
-        written = max(written, self._marked)
-        if is_trial or not lease.is_valid(written + timers.lease):
+        if now >= self._next_write_trial if is_trial else max(last, self._writing) <= now - timers.bucket_write:
+            await self._write_and_record(fence.witness, is_silent=is_silent)
+        written = max(written, self._written, self._marked)
+        if is_trial or written + timers.lease > (lease.deadline or -math.inf):
             await self._require_permission(lease, fence, needs_seal=is_lapsed)
             lease.record_bucket_renewal(fence.term, written, self._clock(), is_sealed=is_lapsed)
+
+    async def _write_and_record(self, witness: Witness, *, is_silent: bool) -> None:
+        began = self._writing = self._clock()
+        try:
+            await self.write(witness, SILENT_MARK if is_silent else b"")
+        except BucketError:
+            self._writing = self._next_write_trial = -math.inf
+            raise
+        self._written, self._next_write_trial = max(self._written, began), began + WRITE_TRIAL_SECONDS
+        self._marked = max(self._marked, began) if is_silent else self._marked
 
     async def _read(self, witness: Witness, seconds: float | None) -> float:
         """Return a time after which any node has written the lease object. It gives up after `seconds`."""
@@ -115,9 +130,10 @@ class Renewal:
         before, self._seen = self._seen, (content, requested)
         if before is None or content in (before[0], None):
             return -math.inf
+        written = min(before[1], requested)  # the bucket may have served reads that overlap in either order
         if may_be_from_silent_node(content):
-            self._marked = max(self._marked, before[1])
-        return before[1]
+            self._marked = max(self._marked, written)
+        return written
 
     async def write(self, witness: Witness, mark: bytes = b"") -> None:
         """

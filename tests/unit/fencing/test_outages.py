@@ -78,6 +78,7 @@ class R2:
     def __init__(self) -> None:
         self.objects, self.written, self.keys = {"seal": SEAL}, collections.defaultdict(lambda: -math.inf), {"first"}
         self.senders, self.writes, self.cut_off, self.latency = set(), 0, set(), 0
+        self.write_interval = 1
 
     async def request(self, method, url, _ca, body=b"", *, stamped=False):
         await asyncio.sleep(self.latency + random.uniform(0.02, 0.4))
@@ -89,7 +90,7 @@ class R2:
             raise bucket.BucketError("access denied", 403)
         if method == "GET":
             return self.objects.get(name)
-        if monotonic() < self.written[name] + 1:
+        if monotonic() < self.written[name] + self.write_interval:
             raise bucket.BucketError("too many requests", 429)
         self.objects[name], self.written[name], self.writes = body, monotonic(), self.writes + 1
         return b""
@@ -310,16 +311,24 @@ def test_a_stopped_kubelet_stops_nothing_during_another_outage(tmp_path, outage)
     play(tmp_path, story)
 
 
-def test_a_slow_bucket_suffices_for_a_short_lease(tmp_path):
+@pytest.mark.parametrize("stopped", [pytest.param("a", marks=long_run), "guard a"])
+def test_a_slow_bucket_suffices_for_a_short_lease_whenever_the_federation_stops(tmp_path, stopped):
+    """Some of its outages begin during the node's test of the bucket, which takes two or three requests."""
+
     async def story(member):
-        member.fence, member.bucket.latency = SHORT_FENCE, 4
-        await lose_federation(member, "a")
-        await asyncio.sleep(120)
-        await member.stop("a")
-        await asyncio.sleep(120)
+        member.fence, member.bucket.latency, member.bucket.write_interval = SHORT_FENCE, 4, 0
+        member.start("federation")
+        await member.run_on("a")
+        await asyncio.sleep(2)
+        await member.stop(stopped)
+        for seconds in range(44, 64, 2):
+            await asyncio.sleep(seconds)
+            await member.stop("federation")
+            await asyncio.sleep(30)
+            member.start("federation")
         assert (member.killed, member.pauses) == ([], set())
 
-    play(tmp_path, story)
+    play(tmp_path, story, ["a"])
 
 
 @pytest.mark.parametrize("stopped", ["a", "guard a"])
