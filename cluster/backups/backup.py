@@ -43,6 +43,7 @@ from cluster.backups.kinds import CLAIMS, RESTORING, kind_of, title_of
 from cluster.backups.objects import is_generated
 from cluster.backups.pod_start import is_exclusive
 from cluster.backups.repository import Repository
+from cluster.backups.saved_objects import SavedObjects
 from cluster.backups.selection import Application, list_all, read_application
 from cluster.backups.session import Session, open_session
 from cluster.backups.stopping import wait_until_unused, workloads_using
@@ -77,7 +78,7 @@ class BackupRequest:
     whole_history: bool = False
     """Whether retention also deletes the backups of earlier origins."""
     claims: ClaimSet = field(default_factory=ClaimSet)
-    secrets: Sequence[str] = ()
+    saved: SavedObjects = field(default_factory=SavedObjects)
     replaces: str = ""
     """The last good backup, or its origin, if the claims need not continue it."""
     final: str = ""
@@ -86,8 +87,7 @@ class BackupRequest:
     """A sequence number that has been used."""
 
     def names(self, obj: Object) -> bool:
-        kind, name = kind_of(obj), name_of(obj)
-        return (kind == CLAIMS.kind and name in self.claims) or (kind == "Secret" and name in self.secrets)
+        return (kind_of(obj) == CLAIMS.kind and name_of(obj) in self.claims) or self.saved.includes(obj)
 
     @property
     def selection(self) -> str:
@@ -408,8 +408,11 @@ def _omissions(application: Application, request: BackupRequest) -> Iterator[str
     for name in sorted(set(request.claims.names).difference(map(name_of, application.claims))):
         yield f"claim {name} does not exist, or is excluded or retained"
     secrets = {name_of(obj) for obj in application.objects if kind_of(obj) == "Secret"}
-    for name in sorted(set(request.secrets) - secrets):
+    for name in sorted(set(request.saved.secrets) - secrets):
         yield f"Secret {name} does not exist or is excluded"
+    if excess := request.saved.excess(application.objects):
+        lacking = f"{pluralize(len(excess), 'object')}, such as {title_of(excess[-1])}"
+        yield f"savedObjects selects more than a failover restores, so it would lack {lacking}"
     for claim in application.claims:
         if not claim["spec"].get("volumeName"):
             yield f"claim {name_of(claim)} has no volume yet, so it has no files"

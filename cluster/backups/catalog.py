@@ -18,7 +18,7 @@ from functools import cached_property, partial
 import msgspec
 
 from cluster import stored_formats
-from cluster.api.resources import NAMESPACES, SECRETS
+from cluster.api.resources import NAMESPACES
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.copy_pods import SCRATCH
 from cluster.backups.errors import BackupError, Reason
@@ -30,6 +30,7 @@ from cluster.backups.kinds import CLAIMS, kind_of
 from cluster.backups.objects import is_helm_record
 from cluster.backups.repository import Repository
 from cluster.backups.restic import MAX_OUTPUT, Restic, decoded
+from cluster.backups.saved_objects import SavedObjects
 from cluster.backups.session import open_session
 from cluster.backups.validation import fault_in_backup, fault_in_objects, fault_in_summary
 from cluster.backups.volumes import ClaimSnapshot, SnapshotId, Volumes
@@ -231,10 +232,10 @@ async def write_record(restic: Restic, backup: Backup, record: Record) -> Backup
 
 
 async def read_volume_record(
-    restic: Restic, snapshot: str, secret_names: Collection[str] = (), kinds: Collection[str] = ()
+    restic: Restic, snapshot: str, saved: SavedObjects | None = None, kinds: Collection[str] = ()
 ) -> Record:
-    """Return the record with only the claims, these Secrets and these kinds among its objects."""
-    parse = partial(_volume_record_in, frozenset(secret_names), frozenset(kinds))
+    """Return the record with only the claims, the saved objects and these kinds among its objects."""
+    parse = partial(_volume_record_in, saved or SavedObjects(), frozenset(kinds))
     return await restic.read(parse, "dump", "--no-lock", snapshot, f"/{_RECORD}", result_mib=_MAX_VOLUME_RECORD_MIB)
 
 
@@ -245,13 +246,14 @@ async def read_record(restic: Restic, snapshot: str) -> Record:
     return _record_in(output.getvalue())
 
 
-def _volume_record_in(secret_names: Collection[str], kinds: Collection[str], output: bytes) -> Record:
+def _volume_record_in(saved: SavedObjects, kinds: Collection[str], output: bytes) -> Record:
     record = _record_in(output)
+    excess = set(map(id, saved.excess(record.objects)))
     objects = [
         obj
         for obj in record.objects
         if kind_of(obj) == CLAIMS.kind
-        or (kind_of(obj) == SECRETS.kind and name_of(obj) in secret_names)
+        or (saved.includes(obj) and id(obj) not in excess)
         or (kind_of(obj) in kinds and not is_helm_record(obj))
     ]
     if refusal := RESTORED_CLAIMS.refusal(max(map(len, (objects, record.snapshots, record.groups)))):

@@ -42,10 +42,10 @@ class Author:
         path = resource.path(key_of(obj).namespace)
         return await self._send("POST", path, obj, params={"dryRun": "All"} if dry_run else None)
 
-    async def patch(self, resource: Resource, obj: Object) -> Object:
+    async def patch(self, resource: Resource, obj: Object, *, subresource: str = "") -> Object:
         """Merge `obj` into the object of its name."""
         headers = {"Content-Type": PATCH_MEDIA_TYPES["merge"]}
-        return await self._send("PATCH", resource.path(*key_of(obj)), obj, headers=headers)
+        return await self._send("PATCH", resource.path(*key_of(obj), subresource), obj, headers=headers)
 
     async def may(self, verb: str, group: str, plural: str, *, namespace: str = "", name: str = "") -> bool:
         attributes = {"verb": verb, "group": group, "resource": plural, "namespace": namespace, "name": name}

@@ -93,6 +93,11 @@ spec:
                 type: array
                 description: Secrets that belong to the data, such as generated passwords. They are always included.
                 items: {type: string}
+              savedObjects:
+                type: array
+                description: Kinds whose objects belong to the data if a program writes them, such as ConfigMap, Secret or
+                  Note.example.com. KIND/NAME names an object that belongs to it whichever tool writes it.
+                items: {type: string, pattern: '^(ConfigMap|Secret|[A-Za-z0-9]+(\.[a-z0-9-]+){2,})(/[a-z0-9][a-z0-9.-]*)?$'}
               replaces:
                 type: string
                 description: The name of the last good backup, or its origin if that is another one. It accepts claims
@@ -294,6 +299,10 @@ spec:
                 description: Secrets to create from the backup. With SetAside, one with other data is copied to a new
                   name and replaced.
                 items: {type: string}
+              savedObjects:
+                type: array
+                description: Further objects to restore in the same way, as in a BackupSchedule.
+                items: {type: string, pattern: '^(ConfigMap|Secret|[A-Za-z0-9]+(\.[a-z0-9-]+){2,})(/[a-z0-9][a-z0-9.-]*)?$'}
               schedule: {type: string, description: Use only backups of this BackupSchedule.}
               origin: {type: string, description: Use only backups with this origin.}
               before: {type: string, format: date-time, description: Use only backups up to this time.}
@@ -439,6 +448,10 @@ spec:
                 type: array
                 description: With objectsFrom, the Secrets that are taken from the backup.
                 items: {type: string}
+              savedObjects:
+                type: array
+                description: With objectsFrom, further objects that are taken from it, as in a BackupSchedule.
+                items: {type: string, pattern: '^(ConfigMap|Secret|[A-Za-z0-9]+(\.[a-z0-9-]+){2,})(/[a-z0-9][a-z0-9.-]*)?$'}
           status:
             type: object
             description: The results.

@@ -1,18 +1,14 @@
 """Which objects are copied to another namespace or cluster, in which form and in which order. Pure."""
 
-import base64
-import gzip
 import re
-import zlib
 from collections.abc import Iterable, Mapping
-
-import orjson
 
 from cluster.api import resources
 from cluster.api.quota import is_terminal
 from cluster.backups import kinds
 from cluster.backups.errors import BackupError
 from cluster.backups.finished_jobs import is_finished_job, without_pods
+from cluster.backups.helm_records import read_release, write_release
 from cluster.backups.kinds import kind_of, title_of
 from cluster.backups.workloads import can_stop, pod_of, start_patch
 from cluster.machinery.objects import Object, annotations_of, copy_object, labels_of, name_of
@@ -44,7 +40,6 @@ _FIRST = (
 )  # fmt: skip
 _LAST = ("ResourceQuota", "ValidatingWebhookConfiguration", "MutatingWebhookConfiguration", "APIService")
 """These reject requests until a controller or a Pod is ready."""
-_MAX_RELEASE_BYTES = 64 * 2**20
 
 
 def runs_pods(obj: Object) -> bool:
@@ -187,15 +182,12 @@ def _clean_service(spec: Object, managed_fields: list[Object]) -> None:
 
 def _move_release(record: Object, source: str, namespace: str) -> None:
     """Change the namespace in Helm's record. Otherwise `helm uninstall` of the copy would delete the original."""
-    is_secret = record["kind"] == "Secret"
     try:
-        text = base64.b64decode(record["data"]["release"]) if is_secret else record["data"]["release"]
-        release = orjson.loads(zlib.decompressobj(wbits=31).decompress(base64.b64decode(text), _MAX_RELEASE_BYTES))
+        release = read_release(record)
         release["namespace"] = namespace
         reference = re.compile(rf"""(\bnamespace["']?:[ \t]*["']?){re.escape(source)}(?![\w.-])""")
         for part in (release, *(release.get("hooks") or ())):
             part["manifest"] = reference.sub(rf"\g<1>{namespace}", part.get("manifest") or "")
-    except (ValueError, TypeError, zlib.error) as error:
+    except (ValueError, TypeError) as error:
         raise BackupError(f"cannot read the Helm release in {title_of(record)}: {error}") from error
-    encoded = base64.b64encode(gzip.compress(orjson.dumps(release), mtime=0))
-    record["data"]["release"] = (base64.b64encode(encoded) if is_secret else encoded).decode()
+    write_release(record, release)

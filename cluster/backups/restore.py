@@ -54,7 +54,7 @@ from cluster.backups.privileges import (
 )
 from cluster.backups.provided_volumes import require_new_volumes
 from cluster.backups.repository import Repository
-from cluster.backups.saved_secrets import restore_secret
+from cluster.backups.saved_objects import SavedObjects, restore_objects
 from cluster.backups.selection import list_all
 from cluster.backups.session import Session, open_session
 from cluster.backups.stopping import pods_using, resume_workloads, stopped_workloads, wait_until_unused, workloads_using
@@ -89,9 +89,9 @@ class RestoreRequest:
     source_namespace: str
     repository: Repository
     choice: Choice = field(default_factory=Choice)
-    secrets: Sequence[str] = ()
+    saved: SavedObjects = field(default_factory=SavedObjects)
     kinds: Sequence[str] = ()
-    """If set, the only kinds to read from the backup besides the claims and those Secrets."""
+    """If set, the only kinds to read from the backup besides the claims and the saved objects."""
     storage_classes: Mapping[str, str] = field(default_factory=dict)
     existing_data: ExistingData = ExistingData.FAIL
     stop_workloads: bool = False
@@ -133,7 +133,7 @@ async def find_backup(client: ApiClient, request: RestoreRequest) -> Found:
         try:
             chosen = choose(list(records), request.choice, own_origin)
             if request.choice.only_files or request.kinds:
-                record = await read_volume_record(restic, records[chosen], request.secrets, request.kinds)
+                record = await read_volume_record(restic, records[chosen], request.saved, request.kinds)
             else:
                 record = await read_record(restic, records[chosen])
             # A writer of the bucket can exchange two repositories that have the same password.
@@ -208,7 +208,7 @@ async def restore_volumes(client: ApiClient, request: RestoreRequest, found: Fou
         await _require_unused(session, [*claims, *lacking], will_set_aside=sets_aside)
         await _provide_claims(session, request, found, [*claims, *lacking], mark, report)
         previous = await _restore_files(session, request, found, claims, mark, report)
-        await _restore_secrets(client, request, found.record, report)
+        await _restore_saved(client, request, found.record, report)
         await return_to_owners(client, request.namespace, _wanted_claims(request, found.record))
         if request.stop_workloads:
             await resume_workloads(client, await stopped_workloads(client, request.namespace, wanted))
@@ -404,14 +404,14 @@ async def require_classes(
                 raise BackupError(why, "Create the class, or map it to another one.", Reason.MISSING_STORAGE_CLASS)
 
 
-async def _restore_secrets(client: ApiClient, request: RestoreRequest, record: Record, report: Report) -> None:
-    saved, namespace = {name_of(obj): obj for obj in record.objects if kind_of(obj) == SECRETS.kind}, request.namespace
-    for name in request.secrets:
-        if name not in saved:
-            report(f"{WARNING}the backup has no Secret {name}")
-            continue
-        replace = request.existing_data is ExistingData.SET_ASIDE
-        await restore_secret(client, namespace, saved[name], report, replace=replace)
+async def _restore_saved(client: ApiClient, request: RestoreRequest, record: Record, report: Report) -> None:
+    saved, replace = (
+        request.saved.among(record.objects, request.namespace),
+        request.existing_data is ExistingData.SET_ASIDE,
+    )
+    for name in sorted(set(request.saved.secrets) - {name_of(obj) for obj in saved if kind_of(obj) == SECRETS.kind}):
+        report(f"{WARNING}the backup has no Secret {name}")
+    await restore_objects(client, request.namespace, saved, lambda why: report(WARNING + why), replace=replace)
 
 
 async def _restore_files(

@@ -113,7 +113,11 @@ def _host_addresses(home: homes.Home, report: Callable[[str], None]) -> dict[str
 )
 @click.option("--check-image", default="", metavar="IMAGE", help="Image for the check.")
 @click.option("--convert", is_flag=True, help="Give the claims instant copies. This restarts their Pods.")
-@click.option("--privileged", is_flag=True, help="Also take over the cluster-scoped objects of Helm releases.")
+@click.option(
+    "--privileged",
+    is_flag=True,
+    help="Also take over what exceeds the role admin or the Pod Security level baseline, such as CRDs.",
+)
 @click.option("--remove", is_flag=True, help="Remove the protection. The application, its claims and backups stay.")
 @click.option("--dry-run", is_flag=True, help="Print the plan without making changes.")
 @click.option("-o", "--output", type=click.Choice(["yaml"]), help="With --dry-run, print the policy and the schedule.")

@@ -7,7 +7,7 @@ adoption still fails, the promotion is rolled back and the member keeps its obje
 """
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 
 from cluster.api import resources
@@ -37,7 +37,7 @@ from federation.migration.pinned_policies import (
     title_of,
 )
 from federation.migration.progress import Placed, Unfinished, until
-from federation.migration.templates import FEDERATED, promotion_obstacle, selects, template_of
+from federation.migration.templates import FEDERATED, promotion_obstacle, selects, template_of, with_present_fields
 from federation.placement.dependencies import apply_order, dependencies_of
 from federation.placement.plans import Assignment
 from federation.placement.rendering.render import render, with_hash
@@ -63,6 +63,8 @@ class Promoted:
     resource: Resource
     live: Object
     template: Object
+    programs: Collection[str] = ()
+    """The field managers whose fields stay with the member, and are not in the template."""
 
     @property
     def ref(self) -> Ref:
@@ -325,7 +327,8 @@ class Promoter:
             self.report(f"{promoted.ref} was created in the federation.")
         if applied := annotations_of(promoted.live).get(_LAST_APPLIED):
             await self._patch_template(promoted, {"annotations": {_LAST_APPLIED: applied}})
-        if managers := _former_managers(promoted.live):
+        stored = await self.federation.get(promoted.resource, promoted.ref.name, namespace=promoted.ref.namespace)
+        if managers := with_present_fields(_former_managers(promoted.live, promoted.programs), stored):
             await self._patch_template(promoted, {"managedFields": managers})
 
     async def _patch_template(self, promoted: Promoted, metadata: Object) -> None:
@@ -336,7 +339,7 @@ class Promoter:
         """A field that another manager still owned would stay in the member after it was removed from the template."""
         ref = promoted.ref
         while former := _former_managers(
-            live := await self.member.get(promoted.resource, ref.name, namespace=ref.namespace)
+            live := await self.member.get(promoted.resource, ref.name, namespace=ref.namespace), promoted.programs
         ):
             kept = [entry for entry in live["metadata"]["managedFields"] if entry not in former]
             patch = {"metadata": {"managedFields": kept, "resourceVersion": live["metadata"]["resourceVersion"]}}
@@ -381,18 +384,18 @@ class Promoter:
         return "all changes were rolled back" + (f", except for Namespace {promotion.namespace}" if kept else "")
 
 
-def _former_managers(live: Object) -> list[Object]:
+def _former_managers(live: Object, programs: Collection[str]) -> list[Object]:
     entries = live["metadata"].get("managedFields") or ()
     return [
         entry
         for entry in entries
-        if not entry.get("subresource") and entry.get("manager") not in (FIELD_MANAGER, HANDED_OVER)
+        if not entry.get("subresource") and entry.get("manager") not in (FIELD_MANAGER, HANDED_OVER, *programs)
     ]
 
 
-def awaits_handover(live: Object) -> bool:
+def awaits_handover(live: Object, programs: Collection[str] = ()) -> bool:
     """Return whether a promotion was interrupted after the object's adoption."""
-    return annotations_of(live).get(ADOPTED) == "true" and bool(_former_managers(live))
+    return annotations_of(live).get(ADOPTED) == "true" and bool(_former_managers(live, programs))
 
 
 def _is(policy: Object, namespace: str, name: str) -> bool:

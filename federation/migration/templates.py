@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from cluster.api.resources import Resource
 from cluster.machinery.objects import Object, copy_object
+from federation.controllers.member_sync.copies import item_of
 from federation.placement.not_propagated import is_propagated, is_propagated_kind
 from federation.placement.rendering import member_owned
 from federation.placement.rendering.node_ports import keep_per_member
@@ -42,6 +43,28 @@ def template_of(live: Object) -> Object:
         (template.get("spec") or {}).pop("volumeName", None)
     keep_per_member(template)
     return template
+
+
+def with_present_fields(entries: Iterable[Object], template: Object) -> list[Object]:
+    """
+    Return entries of managedFields that own only what the template has.
+
+    An apply that names a field which the template lacks would otherwise conflict with the field's owner in the member.
+    """
+    trimmed = ({**entry, "fieldsV1": _present(entry.get("fieldsV1") or {}, template)} for entry in entries)
+    return [entry for entry in trimmed if entry["fieldsV1"]]
+
+
+def _present(fields: Object, value: object) -> Object:
+    present: Object = {}
+    for key, below in fields.items():
+        if key.startswith("f:"):
+            part = value.get(key[2:]) if isinstance(value, dict) else None
+        else:
+            part = value if key == "." else item_of(value, key) if isinstance(value, list) else None
+        if part is not None and ((kept := _present(below, part)) or not below):
+            present[key] = kept
+    return present
 
 
 def selects(service: Object, workloads: Iterable[Object]) -> bool:

@@ -108,6 +108,7 @@ _ONLY_IN_POOL = {
     "simulated-points": _simulated(3, "recovery_points undone_deletions deleted_claims"),
     "simulated-protection": _simulated(3, "protect protect_drills real_applications standby_claims"),
     "simulated-changes": _simulated(3, "everyday_changes"),
+    "simulated-takeovers": _simulated(2, "takeover"),
     "simulated-limits": _simulated(2, "protection_limits silent_members"),
     "simulated-refusals": _simulated(2, "dry_runs standby_refusals"),
     "simulated-node-losses": _simulated(2, "node_losses"),

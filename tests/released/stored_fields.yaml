@@ -771,7 +771,7 @@ SNAPSHOT_LABEL:
   - .revision int
   - .taken str
 STANDBY_COPY:
-  format: 3
+  format: 4
   fields:
   - .backup str
   - .backup_time str
@@ -793,6 +793,7 @@ STANDBY_COPY:
   - .earlier_copies.*.name str
   - .earlier_copies.*.sequence int
   - .name str
+  - .objects[].* str
   - .origin str
   - .pods[].* str
   - .renamed[] str

@@ -12,6 +12,7 @@ from cluster.backups.permissions import (
     TO_BACK_UP,
     TO_BIND,
     TO_DRILL,
+    TO_REPLACE_OBJECTS,
     TO_REPLACE_SECRETS,
     TO_RESTORE,
     TO_SET_ASIDE,
@@ -75,12 +76,24 @@ def _needed(resource: Resource, new: Object, old: Object) -> Iterable[Permission
             *TO_RESTORE,
             *(TO_SET_ASIDE if spec.get("existingData") == "SetAside" else ()),
             *(TO_REPLACE_SECRETS if spec.get("secrets") else ()),
+            *_to_replace_objects(spec),
             *(TO_STOP if spec.get("stopWorkloads") else ()),
         )
     if resource.qualified == kinds.DRILLS.qualified:
         return _to_drill(spec_of(new))
     needed = TO_STOP_AND_BACK_UP if spec_of(new).get("consistency") == "Stopped" else TO_BACK_UP
-    return (*needed, *(_to_drill(spec_of(new)["drill"] or {}) if "drill" in spec_of(new) else ()))
+    return (
+        *needed,
+        *_to_replace_objects(spec_of(new)),
+        *(_to_drill(spec_of(new)["drill"] or {}) if "drill" in spec_of(new) else ()),
+    )
+
+
+def _to_replace_objects(spec: Object) -> Iterable[Permission]:
+    """Custom resources are restored with the role admin, which differs from edit in that it may bind roles."""
+    entries = spec.get("savedObjects") or ()
+    has_custom = any("." in entry.partition("/")[0] for entry in entries)
+    return (*(TO_REPLACE_OBJECTS if entries else ()), *(TO_BIND if has_custom else ()))
 
 
 def _to_drill(spec: Object) -> Iterable[Permission]:

@@ -34,10 +34,12 @@ from cluster.backups.privileges import EXCEEDS, find_privileged, namespace_admin
 from cluster.backups.provided_volumes import provided_claim, read_storage
 from cluster.backups.repository import Repository
 from cluster.backups.restore import Found, RestoreRequest, find_backup, restore_volumes
+from cluster.backups.saved_objects import SavedObjects, with_saved
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.standby.storage import clone_copy, read_copy
 from cluster.backups.waiting import wait_until
+from cluster.backups.writers import KEYED_KINDS
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object, copy_object, name_of
@@ -146,12 +148,12 @@ class Recovery:
             for obj in (copy.claims.values() if copy else saved)
             if kind_of(obj) == CLAIMS.kind and (copy or request.choice.claims.includes(name_of(obj)))
         ]
-        objects = await self._objects(saved, copy.secrets if copy else (), list(map(name_of, claims)))
+        objects = await self._objects(saved, copy.saved if copy else (), list(map(name_of, claims)))
         storage = await read_storage(self._client)
         for obj in (*claims, *objects):
             if claim := provided_claim(obj, self._namespace, storage):
                 raise CannotIsolate(f"claim {claim} needs an existing volume, and a drill uses only new ones")
-        await self._require_unprivileged(objects, [*saved, *(copy.secrets if copy else ())])
+        await self._require_unprivileged(objects, [*saved, *(copy.saved if copy else ())])
         if copy is not None or found is None:
             self._began = monotonic()  # a failover from the copy does not open the repository
             schedule = spec["backupSchedule"]
@@ -208,17 +210,15 @@ class Recovery:
             why = f"the backup {EXCEEDS}: {titles}"
             raise CannotIsolate(why, "A drill starts only what a restore without --privileged would.")
 
-    async def _objects(
-        self, saved: Sequence[Object], copied_secrets: Sequence[Object], claims: Sequence[str]
-    ) -> list[Object]:
+    async def _objects(self, saved: Sequence[Object], copied: Sequence[Object], claims: Sequence[str]) -> list[Object]:
         """Return what the application would have after a real recovery. Fail early if that is too little."""
         spec, saved = self._spec, [obj for obj in saved if kind_of(obj) != CLAIMS.kind]
         if (given := await self._given_objects()) is not None:
             local = [obj for kind in _LOCAL_KINDS for obj in await list_all(self._client, kind, self._source)]
             local = [obj for obj in local if not is_generated(obj) and name_of(obj) != spec.get("objectsFrom")]
-            secrets = [obj for obj in saved if kind_of(obj) == SECRETS.kind and name_of(obj) in spec.get("secrets", ())]
-            secrets += [obj for obj in copied_secrets if kind_of(obj) == SECRETS.kind]
-            saved = [*filter(isolation.is_from_operator, saved), *local, *secrets, *given]
+            written = [*filter(SavedObjects.of(spec).includes, saved), *copied]
+            written = [obj for obj in written if kind_of(obj) in KEYED_KINDS]
+            saved = [*filter(isolation.is_from_operator, saved), *with_saved([*local, *given], written)]
         objects = isolation.chosen(saved, spec)
         left_out = [f"it left out {isolation.describe_shared(obj)}" for obj in objects if isolation.is_left_out(obj)]
         if len(left_out) > _MAX_LEFT_OUT:

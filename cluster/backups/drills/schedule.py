@@ -22,7 +22,7 @@ WITHOUT_DRILLS = "repeat `federate protect` with --no-drill, or remove `drill` f
 RETRY = dt.timedelta(hours=1)
 _DEFAULT_TIMEOUT = 1800
 _MAX_OBJECTS_BYTES = 64 * 2**20
-_SHARED_FIELDS = ("image", "timeZone", "origin", "claims", "claimTemplates", "secrets")
+_SHARED_FIELDS = ("image", "timeZone", "origin", "claims", "claimTemplates", "secrets", "savedObjects")
 
 
 def drill_for(schedule: Object) -> Object:

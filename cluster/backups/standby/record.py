@@ -14,7 +14,7 @@ from cluster.backups.errors import BackupError
 from cluster.backups.expected_pods import MAX_PODS
 from cluster.backups.history.contents import Contents, contents_of
 from cluster.backups.history.lines import Time
-from cluster.backups.kinds import CLAIMS, EXCLUDE, GROUP
+from cluster.backups.kinds import CLAIMS, EXCLUDE, GROUP, kind_of, title_of
 from cluster.backups.validation import fault_in_summary
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.names import dns_subdomain
@@ -28,6 +28,8 @@ FORMER_COPY = f"{GROUP}/former-copy"
 _NAME_LENGTH = 220
 _COPY_NAME = re.compile(r"[a-z0-9][a-z0-9-]{0,99}")
 _MAX_SERIES, _MAX_SERIES_BYTES = 64, 32 * 2**20
+_MAX_SAVED_BYTES = 768 * 1024
+"""The record is a Secret, and shares its size with the recovery points."""
 _RUNNING_BACKUPS = 2
 """So many backups can have begun before a copy without being known to its writer."""
 
@@ -49,6 +51,12 @@ class _Manifest(msgspec.Struct, rename="camel"):
     metadata: _Metadata
     spec: Object = {}
     data: dict[str, str] = {}
+
+
+class _Saved(msgspec.Struct, rename="camel"):
+    api_version: str
+    kind: str
+    metadata: _Metadata
 
 
 class _Volume(msgspec.Struct):
@@ -85,6 +93,8 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
     volumes: dict[str, str]
     """The standby's volume for each claim."""
     secrets: tuple[Object, ...] = ()
+    objects: tuple[Object, ...] = ()
+    """The other objects that belong to the data."""
     pods: tuple[Object, ...] = ()
     """What decides where the application's Pods can run."""
     earlier: dict[str, Time] = {}
@@ -104,10 +114,27 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
         content = stored_formats.with_version_header(stored_formats.STANDBY_COPY, content)
         return msgspec.json.encode(content | self._oldest_format())
 
-    @for_releases_until("0.3.0")
+    @for_releases_until("0.4.0")
     def _oldest_format(self) -> dict[str, int]:
-        """Return the header with which an older member can read the record for its drills, if it can."""
-        return {} if self.earlier or self.renamed else {"format": 1}
+        """Return the header with which an older member can read the record for its drills."""
+        return {"format": 3} if self.earlier or self.renamed else {"format": 1}
+
+    @property
+    def saved(self) -> list[Object]:
+        """The objects that belong to the data."""
+        return [*self.secrets, *self.objects]
+
+    def with_saved(self, saved: Sequence[Object]) -> "StandbyCopy":
+        """Return the copy with these objects. Raises BackupError if the record could not hold them."""
+        if (size := len(msgspec.json.encode(saved))) > _MAX_SAVED_BYTES:
+            largest = title_of(max(saved, key=lambda obj: len(msgspec.json.encode(obj))))
+            limit = f"a copy holds {_MAX_SAVED_BYTES // 1024} KiB"
+            why = f"the objects that belong to the data have {size // 1024} KiB, and {limit}"
+            raise BackupError(
+                why, f"Label those that the standby can do without {EXCLUDE}=true. {largest} is the largest."
+            )
+        secrets = tuple(obj for obj in saved if kind_of(obj) == "Secret")
+        return msgspec.structs.replace(self, secrets=secrets, objects=tuple(obj for obj in saved if obj not in secrets))
 
     def copy_of(self, claim: str) -> str:
         """Return the name of the instant copy that has a claim's files."""
@@ -124,11 +151,11 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(self.only([claim]), pods=())
 
     def only(self, claims: Collection[str]) -> "StandbyCopy":
-        """Return the copy of some claims, without the Secrets."""
+        """Return the copy of some claims, without the saved objects."""
         fields = ("claims", "contents", "volumes", "earlier", "earlier_copies")
         own = {field: {key: value for key, value in getattr(self, field).items() if key in claims} for field in fields}
         renamed = tuple(claim for claim in self.renamed if claim in claims)
-        return msgspec.structs.replace(self, **own, renamed=renamed, secrets=())
+        return msgspec.structs.replace(self, **own, renamed=renamed, secrets=(), objects=())
 
     def with_earlier(self, part: "StandbyCopy") -> "StandbyCopy":
         """Return the copy with a claim of an earlier one."""
@@ -163,6 +190,7 @@ def decode_copy(content: bytes, location: str) -> StandbyCopy:
         fields = stored_formats.migrate_to_current(stored_formats.STANDBY_COPY, msgspec.json.decode(content), location)
         copy = msgspec.convert(fields, StandbyCopy)
         msgspec.convert(copy.pods, list[_Pod])
+        msgspec.convert(copy.objects, list[_Saved])
         if problem := next(_problems(copy), ""):
             raise BackupError(f"cannot read {location}: {problem}")
     except (stored_formats.NewerFormatError, msgspec.DecodeError, TypeError) as error:

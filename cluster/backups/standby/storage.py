@@ -26,7 +26,7 @@ from cluster.backups.layout import Site, Storage, possible_nodes
 from cluster.backups.objects import cleaned
 from cluster.backups.owners import return_to_owners
 from cluster.backups.rebinding import rebind, rebindable_volume
-from cluster.backups.saved_secrets import restore_secret
+from cluster.backups.saved_objects import restore_objects
 from cluster.backups.selection import list_all
 from cluster.backups.standby.arrangement import arrange, at_its_best
 from cluster.backups.standby.record import (
@@ -305,8 +305,7 @@ class StandbyStorage:
         await for_each(old, make_room)
         await for_each(copy.claims, promote_claim)
         await return_to_owners(client, namespace, (claim for claim in old if name_of(claim) in copy.claims))
-        for secret in copy.secrets:
-            await restore_secret(client, namespace, secret, report, replace=True)
+        await restore_objects(client, namespace, copy.saved, report, replace=True)
 
     @for_releases_until("0.4.0")
     async def _complete_marks(self, claim: Object, contents: Contents) -> None:

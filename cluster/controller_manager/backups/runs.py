@@ -23,6 +23,7 @@ from cluster.backups.restore import (
     restore_volumes,
     was_set_aside_by,
 )
+from cluster.backups.saved_objects import SavedObjects
 from cluster.backups.selection import list_all
 from cluster.client.events import EventRecorder
 from cluster.client.rest import ApiClient
@@ -221,7 +222,7 @@ class RestoreRun(Run):
             source_namespace=spec.get("sourceNamespace") or self._namespace,
             repository=await self._repository(),
             choice=choice,
-            secrets=spec.get("secrets") or (),
+            saved=SavedObjects.of(spec),
             storage_classes=spec.get("storageClasses") or {},
             existing_data=ExistingData(spec["existingData"]),
             stop_workloads=spec.get("stopWorkloads", False),

@@ -27,6 +27,7 @@ from cluster.backups.kinds import (
 from cluster.backups.moving import as_moved
 from cluster.backups.objects import is_generated
 from cluster.backups.repository import Bucket
+from cluster.backups.saved_objects import SavedObjects
 from cluster.backups.schedules import (
     CONTINUOUS,
     CURRENT,
@@ -387,7 +388,7 @@ class ScheduleRun(Run):
             generation=spec.get("generation", 0),
             retention=spec.get("retention") or {},
             claims=ClaimSet.of(spec),
-            secrets=spec.get("secrets") or (),
+            saved=SavedObjects.of(spec),
             replaces=spec.get("replaces", ""),
             final=spec.get("finalBackup", ""),
             after=max((self._status.get(field) or {}).get("sequence", 0) for field in _RESULTS),

@@ -13,14 +13,15 @@ from cluster.api.resources import NAMESPACES, SECRETS
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, refuse
 from cluster.backups.kinds import SCHEDULES
+from cluster.backups.objects import HELM_NAMESPACE
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object, labels_of, name_of
+from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists
 from cluster.machinery.timestamps import format_micro_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PLACEMENTS, PROPAGATION_POLICIES, placement_name
 from federation.failover.choice.deletions import DEFAULT_SECONDS, FIELD
-from federation.failover.deletions.objects import destroyed_claims, is_kept, role_of
+from federation.failover.deletions.objects import destroyed_claims, is_kept, is_shared_part, role_of
 from federation.failover.deletions.record import (
     DELETED_FROM,
     Application,
@@ -57,6 +58,8 @@ class KeptDeletions(Plugin):
         if request.resource.qualified == CLUSTER_PROPAGATION_POLICIES.qualified:
             named = _data_of(obj).get("backupSchedule")
             names = [each["metadata"]["namespace"] for each in self.reader.list(SCHEDULES) if name_of(each) == named]
+        elif is_shared_part(obj):
+            names = [annotations_of(obj)[HELM_NAMESPACE]]
         else:
             names = [request.name if obj["kind"] == "Namespace" else request.namespace]
         for name in names:

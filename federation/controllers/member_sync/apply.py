@@ -1,6 +1,7 @@
 """Renders one object for a member cluster, compares it with the live copy and applies it."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 
 from cluster.api.resources import Resource
@@ -28,6 +29,7 @@ from federation.controllers.member_sync.decide import (
 )
 from federation.controllers.member_sync.guards.field_support import FieldSupport
 from federation.controllers.member_sync.guards.write_guard import WriteGuard
+from federation.controllers.member_sync.member_fields import programs_of
 from federation.controllers.member_sync.rendering import render_for_member
 from federation.controllers.member_sync.replacement import Replacing
 from federation.controllers.member_sync.waiting import ForDeletionsAllowed, ForKind, ForObject
@@ -74,6 +76,9 @@ class Applier:
             return
         overrides = context.sources.overrides_for(template)
         rendered = render_for_member(template, part, member, overrides, partial(context.sources.snapshot, ref))
+        if rendered is not None and not rendered.fault:
+            schedules = context.sources.schedules_in(ref.namespace)
+            rendered = replace(rendered, is_program=programs_of(rendered.obj, schedules))
         if (ref.group, ref.kind) != BACKUP_SCHEDULE or not await self._restores(ref, part, template, rendered):
             await self._sync_copy(ref, part, template, resource, rendered)
 

@@ -1,5 +1,6 @@
 """State shared by the parts of one member sync: the member's cache, the federation sources and the status reporter."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -23,6 +24,8 @@ class SourceReader(Protocol):
     """The part of `federation.controllers.member_sync.sources.Sources` that is needed to sync one object."""
 
     def template(self, ref: Ref) -> Object | None: ...
+
+    def schedules_in(self, namespace: str) -> Iterator[Object]: ...
 
     def snapshot(self, ref: Ref, name: str) -> Object | None: ...
 

@@ -5,6 +5,7 @@ An old object is deleted or released before anything is applied under its name. 
 matches the member's and the managed fields are unchanged.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum
 
@@ -40,6 +41,8 @@ class Rendered:
     least: int = 0
     """The minimum replica count to scale up to now."""
     template: Object | None = None
+    is_program: Callable[[str], bool] | None = None
+    """Tells which field managers in the member keep the keys that they have written."""
 
 
 @dataclass(frozen=True, slots=True)

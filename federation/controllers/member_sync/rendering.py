@@ -10,6 +10,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from federation.controllers.member_sync.copies import ADOPTED, FIELD_MANAGER, HANDED_OVER, TEMPLATE_GENERATION
 from federation.controllers.member_sync.decide import Rendered
+from federation.controllers.member_sync.member_fields import LEFT_KEYS
 from federation.failover.choice.start_order import with_first_replicas
 from federation.failover.choice.stopping import BEFORE_START, as_stopped
 from federation.membership.retention.stateful_sets import POLICY, POLICY_FIELD, users_policy, with_claims_retained
@@ -41,6 +42,7 @@ OWN_ANNOTATIONS = (
     TEMPLATE_UID,
     TEMPLATE_GENERATION,
     ADOPTED,
+    LEFT_KEYS,
     "federation.hanse.io/last-applied",
     POLICY,
     BEFORE_STOP,

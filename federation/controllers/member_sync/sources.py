@@ -26,6 +26,7 @@ from federation.api.resources import (
 from federation.caches.templates import MAX_BACKOFF, Change, Templates
 from federation.placement.assignments import clusters_of, references_cluster
 from federation.placement.policies import OverridePolicy, override_policy_of, overrides_for
+from federation.placement.workloads import BACKUP_SCHEDULE
 
 log = logging.getLogger(__name__)
 
@@ -107,6 +108,9 @@ class Sources:
 
     def template(self, ref: Ref) -> Object | None:
         return self.templates.get(ref)
+
+    def schedules_in(self, namespace: str) -> Iterator[Object]:
+        return self.templates.list_kind(*BACKUP_SCHEDULE, namespace)
 
     def snapshot(self, ref: Ref, name: str) -> Object | None:
         """Return the snapshot of an earlier revision of a ConfigMap or Secret."""

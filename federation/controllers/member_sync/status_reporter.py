@@ -251,6 +251,8 @@ def _applied_condition(spec: Object, clusters: list[Object], old: Object | None,
         if lacking
         else f"in {pluralize(len(wanted), 'cluster')}"
     )
+    if not wanted:
+        condition |= {"status": "False", "reason": "NoCluster", "message": "no cluster is assigned"}
     same = old is not None and old["status"] == condition["status"]
     condition["lastTransitionTime"] = old["lastTransitionTime"] if same and old is not None else now
     return condition

@@ -14,12 +14,14 @@ from cluster.api.resources import Resource, by_kind
 from cluster.api.storage.classes import INSTANT_CLASS
 from cluster.backups.kinds import CLAIMS
 from cluster.client.rest import PatchType
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, Invalid, NotFound
 from federation.api.refs import Ref
 from federation.controllers.member_sync.copies import HANDED_OVER, LAST_APPLIED, Copy, copy_of, owns
 from federation.controllers.member_sync.decide import Adopt, Apply, Create, Rendered
 from federation.controllers.member_sync.member_api import MemberApi
+from federation.controllers.member_sync.member_fields import owned_records, without_program_keys
 from federation.controllers.member_sync.rendering import (
     ORPHANED,
     change_between,
@@ -30,7 +32,7 @@ from federation.controllers.member_sync.replacement import is_orphaned, replace_
 from federation.controllers.member_sync.three_way_patch import three_way_patch
 from federation.failover.members.restores import MemberRestores
 from federation.membership.retention.claims import MemberClaims
-from federation.membership.retention.marks import is_retained, reuse_patch
+from federation.membership.retention.marks import DATA_KINDS, is_retained, reuse_patch
 from federation.membership.retention.protect import protect_data
 from federation.membership.retention.stateful_sets import has_claims, ordinals_of, scaled_away
 from federation.membership.retention.unmerged import mark_claims_of
@@ -81,8 +83,10 @@ class Writer:
         wanted = with_tracking_annotations(
             rendered.obj, generation=generation, adopted=adopted, uid=copy.uid if copy else ""
         )
-        if resource.qualified == CLAIMS.qualified and not isinstance(action, Create):
-            wanted = _with_converted_class(wanted, await self._live(resource, wanted))
+        is_shared = rendered.is_program is not None or resource.qualified == CLAIMS.qualified
+        if is_shared and isinstance(action, Apply) and (live := await self._live(resource, wanted)):
+            await self._hand_over_records(resource, live)
+            wanted = without_program_keys(_with_converted_class(wanted, live), live, rendered.is_program)
         if self._api.applies:
             if rendered.autoscaled:
                 await self._hand_over(action, resource, rendered, wanted)
@@ -114,6 +118,14 @@ class Writer:
         held = {"apiVersion": wanted["apiVersion"], "kind": wanted["kind"], "metadata": metadata}
         await self._api.apply(resource, with_value(held, path, max(count, least)), manager=HANDED_OVER)
 
+    @for_releases_until("0.4.0")
+    async def _hand_over_records(self, resource: Resource, live: Object) -> None:
+        """Keep a claim's identity, which the federation owns if it took the claim over with that annotation."""
+        if records := owned_records(live):
+            metadata = {name: live["metadata"][name] for name in _IDENTITY} | {"annotations": records}
+            held = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata}
+            await self._api.apply(resource, held, manager=HANDED_OVER)
+
     async def adopt(self, action: Adopt, resource: Resource, rendered: Rendered, generation: int | None) -> Object:
         """Adopt an existing unmanaged object. Raises AdoptionConflict if it differs, or Replacing."""
         live = await self._live(resource, rendered.obj)
@@ -125,12 +137,15 @@ class Writer:
         wanted = _with_converted_class(wanted, live)
         if resource.qualified in _WORKLOADS and is_orphaned(live):
             return await self._adopt_orphan(resource, rendered, generation, live)
+        wanted = without_program_keys(wanted, live, rendered.is_program)
         # A member stops renewing its own certificate once the Ingress is federated.
         may_differ = action.overwrite or (resource.qualified == "secrets" and supersedes(rendered.obj, live))
         if not may_differ and (field := await self._would_change(resource, wanted, live)):
+            advice = "make it match, delete it there, or set conflictResolution: Overwrite in the policy"
+            if (resource.group, resource.kind) in DATA_KINDS:
+                advice = "it may hold the application's data, so keep it, and make the two match"
             raise AdoptionConflict(
-                f"the cluster has an unmanaged object with this name whose {field} differs; "
-                "make it match, delete it there, or set conflictResolution: Overwrite in the policy"
+                f"the cluster has an unmanaged object with this name whose {field} differs; {advice}"
             )
         if self._api.applies:
             return await self._api.apply(resource, wanted)
@@ -151,6 +166,7 @@ class Writer:
         if live is None:
             raise Conflict(f"{resource.qualified} {rendered.obj['metadata']['name']} has just been deleted")
         wanted = with_tracking_annotations(rendered.obj, generation=None, adopted=copy.adopted, uid=copy.uid)
+        wanted = without_program_keys(wanted, live, rendered.is_program)
         return not await self._would_change(resource, _with_converted_class(wanted, live), live)
 
     async def set_status(self, resource: Resource, ref: Ref, uid: str, patch: Object) -> Object:

@@ -13,6 +13,7 @@ from enum import Enum
 from msgspec.structs import replace
 
 from cluster.api.resources import SECRETS, Resource
+from cluster.backups.writers import KEYED_KINDS
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, key_of, labels_of
@@ -60,8 +61,9 @@ class TemplateState(Enum):
     """The object exists, and the cache will catch up soon."""
 
 
-def _may_have_claims(ref: Ref) -> bool:
-    return ref.kind in ("Namespace", "PersistentVolumeClaim", "StatefulSet") or "." in ref.group
+def _may_have_data(ref: Ref) -> bool:
+    """Return whether a member may have more than the template: claims, or the keys that a program has written."""
+    return ref.kind in ("Namespace", "PersistentVolumeClaim", "StatefulSet", *KEYED_KINDS) or "." in ref.group
 
 
 class Tombstones:
@@ -114,7 +116,7 @@ class Tombstones:
     async def _tombstoned(self, ref: Ref, before: Record, why: str, propagation: str = BACKGROUND) -> Record:
         """The API server records a deletion that can be undone before it deletes, so a live read finds that."""
         is_kept = False
-        if why == DELETED and (before.clusters or before.evicting) and _may_have_claims(ref):
+        if why == DELETED and (before.clusters or before.evicting) and _may_have_data(ref):
             entry = await get_or_none(self._client, SECRETS, secret_name(before.uid), SYSTEM_NAMESPACE)
             is_kept = entry is not None and KEEPS_VOLUMES in labels_of(entry)
         return tombstone_all(before, why, self._clock(), propagation, is_kept=is_kept)

@@ -12,6 +12,7 @@ from cluster.api.acme.names import is_managed_secret
 from cluster.api.resources import Resource
 from cluster.backups.inventory import Inventory, InventoryReader
 from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.backups.saved_objects import SavedObjects
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
@@ -259,12 +260,12 @@ class ApplicationData:
 
     def unfederated_objects(self, schedule: Key, cluster: str) -> list[Reference]:
         """Return what the Pods need in a member, and get neither from the federation nor from a backup."""
-        saved = {("Secret", name) for name in self.rendered(schedule, cluster)["spec"].get("secrets") or ()}
+        saved = SavedObjects.of(self.rendered(schedule, cluster)["spec"])
         needed = {entry for workload in self._built_in(schedule, cluster) for entry in essential_objects(workload)}
         return sorted(
             entry
             for entry in needed
-            if (entry.kind, entry.name) not in saved and self.templates.get(Ref("", *entry[1:])) is None
+            if not saved.names(entry.kind, entry.name) and self.templates.get(Ref("", *entry[1:])) is None
         )
 
     def _built_in(self, schedule: Key, cluster: str) -> list[Object]:

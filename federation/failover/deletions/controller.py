@@ -5,7 +5,7 @@ import contextlib
 import datetime as dt
 import logging
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -139,16 +139,30 @@ class DeletionController:
         grouped, now = {entry.uid for deletion in deletions for entry in deletion.entries}, utc_now()
         confirmed = self._confirmed[namespace]
         confirmed &= grouped
+        alone = {}
         for secret in secrets:
             if (entry := entry_of(secret)) is None or entry.uid in confirmed or now - parse_time(entry.time) < SETTLED:
                 continue
             if entry.uid not in grouped:
                 if now - parse_time(entry.time) > TOGETHER + SETTLED:
-                    await self._delete(secret)
+                    alone[entry] = secret
             elif await self._still_exists(entry):
                 await self._delete(secret)
             else:
                 confirmed.add(entry.uid)
+        await self._release_in_members({entry.uid for entry in alone if entry.is_kept_in_members})
+        for secret in alone.values():
+            await self._delete(secret)
+
+    async def _release_in_members(self, uids: Collection[str]) -> None:
+        """Delete what the members have kept of objects that were deleted alone. One that is absent keeps its record."""
+        for name, member in self._data.fleet.members.copy().items() if uids else ():
+            try:
+                if member.ready and not self._members.why_read_only(name):
+                    async with asyncio.timeout(CLEAN_TIMEOUT):
+                        await stop_keeping(self._members.client(name), uids, reclaims=False)
+            except FAILURES as error:
+                log.warning("cannot delete the kept objects in %s: %s", name, describe_failure(error))
 
     async def _still_exists(self, entry: Entry) -> bool:
         if (live := await get_or_none(self._client, entry.resource, entry.name, entry.ref.namespace)) is None:

@@ -1,17 +1,12 @@
 """Which deleted objects are kept, and in which form and order they are created again. Pure."""
 
-import base64
-import binascii
-import gzip
-import zlib
 from collections.abc import Iterable, Sequence
-
-import orjson
 
 from cluster.api.resources import Resource
 from cluster.backups.finished_jobs import is_finished_job
+from cluster.backups.helm_records import read_release, write_release
 from cluster.backups.kinds import CLAIMS, SCHEDULES
-from cluster.backups.objects import in_creation_order, is_generated, is_helm_record
+from cluster.backups.objects import HELM_NAMESPACE, in_creation_order, is_generated, is_helm_record
 from cluster.machinery.objects import Object, annotations_of, copy_object, labels_of, name_of
 from federation.api import resources as own
 from federation.api.owners import owners_of
@@ -25,7 +20,6 @@ _PROPAGATING = (own.PROPAGATION_POLICIES, own.CLUSTER_PROPAGATION_POLICIES)
 POLICIES = (*_PROPAGATING, own.OVERRIDE_POLICIES, own.DNS_POLICIES, own.SCALING_SCHEDULES)
 _METADATA = ("name", "namespace", "labels", "annotations")
 _UNINSTALLED = ("uninstalling", "uninstalled")
-_MAX_RELEASE_BYTES = 64 * 2**20
 
 
 def is_policy(obj: Object) -> bool:
@@ -33,10 +27,17 @@ def is_policy(obj: Object) -> bool:
 
 
 def is_kept(resource: Resource, obj: Object) -> bool:
-    """Return whether a user wrote the object, and it belongs to a namespace."""
+    """Return whether a user wrote the object, and it belongs to a namespace or to a Helm release in one."""
     if is_policy(obj) or resource.qualified == "namespaces":
         return True
-    return resource.namespaced and is_propagated_kind(resource) and not (is_generated(obj) or snapshot_source(obj))
+    is_owned = resource.namespaced or is_shared_part(obj)
+    return is_owned and is_propagated_kind(resource) and not (is_generated(obj) or snapshot_source(obj))
+
+
+def is_shared_part(obj: Object) -> bool:
+    """Return whether the object is a cluster-scoped part of a Helm release. Volumes come back with their claims."""
+    is_special = obj["metadata"].get("namespace") or obj["kind"] in ("Namespace", "PersistentVolume") or is_policy(obj)
+    return HELM_NAMESPACE in annotations_of(obj) and not is_special
 
 
 def role_of(
@@ -50,6 +51,8 @@ def role_of(
         return Role.PROTECTION
     if kind == ("v1", "Secret") and any(application.secret == name_of(obj) for application in applications):
         return Role.PASSWORD
+    if is_shared_part(obj):
+        return Role.OTHER
     if is_ending:
         return Role.DATA
     if obj["kind"] == own.CLUSTER_PROPAGATION_POLICIES.kind or _is_cleaned_up(obj):
@@ -72,7 +75,11 @@ def destroyed_claims(obj: Object, applications: Iterable[Application]) -> tuple[
         return (name_of(obj),)
     if has_claims(obj) and (obj["spec"].get(POLICY_FIELD) or {}).get("whenDeleted") == DELETE:
         return tuple(pattern for pattern in claims_of(obj) if pattern.endswith("*"))
-    return tuple(claim for each in applications for claim in each.claims) if is_opaque(obj) else ()
+    return (
+        tuple(claim for each in applications for claim in each.claims)
+        if is_opaque(obj) and not is_shared_part(obj)
+        else ()
+    )
 
 
 def in_restore_order(objects: Iterable[Object]) -> list[Object]:
@@ -116,15 +123,12 @@ def later_metadata(obj: Object, owner_uids: dict[tuple[str, str], str]) -> Objec
 
 def _mark_installed(record: Object) -> Object:
     """Mark Helm's record as deployed: `helm upgrade` rejects one that `helm uninstall` has marked."""
-    is_secret = record["kind"] == "Secret"
     try:
-        text = base64.b64decode(record["data"]["release"]) if is_secret else record["data"]["release"]
-        release = orjson.loads(zlib.decompressobj(wbits=31).decompress(base64.b64decode(text), _MAX_RELEASE_BYTES))
+        release = read_release(record)
         release["info"] |= {"status": "deployed", "description": "Restored after its deletion"}
         release["info"].pop("deleted", None)
-    except (binascii.Error, ValueError, TypeError, KeyError, zlib.error):
+    except (ValueError, TypeError, KeyError):
         return record  # Helm cannot read it either
-    encoded = base64.b64encode(gzip.compress(orjson.dumps(release), mtime=0))
-    record["data"]["release"] = (base64.b64encode(encoded) if is_secret else encoded).decode()
+    write_release(record, release)
     labels_of(record)["status"] = "deployed"
     return record

@@ -17,6 +17,7 @@ from typing import Annotated
 import msgspec
 
 from cluster.api.resources import Resource
+from cluster.backups.writers import KEYED_KINDS
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, labels_of
 from cluster.machinery.timestamps import parse_time
@@ -84,6 +85,11 @@ class Entry(Stored, frozen=True):
     @property
     def title(self) -> str:
         return f"{self.kind} {self.name}"
+
+    @property
+    def is_kept_in_members(self) -> bool:
+        """Whether the members keep what its template lacks: volumes, or the keys that a program has written."""
+        return self.role != Role.OTHER or (self.api_version == "v1" and self.kind in KEYED_KINDS)
 
     @property
     def deletion_name(self) -> str:
@@ -188,7 +194,7 @@ class Deletion:
 
 
 def entry_secret(entry: Entry, obj: Object) -> Object:
-    labels = {DELETED_FROM: entry.namespace, **({} if entry.role == Role.OTHER else {KEEPS_VOLUMES: "true"})}
+    labels = {DELETED_FROM: entry.namespace, **({KEEPS_VOLUMES: "true"} if entry.is_kept_in_members else {})}
     secret = packed(entry.uid, obj, labels)
     secret["metadata"]["annotations"] = {_ENTRY: msgspec.json.encode(entry).decode()}
     return secret

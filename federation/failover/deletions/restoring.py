@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from cluster.api.resources import NAMESPACES, SECRETS, Resource
 from cluster.backups.finished_jobs import is_finished_job
 from cluster.backups.history.contents import contents_of
-from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.backups.kinds import CLAIMS, DEFINITIONS, SCHEDULES
+from cluster.backups.saved_objects import SavedObjects
 from cluster.backups.selection import list_all
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient, get_or_none
@@ -23,7 +24,7 @@ from federation.api.resources import DATA_OPERATIONS
 from federation.failover.applications.data import ApplicationData
 from federation.failover.deletions.objects import in_restore_order, is_policy, later_metadata, to_create
 from federation.failover.deletions.record import Application, Deletion, Entry
-from federation.failover.deletions.volumes import end_pods_of, rebind, restore_secrets
+from federation.failover.deletions.volumes import end_pods_of, rebind, restore_kept
 from federation.failover.members.access import FAILURES, Members, describe_failure
 from federation.failover.operations.context import Refusal
 from federation.failover.records.operation import Result, Spec, Type, operation_of
@@ -138,7 +139,7 @@ class Restoring:
         return f"waiting for {', '.join(waits)}" if waits else ""
 
     async def _restore_in(self, cluster: str) -> str:
-        """Restore the claims and Secrets that a member has kept, and return what it waits for."""
+        """Restore the claims and other objects that a member has kept, and return what it waits for."""
         uids, member = {entry.uid for entry in self.deletion.entries}, self.members.client(cluster)
         is_deleting = cluster in clusters_deleting(self.data, uids)
         objects = await kept_objects(member, uids)
@@ -152,13 +153,15 @@ class Restoring:
             return f"namespace {self.deletion.namespace} in {cluster}"
         results = {name_of(claim): await rebind(member, claim) for claim in claims}
         self.notes.extend(f"in {cluster}, {note}" for _, note in results.values() if note)
-        await restore_secrets(member, _of_kind(objects, SECRETS), self._saved_secrets())
+        self.notes.extend(
+            f"in {cluster}, {note}" for note in await restore_kept(member, objects, self._saved_objects())
+        )
         return next((f"claim {name} in {cluster}" for name, result in results.items() if not result.is_bound), "")
 
-    def _saved_secrets(self) -> set[str]:
+    def _saved_objects(self) -> list[SavedObjects]:
         live = self.data.templates.list_kind(SCHEDULES.group, SCHEDULES.kind, self.deletion.namespace)
         schedules = (*live, *_of_kind((obj for _, obj in self.objects if obj), SCHEDULES))
-        return {name for schedule in schedules for name in schedule["spec"].get("secrets") or ()}
+        return [SavedObjects.of(schedule["spec"]) for schedule in schedules]
 
     async def _restore_namespace(self) -> None:
         for entry, obj in self.objects:
@@ -171,12 +174,14 @@ class Restoring:
         """Create the objects. One that is rejected does not stop the others, unless it decides where they run."""
         entries = {id(obj): entry for entry, obj in self.objects}
         self.notes.extend(f"{entry.title} was too large to be kept" for entry, obj in self.objects if obj is None)
-        created = []
+        created, defined = [], {entry.name for entry, _ in self.objects if entry.kind == DEFINITIONS.kind}
         for obj in in_restore_order(obj for _, obj in self.objects if obj):
             entry = entries[id(obj)]
             try:
                 live = await self._create(entry.resource, obj)
             except (BadRequest, Forbidden, Invalid, NotFound) as error:
+                if isinstance(error, NotFound) and entry.resource.qualified in defined and self.may_wait:
+                    return f"waiting until the federation serves {entry.kind}"
                 if is_policy(obj):
                     raise Refusal(f"cannot create {entry.title}: {error}") from error
                 self.refusals.append(f"cannot create {entry.title}: {error}")

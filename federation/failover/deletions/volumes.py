@@ -1,7 +1,7 @@
 """Gives the volumes that a member has kept their claims again. Every function can be repeated, and raises ApiError."""
 
 import contextlib
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
 from cluster.api.resources import PODS, SECRETS
@@ -11,6 +11,7 @@ from cluster.backups.errors import BackupError
 from cluster.backups.kinds import CLAIMS, FEDERATION
 from cluster.backups.objects import cleaned
 from cluster.backups.rebinding import advance_rebinding, rebindable_volume
+from cluster.backups.saved_objects import SavedObjects, restore_objects, saved_form
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import STANDBY
 from cluster.backups.workloads import mounted_claims
@@ -42,12 +43,17 @@ async def end_pods_of(member: ApiClient, claims: Iterable[Object]) -> None:
                         await member.delete(PODS, name_of(pod), namespace=namespace, options=options)
 
 
-async def restore_secrets(member: ApiClient, secrets: Iterable[Object], names: Collection[str]) -> None:
-    """Create the record of a warm standby, and the Secrets with these names, which an operator had generated."""
-    for secret in secrets:
-        if name_of(secret) in names or STANDBY in labels_of(secret):
+async def restore_kept(member: ApiClient, objects: Sequence[Object], saved: Collection[SavedObjects]) -> list[str]:
+    """Create the record of a warm standby, and the objects that belong to the data. Return the warnings."""
+    warnings: list[str] = []
+    for obj in objects:
+        namespace = key_of(obj).namespace
+        if obj["kind"] == SECRETS.kind and STANDBY in labels_of(obj):
             with contextlib.suppress(AlreadyExists):
-                await member.create(SECRETS, cleaned(secret, secret["metadata"]["namespace"]))
+                await member.create(SECRETS, cleaned(obj, namespace))
+        elif any(each.includes(obj) for each in saved):
+            await restore_objects(member, namespace, [saved_form(obj, namespace)], warnings.append, replace=False)
+    return warnings
 
 
 async def rebind(member: ApiClient, old: Object) -> Rebound:

@@ -3,7 +3,7 @@
 import asyncio
 from functools import partial
 
-from cluster.api.resources import NODES, PODS, SECRETS, named
+from cluster.api.resources import CONFIG_MAPS, NODES, PODS, SECRETS, named
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, DRILLS, SCHEDULES
@@ -44,6 +44,7 @@ _OFTEN_READ = (
     PODS,
     NODES,
     SECRETS,
+    CONFIG_MAPS,
     SCHEDULES,
     DRILLS,
     DEFINITIONS,

@@ -106,7 +106,8 @@ def _without_new_fields(restore: Object) -> Object:
 
 def _volume_restore(schedule: Object, restore: Restore, *, any_origin: bool) -> Object:
     """Its spec is immutable, so the name changes with the spec and with each attempt."""
-    spec = {field: schedule["spec"][field] for field in ("repository", "image", "secrets") if field in schedule["spec"]}
+    shared = ("repository", "image", "secrets", "savedObjects")
+    spec = {field: schedule["spec"][field] for field in shared if field in schedule["spec"]}
     spec |= {"schedule": name_of(schedule), "existingData": "SetAside", **as_fields(restore.claims)}
     origin = "" if restore.backup or any_origin else schedule["spec"]["origin"]
     choice = {

@@ -13,7 +13,9 @@ from cluster.api.resources import ALL, by_kind, named
 from cluster.backups.creation import create_objects
 from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.backups.privileges import namespace_administrator
+from cluster.backups.saved_objects import SavedObjects, restore_objects
 from cluster.backups.selection import list_all, read_application
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, labels_of, name_of
 from federation.api.refs import Ref, ref_of
 from federation.failover.members.site import Site
@@ -77,7 +79,9 @@ async def read_moving(source: Site, request: Request) -> MemberObjects:
     application = await read_application(source.client, source.namespace, with_excluded=True)
     if application.warnings:
         raise Refused(f"some objects in {source.name} are {application.warnings[0]}")
-    namespaced = moving(application.objects, request)
+    schedules = (obj for obj in application.objects if obj["kind"] == SCHEDULES.kind and is_managed(obj))
+    saved = [SavedObjects.of(schedule["spec"]) for schedule in schedules]  # `carry_saved` replaces these in the target
+    namespaced = [obj for obj in moving(application.objects, request) if not any(each.includes(obj) for each in saved)]
     callers = await _callers(source, namespaced, request)
     shared = {ref_of(obj): obj for obj in (*await _permissions(source, namespaced), *application.cluster_objects)}
     needed = [obj for ref, obj in shared.items() if ref not in map(ref_of, callers) and not _is_unwanted(obj, request)]
@@ -155,6 +159,17 @@ async def create_all(target: Site, objects: MemberObjects, record: MoveRecord) -
     async with namespace_administrator(target.client, target.namespace) if is_limited else nullcontext() as author:
         for batch in ([*objects.shared, *objects.namespaced], objects.callers):
             await create_objects(target.client, batch, target.namespace, request.storage_classes, author)
+
+
+async def carry_saved(federation: ApiClient, source: Site, target: Site, record: MoveRecord) -> list[str]:
+    """Give the target the objects that belong to the data of the stopped application. Return the warnings."""
+    warnings: list[str] = []
+    for name in record.templates.schedules:
+        schedule = await get_or_none(federation, SCHEDULES, name, source.namespace)
+        saved = await SavedObjects.of(schedule["spec"]).read(source.client, source.namespace) if schedule else []
+        wanted = [obj for obj in saved if not record.request.excludes(ref_of(obj))]
+        await restore_objects(target.client, target.namespace, wanted, warnings.append, replace=True)
+    return [f"Warning: in {target.name}, {warning}." for warning in warnings]
 
 
 async def leave_behind(site: Site, objects: Sequence[Object], request: Request) -> None:

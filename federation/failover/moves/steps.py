@@ -385,6 +385,7 @@ class _Move:
         if not self._record.has_handed_over:
             if self._objects is None:
                 await self._stop_and_copy()  # the source was not locked while the leader changed
+            await self._carry_saved(source, target)
             await claims.record_copies(source, target, self._record)
             for site in (source, target):
                 await claims.mark(site, self._record, claims.UNFINISHED, present=True)
@@ -408,6 +409,10 @@ class _Move:
         await self._state.update(downtime=downtime)
         after = "" if downtime is None else f", {downtime} s after it began to stop"
         await self._state.report(f"The application is ready in {target.name}{after}.")
+
+    async def _carry_saved(self, source: Site, target: Site) -> None:
+        if warnings := await member_objects.carry_saved(self._context.federation, source, target, self._record):
+            await self._state.report(*warnings)
 
     async def _may_have_new_data(self) -> bool:
         if self._state.request.keeps_running or not self._record.has_handed_over:
@@ -484,6 +489,8 @@ class _Move:
         if not is_abandoned:
             await self._stop(self._target)
         is_unused = self._is_target_unused and not self._context.operation.is_canceled
+        if not (is_abandoned or is_unused or self._leaves_data):
+            await self._carry_saved(self._target, self._source)
         if not self._record.returned and (is_unused or self._leaves_data or not self._record.claims.groups):
             return
         source, target = self._source, self._target

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from cluster.api.resources import NAMESPACES, PODS, SECRETS, SERVICES, Resource, named
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, SCHEDULES, title_of
 from cluster.backups.objects import HELM_NAMESPACE, RBAC, cleaned
+from cluster.backups.saved_objects import SavedObjects, was_federated
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic
@@ -32,7 +33,6 @@ from federation.failover.members.access import ADMISSION_KINDS, FAILURES, READ_T
 from federation.failover.records.reasons import Reason
 from federation.failover.records.reported import as_message
 from federation.failover.records.state import DataState
-from federation.failover.standby.source import saved_secrets
 from federation.placement.dependencies import dependencies_of
 from federation.placement.record import Record
 from federation.placement.reports import APPLIED, NO_REPORT, Report
@@ -156,7 +156,7 @@ class Admission:
                 yield replace(planned, obj=_without_values(planned.obj), is_operated=bool(state.operated))
 
     async def _read_carried(self, state: DataState, situation: Situation, *, cached: bool) -> None:
-        """Read the claims, the saved Secrets and the operators' Pods. An unreadable source has its own warning."""
+        """Read the claims, the saved objects and the operators' Pods. An unreadable source has its own warning."""
         if (source := situation.source(state)) is None or source.error or state.cluster not in situation.healthy:
             return
         namespace, pods = self._key.namespace, set(map(name_of, situation.checks.needs.pods))
@@ -167,14 +167,15 @@ class Admission:
             async with asyncio.timeout(READ_TIMEOUT):
                 client = self._members.client(state.cluster, cached=cached)
                 claims = [claim for claim in await list_all(client, CLAIMS, namespace) if name_of(claim) in names]
-                saved = await saved_secrets(client, self._data.rendered(self._key, self._cluster))
+                schedule = self._data.rendered(self._key, self._cluster)
+                saved = await SavedObjects.of(schedule["spec"]).read(client, namespace)
                 running = await list_all(client, PODS, namespace) if pods else []
         except FAILURES as error:
             log.info("cannot read what travels with the data of %s: %s", self._key, describe_failure(error))
             return
         self._carried = [
             *(Planned(cleaned(claim, namespace)) for claim in claims),
-            *(Planned(_without_values(obj)) for obj in saved),
+            *(Planned(_without_values(cleaned(obj, namespace))) for obj in saved if not was_federated(obj)),
             *(operated_pod(pod) for pod in running if name_of(pod) in pods),
         ]
 

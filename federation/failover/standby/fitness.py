@@ -122,8 +122,9 @@ async def _lacks_objects(
     """Find a missing Secret or ConfigMap, which only the kubelet would notice. An operator may create them."""
     for needed in () if situation.declared.operated else data.unfederated_objects(situation.key, cluster):
         if needed.kind != "ServiceAccount" and not await _exists(member, needed.kind, needed.name, needed.namespace):
-            remedy = "add it to the schedule's spec.secrets, or " * (needed.kind == "Secret")
-            why = f"standby {cluster} lacks {needed.kind} {needed.name}; {remedy}create it in the federation"
+            entry = "it" if needed.kind == "Secret" else f"{needed.kind}/{needed.name}"
+            remedy = f"add {entry} to the schedule's spec.{'secrets' if needed.kind == 'Secret' else 'savedObjects'}"
+            why = f"standby {cluster} lacks {needed.kind} {needed.name}; {remedy}, or create it in the federation"
             return Problem(Reason.STANDBY_LACKS_OBJECT, why)
     return None
 

@@ -1,10 +1,8 @@
 """Decides which of an application's claims a standby's copy may follow, and reads what else the copy records."""
 
-import contextlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from cluster.api.resources import SECRETS
 from cluster.backups.dead_nodes import describe_dead
 from cluster.backups.errors import BackupError
 from cluster.backups.expected_pods import MAX_PODS, expected_pods, mounts_any, reduced
@@ -12,13 +10,11 @@ from cluster.backups.history.contents import contents_of, is_lost
 from cluster.backups.history.continuity import Break, describe_breaks, visible_breaks
 from cluster.backups.inventory import Inventory
 from cluster.backups.kinds import RESTORING, WORKLOADS
-from cluster.backups.objects import cleaned
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.workloads import mounted_claims
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, annotations_of
-from cluster.machinery.status_errors import NotFound
 from federation.failover.choice.situation import Situation
 from federation.failover.records.state import DataState
 
@@ -109,12 +105,3 @@ def joining_pods(cron_jobs: Iterable[Object], nodes: Mapping[str, str], pods: Se
         if len(own) > 1 and len({nodes[name] for name in own}) == 1 and not is_joined:
             joining.append(pod)
     return joining
-
-
-async def saved_secrets(member: ApiClient, schedule: Object) -> tuple[Object, ...]:
-    namespace, secrets = schedule["metadata"]["namespace"], []
-    for name in schedule["spec"].get("secrets") or ():
-        with contextlib.suppress(NotFound):
-            secret = await member.get(SECRETS, name, namespace=namespace)
-            secrets.append(cleaned({**secret, "apiVersion": SECRETS.api_version, "kind": SECRETS.kind}, namespace))
-    return tuple(secrets)

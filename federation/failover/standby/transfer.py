@@ -13,12 +13,15 @@ from cluster.backups.history.contents import contents_of, was_emptied
 from cluster.backups.instant.copies import InstantCopies, Taken, common_base
 from cluster.backups.kinds import MAY_BE_EMPTIED
 from cluster.backups.objects import cleaned
+from cluster.backups.saved_objects import SavedObjects
 from cluster.backups.standby.provision import Wanted, provide
 from cluster.backups.standby.record import StandbyCopy, standby_name
 from cluster.backups.standby.storage import StandbyStorage
 from cluster.backups.waiting import for_each
+from cluster.backups.writers import KEYED_KINDS
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import Forbidden
 from cluster.machinery.timestamps import parse_time
@@ -27,7 +30,7 @@ from federation.failover.choice.situation import Situation
 from federation.failover.records.state import DataState, ReportedBackup
 from federation.failover.standby.leftovers import dispose_of_leftovers, retire
 from federation.failover.standby.recovery_points import record_copy, reduce_to_points
-from federation.failover.standby.source import SourceClaims, joining_pods, pods_to_place, saved_secrets, sort_claims
+from federation.failover.standby.source import SourceClaims, joining_pods, pods_to_place, sort_claims
 from federation.membership.retention.unmerged import is_unmerged
 
 log = logging.getLogger(__name__)
@@ -53,7 +56,18 @@ class Transfer:
     """For each claim that seems to have been emptied: the last backup when that was noticed. It outlasts the update."""
 
     async def has_same_files(self, last: StandbyCopy) -> bool:
-        return all(await for_each(last.claims, lambda name: self.copies.is_unchanged(name, last.name)))
+        """Return whether the claims and the saved custom resources are unchanged. No cache shows a change in them."""
+        if not all(await for_each(last.claims, lambda name: self.copies.is_unchanged(name, last.name))):
+            return False
+        return self._saved.kinds <= {*KEYED_KINDS} or await self._has_same_objects(last)
+
+    @property
+    def _saved(self) -> SavedObjects:
+        return SavedObjects.of(self.data.rendered(self.situation.key, self.cluster)["spec"])
+
+    async def _has_same_objects(self, last: StandbyCopy) -> bool:
+        current = last.with_saved(await self._saved.read(self.source, self.situation.key.namespace))
+        return json_equal(current.saved, last.saved)
 
     async def has_same_record(self, last: StandbyCopy) -> bool:
         """Return whether the record of a new copy with the same files would equal `last`, except for its time."""
@@ -66,8 +80,7 @@ class Transfer:
         if source.broken or (manifests, source.identities) != (last.claims, identities):
             return False
         pods = await self._pods(last.claims, last)
-        secrets = await saved_secrets(self.source, self.data.rendered(key, self.cluster))
-        is_same = msgspec.json.encode((pods, secrets)) == msgspec.json.encode((last.pods, last.secrets))
+        is_same = msgspec.json.encode(pods) == msgspec.json.encode(last.pods) and await self._has_same_objects(last)
         return is_same and not (await self.storage.leftovers(last) or await self.storage.promoted(last))
 
     async def run(
@@ -108,7 +121,8 @@ class Transfer:
         for name in (claims.keys() - copy.claims.keys()) | source.broken.keys():
             copy = copy.with_earlier(parts[name])
         sent = copy.sent_bytes + (last.sent_bytes if last else 0)
-        copy = msgspec.structs.replace(copy, secrets=await saved_secrets(self.source, schedule), sent_bytes=sent)
+        saved = await self._saved.read(self.uncached_source, key.namespace)
+        copy = msgspec.structs.replace(copy, sent_bytes=sent).with_saved(saved)
         for name, standby_claim in standby_claims.items():
             if name in (last.claims if last else ()) and parts[name].volumes[name] != copy.volumes.get(name):
                 await storage.release(standby_claim, parts[name])

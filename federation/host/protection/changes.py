@@ -46,6 +46,8 @@ async def execute(federation: Federation, plan: Plan, report: Callable[[str], No
     await put(client, PROPAGATION_POLICIES, plan.policy, "spec")
     with contextlib.suppress(NotFound):
         await client.delete(PROPAGATION_POLICIES, pin_name(namespace), namespace=namespace)
+    for resource, obj, field in plan.saving.access:
+        await put(client, resource, obj, field)
     for secret in filter(None, (*plan.repository.secrets, plan.notifications)):
         await put(client, SECRETS, secret, "data")
 

@@ -52,7 +52,13 @@ class Protector:
                 await self.converter.convert(plan.primary, options.namespace, plan.convertible)
             # The application may have changed while the user read the plan, and a conversion replaces its claims.
             chosen = replace(options, cluster=plan.primary, convert=False)
-            plan = await make_plan(self.federation, chosen, self.converter)
+            confirmed, plan = plan, await make_plan(self.federation, chosen, self.converter)
+            if changed := plan.takeover.changes_since(confirmed.takeover):
+                raise FederateError(
+                    f"namespace {options.namespace} is not protected yet",
+                    why=f"these objects in {plan.primary} have changed since the plan was shown: {', '.join(changed)}",
+                    next_step="Run the same command again, and review its plan.",
+                )
             await changes.execute(self.federation, plan, self.report)
             if plan.notifications is not None:
                 errors = await request_test(self.federation.client, SYSTEM_NAMESPACE, FederateError)

@@ -7,11 +7,15 @@ from cluster.api.acme.names import is_managed_secret
 from cluster.backups.finished_jobs import is_finished_job
 from cluster.backups.kinds import CLAIMS, EXCLUDE, SCHEDULES, kind_of, title_of
 from cluster.backups.objects import HELM_NAME, is_helm_record
+from cluster.backups.saved_objects import is_custom, stays_in_cluster
 from cluster.backups.standby.record import STANDBY
 from cluster.backups.workloads import pod_of
+from cluster.backups.writers import DECLARED, KEYED_KINDS, keys_written_by
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
-from federation.failover.inventory.patterns import claims_of, is_opaque, matches
+from federation.api.refs import group_of
+from federation.failover.inventory.patterns import claims_of, is_opaque, is_service_workload, matches
 from federation.failover.moves.member_objects import is_left_behind
+from federation.host.protection.authors import Authors
 from federation.host.protection.objects import is_own, secret_name
 from federation.host.protection.sites import is_current_claim
 from federation.membership.retention.marks import is_managed, is_retained
@@ -19,24 +23,31 @@ from federation.multicluster.kinds import IMPORTED
 from federation.placement.not_propagated import is_propagated
 from federation.placement.workloads import pod_template
 
-_DEPLOYERS = ("kubectl", "helm", "kustomize-controller", "argocd")
 _SERVICE = "kubernetes.io/service-name"
 _LEADER = "control-plane.alpha.kubernetes.io/leader"
+_TOOL_GROUPS = (
+    "fluxcd.io", "fluxcd.controlplane.io", "helm.cattle.io", "fleet.cattle.io", "kappctrl.k14s.io", "carvel.dev",
+    "helm.crossplane.io", "configsync.gke.io", "operators.coreos.com", "app.terraform.io", "pulumi.com",
+)  # fmt: skip
+_TOOL_KINDS = ("Application.argoproj.io", "ApplicationSet.argoproj.io", "AppProject.argoproj.io")
 
 
 @dataclass(frozen=True, slots=True)
 class Contents:
     promoted: list[Object] = field(default_factory=list)
-    helm_records: list[Object] = field(default_factory=list)
-    secrets: list[str] = field(default_factory=list)
-    """Secrets that a program in the member writes. The federation would revert its changes, so backups carry them."""
+    saved: list[Object] = field(default_factory=list)
+    """What programs write. The federation would revert their changes, so it travels with the data."""
+    filled: list[Object] = field(default_factory=list)
+    """The declared ConfigMaps and Secrets of which programs write some keys."""
+    staying: list[Object] = field(default_factory=list)
+    """What no person has declared, and what cannot travel."""
     claims: list[str] = field(default_factory=list)
     """Claims that no manifest accounts for, and that the schedule must name."""
     limits: list[str] = field(default_factory=list)
 
     @property
-    def releases(self) -> list[str]:
-        return sorted({labels_of(record).get("name", "") for record in self.helm_records})
+    def secrets(self) -> list[str]:
+        return [name_of(obj) for obj in self.saved if kind_of(obj) == "Secret"]
 
 
 def operated_objects(objects: Sequence[Object]) -> list[str]:
@@ -46,10 +57,20 @@ def operated_objects(objects: Sequence[Object]) -> list[str]:
     return sorted({f"{owner['kind']} {owner['name']}" for owner in owners if is_opaque(owner)})
 
 
-def is_declared(obj: Object) -> bool:
-    """Return whether a person or a deployment tool has written the object, and not the application."""
-    managers = (entry.get("manager") or "" for entry in obj["metadata"].get("managedFields") or ())
-    return HELM_NAME in annotations_of(obj) or any(manager.startswith(_DEPLOYERS) for manager in managers)
+def long_running(objects: Sequence[Object]) -> list[Object]:
+    """Return the objects without an owner that keep Pods running: workloads, and the owners of those and of claims."""
+    workloads = [obj for obj in objects if pod_of(obj) is not None and is_service_workload(obj)]
+    owned = (*workloads, *(obj for obj in objects if kind_of(obj) == CLAIMS.kind))
+    owners = {owner["uid"] for obj in owned for owner in obj["metadata"].get("ownerReferences") or ()}
+    operated = [obj for obj in objects if is_custom(obj) and obj["metadata"]["uid"] in owners]
+    return [obj for obj in (*workloads, *operated) if not obj["metadata"].get("ownerReferences")]
+
+
+def is_tools_own(obj: Object) -> bool:
+    """Return whether the object tells a deployment tool what to deploy. In a member, it would deploy there."""
+    return kind_of(obj) in _TOOL_KINDS or f".{group_of(obj['apiVersion'])}".endswith(
+        tuple(f".{group}" for group in _TOOL_GROUPS)
+    )
 
 
 def names_class(claim: Object) -> bool:
@@ -71,31 +92,44 @@ def _belongs_to_federation(obj: Object) -> bool:
     return bool(is_marked) or is_repository or is_managed(obj) or is_retained(obj) or is_left_behind(obj)
 
 
-def sort_contents(objects: Sequence[Object], federated: Collection[tuple[str, str]] = ()) -> Contents:
-    """`federated` has the kinds and names of the objects that the federation already has a template for."""
-    contents = Contents(helm_records=list(filter(is_helm_record, objects)))
+def sort_contents(objects: Sequence[Object], authors: Authors, federated: Collection[str] = ()) -> Contents:
+    """`federated` has the names of the Secrets that the federation already has a template for."""
+    contents, running = Contents(), long_running(objects)
     workloads = [obj for obj in objects if pod_template(obj) is not None and not obj["metadata"].get("ownerReferences")]
-    patterns = {pattern for workload in workloads for pattern in claims_of(workload)}
+    patterns = {name for obj in workloads if is_managed(obj) or authors.is_declared(obj) for name in claims_of(obj)}
     selecting = {name_of(obj) for obj in objects if kind_of(obj) == "Service" and obj["spec"].get("selector")}
     for obj in objects:
         kind, name, is_owned = kind_of(obj), name_of(obj), bool(obj["metadata"].get("ownerReferences"))
-        is_excluded = labels_of(obj).get(EXCLUDE) == "true"
         if is_helm_record(obj) or _belongs_to_federation(obj) or _is_transient(obj):
             continue
         if not is_propagated(obj):
             if pod_template(obj) is not None:
                 contents.limits.append(f"{title_of(obj)} is labeled as local, so it does not fail over.")
-        elif kind == "Secret" and (is_owned or not is_declared(obj)) and (kind, name) not in federated:
-            contents.secrets.extend([] if is_excluded else [name])
+        elif kind == "Secret" and name in federated:
+            contents.promoted.extend([] if is_owned else [obj])
         elif is_owned or (obj["kind"] == "EndpointSlice" and labels_of(obj).get(_SERVICE) in selecting):
-            continue
+            contents.saved.extend([] if stays_in_cluster(obj) else [obj])
         elif kind == "Pod":
             contents.limits.append(f"Pod {name} has no workload, so it does not fail over.")
         elif obj["kind"] == SCHEDULES.kind:
             contents.limits.append(f"BackupSchedule {name} stays in its cluster, and does not fail over.")
-        elif kind == CLAIMS.kind and not (name in patterns or HELM_NAME in annotations_of(obj)):
-            is_unknown = is_current_claim(obj) and not is_excluded and not matches(name, patterns)
-            contents.claims.extend([name] if is_unknown else [])
-        else:
+        elif kind == CLAIMS.kind:
+            if name in patterns or HELM_NAME in annotations_of(obj):
+                contents.promoted.append(obj)
+            elif is_current_claim(obj) and labels_of(obj).get(EXCLUDE) != "true" and not matches(name, patterns):
+                contents.claims.append(name)
+        elif not is_tools_own(obj) and authors.is_declared(obj):
             contents.promoted.append(obj)
+        elif obj in running or is_tools_own(obj) or stays_in_cluster(obj):
+            contents.staying.append(obj)
+        else:  # a cluster's own controller writes what the application may not, such as a cloud's resources
+            (contents.saved if kind in KEYED_KINDS or authors.accounts_writing(obj) else contents.staying).append(obj)
+    shared = (*contents.promoted, *filter(is_managed, objects))
+    contents.filled.extend(obj for obj in shared if keys_written_by(obj, authors.programs_in(obj).__contains__))
+    contents.limits.extend(
+        f"{title_of(obj)} does not fail over, because no known tool has declared it. If a person has, annotate it "
+        f"{DECLARED}=true."
+        for obj in contents.staying
+        if obj in running and not is_tools_own(obj)
+    )
     return contents

@@ -1,9 +1,11 @@
 """Says what a plan does and what it cannot do. Pure."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from cluster.api.storage.classes import INSTANT_CLASS
+from cluster.backups.saved_objects import SavedObjects
 from cluster.machinery.objects import Object
+from federation.api.refs import ref_of
 from federation.host.protection.claims import ClaimPlan
 from federation.host.protection.objects import WEEKLY, data_of
 from federation.host.protection.plan import Plan
@@ -20,6 +22,7 @@ def describe(plan: Plan) -> Object:
         "cluster": plan.primary,
         "standbys": list(plan.standbys),
         "steps": list(_steps(plan)),
+        "contents": _contents(plan),
         "claims": [_claim(plan, claim) for claim in plan.claims],
         "limits": list(_limits(plan)),
     }
@@ -29,8 +32,38 @@ def lines(description: Object) -> Iterator[str]:
     standbys = " and then ".join(description["standbys"])
     yield f"Namespace {description['namespace']} runs in {description['cluster']}, and fails over to {standbys}."
     claims = [f"{claim['name']}: {claim['message']}" for claim in description["claims"]]
-    for title, entries in (("Plan", description["steps"]), ("Claims", claims), ("Limits", description["limits"])):
+    contents = description["contents"]
+    sections = {
+        "Plan": description["steps"],
+        "Taken over": _by_kind(contents["taken"]),
+        "Written by programs, and restored with the data": _by_kind(contents["saved"]),
+        "Declared, except for the keys that programs write, which are restored with the data": _by_kind(
+            contents["filled"]
+        ),
+        f"Not declared by a person, and left in {description['cluster']}": _by_kind(contents["staying"]),
+        "Claims": claims,
+        "Limits": description["limits"],
+    }
+    for title, entries in sections.items():
         yield from [f"{title}:", *(f"  {entry}" for entry in entries)] if entries else ()
+
+
+def _contents(plan: Plan) -> Object:
+    takeover, contents, travels = plan.takeover, plan.takeover.contents, bool(plan.saving.entries)
+    saved = [obj for obj in contents.saved if travels or obj["kind"] == "Secret"]
+    lists = {
+        "taken": takeover.taken,
+        "saved": saved,
+        "filled": contents.filled if travels else (),
+        "staying": [*contents.staying, *(obj for obj in contents.saved if obj not in saved)],
+        "outside": takeover.outside,
+    }
+    return {name: [ref._asdict() for ref in sorted(set(map(ref_of, objects)))] for name, objects in lists.items()}
+
+
+def _by_kind(refs: Sequence[Object]) -> list[str]:
+    kinds = sorted({ref["kind"] for ref in refs})
+    return [f"{kind}: {', '.join(ref['name'] for ref in refs if ref['kind'] == kind)}" for kind in kinds]
 
 
 def _when(schedule: str) -> str:
@@ -39,16 +72,17 @@ def _when(schedule: str) -> str:
 
 def _steps(plan: Plan) -> Iterator[str]:
     spec, data = plan.schedule["spec"], data_of(plan.policy)
-    if plan.options.convert and plan.convertible:
-        yield f"Convert {', '.join(plan.convertible)} to the StorageClass {INSTANT_CLASS}."
-    yield from plan.takeover.steps
+    if is_converted := bool(plan.options.convert and plan.convertible):
+        later = "Claims that are created later get it too; no manifest needs a change."
+        yield f"Convert {', '.join(plan.convertible)} to the StorageClass {INSTANT_CLASS}. {later}"
+    yield from plan.takeover.steps(is_converted=is_converted)
     for missing in plan.classes:
         kind = f"as a copy of {missing.like}" if missing.like else "with instant copies"
         yield f"Create the StorageClass {missing.name} in {missing.cluster}, {kind}."
     yield from plan.repository.steps
     yield f"Back up {_when(spec['schedule'])} to {plan.repository.url}/{plan.options.namespace}."
-    if secrets := spec.get("secrets"):
-        yield f"Restore these Secrets with the data, and leave them to the member: {', '.join(secrets)}."
+    if kinds := sorted(SavedObjects.of(spec).kinds):
+        yield f"Restore with the data what programs write of these kinds, now and later: {', '.join(kinds)}."
     if plan.is_warm and "warmStandby" in data:
         yield "Keep a warm standby, with recovery points."
     if data.get("fencing"):

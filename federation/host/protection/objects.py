@@ -87,7 +87,7 @@ def schedule_object(
     check: Object | None,
     **named: Iterable[str],
 ) -> Object:
-    """Build the schedule for the stored and the new policy. `named` has further `claims` and `secrets`."""
+    """Build the schedule for the stored and the new policy. `named` has further entries of its lists."""
     namespace = options.namespace
     spec: Object = copy_object(stored["spec"]) if stored else {"retention": dict(_RETENTION)}
     before, basis = recorded_basis(stored, data_of(policies[0])) if stored else None, basis_of(policies[1])

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from cluster.api.resources import NAMESPACES, SECRETS
+from cluster.api.resources import NAMESPACES
 from cluster.backups.errors import BackupError
 from cluster.backups.finished_jobs import JOBS, is_finished_job
 from cluster.backups.kinds import SCHEDULES, WORKLOADS
@@ -21,16 +21,16 @@ from federation.failover.inventory.patterns import is_service_workload, may_have
 from federation.host.protection import claims, objects, sites
 from federation.host.protection.bucket import RepositoryPlan, plan_receivers, plan_repository
 from federation.host.protection.claims import ClaimPlan, Converter, MissingClass
-from federation.host.protection.contents import operated_objects, sort_contents
+from federation.host.protection.contents import operated_objects
 from federation.host.protection.drill_limits import isolation_limits
 from federation.host.protection.options import Options, rejected
+from federation.host.protection.saving import Saving, plan_saving
 from federation.host.protection.services import service_limits
 from federation.host.protection.takeover import Takeover, pin_name, plan_takeover
 from federation.host.shared_fate import shared_fate_warnings, single_host_warnings
 from federation.membership.abilities import abilities_of
 from federation.migration.pinned_policies import is_pin, title_of
 from federation.migration.promote import Promoter
-from federation.migration.templates import template_of
 from federation.placement.members import member_of
 from federation.placement.not_propagated import LOCAL, is_propagated
 from federation.placement.policies import propagation_policy_of
@@ -88,6 +88,7 @@ class Plan:
     notifications: Object | None = field(repr=False)
     receivers: Sequence[str]
     takeover: Takeover
+    saving: Saving
     claims: Sequence[ClaimPlan]
     classes: Sequence[MissingClass]
     is_warm: bool
@@ -140,12 +141,11 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
     member, clusters = federation.members[primary], [primary, *standbys]
     reachable = {each: federation.members[each] for each in standbys if each in federation.ready}
     application = await _read_application(member, name)
-    secrets = {(SECRETS.kind, name_of(secret)) for secret in await list_all(client, SECRETS, name)}
-    contents = sort_contents(application.objects, secrets)
     priority = _priority(stored)
     pin_priority = None if stored.data.get("cluster") else priority + 1
-    promoter = Promoter(client, primary, member)
-    takeover = await plan_takeover(promoter, options, application, contents, clusters, pin_priority)
+    promoter, ready = Promoter(client, primary, member), {each: federation.ready.get(each) for each in clusters}
+    takeover = await plan_takeover(promoter, options, application, stored.workloads, ready, pin_priority)
+    contents = takeover.contents
 
     abilities = {each: abilities_of(federation.clusters[each]) for each in clusters}
     warm = {each for each in standbys if abilities[each].warm_standby}
@@ -187,26 +187,28 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
         limits += single_host_warnings(hosts)
         limits += await shared_fate_warnings(client, hosts, federation.clusters[primary], [repository.url])
     limits += await service_limits(member, reachable, name, stored.schedule)
+    saving = await plan_saving(takeover, ready, stored.schedule, workloads)
     notifications, receivers = await plan_receivers(client, options)
     return Plan(
         options=options,
         primary=primary,
         standbys=standbys,
         stored=stored,
-        namespace=None if stored.namespace else template_of(application.namespace),
+        namespace=None if stored.namespace else takeover.namespace,
         policy=policy,
         schedule=objects.schedule_object(
             settings, stored.schedule, (stored.policy, policy), repository.url, check,
-            claims=contents.claims, secrets=contents.secrets,
+            claims=contents.claims, secrets=contents.secrets, savedObjects=saving.entries,
         ),
         repository=repository,
         notifications=notifications,
         receivers=receivers,
         takeover=takeover,
+        saving=saving,
         claims=planned,
         classes=await claims.missing_classes(member, reachable, copied, templates, warm),
         is_warm=is_warm,
-        limits=[*limits, *contents.limits, *_host_paths(workloads), *_outranking(stored, priority)],
+        limits=[*limits, *saving.limits, *contents.limits, *_host_paths(workloads), *_outranking(stored, priority)],
     )  # fmt: skip
 
 

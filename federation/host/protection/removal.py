@@ -14,9 +14,10 @@ from federation.api.refs import Ref
 from federation.api.resources import PROPAGATION_POLICIES
 from federation.errors import FederateError
 from federation.host.protection.changes import put
-from federation.host.protection.objects import data_of, unprotected_spec
+from federation.host.protection.objects import data_of, is_own, unprotected_spec
 from federation.host.protection.options import rejected
 from federation.host.protection.plan import Federation, Stored
+from federation.host.protection.saving import BINDINGS, ROLES, role_name
 from federation.migration.progress import Placed, until
 from federation.migration.promote import POLICY_SECONDS
 
@@ -60,6 +61,9 @@ async def remove(client: ApiClient, namespace: str, stored: Stored) -> None:
         policy = {**stored.policy, "spec": unprotected_spec(stored.policy, _home(stored))}
         await put(client, PROPAGATION_POLICIES, policy, "spec")
     await until(client, [Ref(SCHEDULES.group, SCHEDULES.kind, namespace, namespace)], has_data, POLICY_SECONDS)
+    for kind in (BINDINGS, ROLES):
+        if (access := await get_or_none(client, kind, role_name(namespace), namespace)) and is_own(access):
+            await client.delete(kind, role_name(namespace), namespace=namespace)
     with contextlib.suppress(NotFound):
         await client.delete(SCHEDULES, namespace, namespace=namespace)
 

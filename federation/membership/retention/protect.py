@@ -3,6 +3,8 @@
 import contextlib
 
 from cluster.api.resources import NAMESPACES, Resource, by_kind
+from cluster.backups.saved_objects import unmanaged_keys
+from cluster.backups.writers import KEYED_KINDS
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
@@ -57,7 +59,8 @@ async def protect_data(
     """
     kind = (resource.group, resource.kind)
     may_own_claims = kind == ("apps", "StatefulSet") or by_kind(resource.api_version, resource.kind) is None
-    if kind not in RETAINABLE_KINDS and not may_own_claims:
+    has_keys = bool(kept_for) and not resource.group and resource.kind in KEYED_KINDS
+    if kind not in RETAINABLE_KINDS and not may_own_claims and not has_keys:
         return False
     try:
         live = await member.get(resource, name, namespace=namespace)
@@ -70,6 +73,11 @@ async def protect_data(
     keeper = Keeper(member, kept_for) if kept_for else None
     if keeper is not None and not await get_or_none(member, NAMESPACES, SYSTEM_NAMESPACE):
         keeper, cause = None, f"was deleted, and the cluster has no namespace {SYSTEM_NAMESPACE} for its record"
+    if has_keys:
+        live = {**live, "apiVersion": resource.api_version, "kind": resource.kind}
+        if keeper is not None and unmanaged_keys(live):
+            await keeper.keep_object(live)
+        return False
     if kind not in RETAINABLE_KINDS:
         await _protect_claims(member, resource, live, cause, template, keeper)
         return False

@@ -9,6 +9,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from cluster.backups.instant.conversion import REPLACED_CLASS
+from cluster.backups.kinds import BINDING, CONTENTS, LOST, RESTORED, RESTORING, SOURCE_UID
 from cluster.machinery.objects import Object
 from federation.placement.rendering.node_ports import SHARED, mode_of
 
@@ -72,6 +74,8 @@ _CLAIM = (
         ("metadata", "annotations", "volume.beta.kubernetes.io/storage-provisioner"), "chosen by each member"
     ),
 )
+CLAIM_RECORDS = (CONTENTS, RESTORING, RESTORED, LOST, BINDING, SOURCE_UID, REPLACED_CLASS)
+"""The annotations in which a member records what has happened to the files of its own claim."""
 KINDS: Mapping[tuple[str, str], tuple[MemberOwnedField, ...]] = {
     ("", "Service"): (
         MemberOwnedField(("spec", "clusterIP"), _ALLOCATED, unless_set=True),
@@ -81,7 +85,10 @@ KINDS: Mapping[tuple[str, str], tuple[MemberOwnedField, ...]] = {
         MemberOwnedField(("spec", "healthCheckNodePort"), _ALLOCATED, unless_set=True),
         _NODE_PORT,
     ),
-    ("", "PersistentVolumeClaim"): _CLAIM,
+    ("", "PersistentVolumeClaim"): (
+        *_CLAIM,
+        *(MemberOwnedField(("metadata", "annotations", key), "about the files in one member") for key in CLAIM_RECORDS),
+    ),
     ("apps", "StatefulSet"): tuple(
         MemberOwnedField(("spec", "volumeClaimTemplates", "*", *line.path), line.why)
         for line in _CLAIM

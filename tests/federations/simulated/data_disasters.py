@@ -350,6 +350,7 @@ def run_disaster(seed: int, script: Sequence[str] = (), shape: Shape | None = No
             try:
                 async with background(generator.observe()):
                     await generator.live(script)
+                shape.check_end(history)
             finally:
                 await generator.stop()
             return properties.story

@@ -10,9 +10,11 @@ import random
 import sys
 from dataclasses import dataclass, fields
 
-from cluster.api.resources import PODS, named
+from cluster.api.resources import CONFIG_MAPS, PODS
+from cluster.backups.helm_records import write_release
 from cluster.backups.selection import list_all
-from cluster.machinery.objects import name_of
+from cluster.machinery import yaml_document
+from cluster.machinery.objects import Object, name_of
 from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
 from federation.host.protection.bucket import bucket_at
 from federation.host.protection.command import Protector
@@ -27,7 +29,8 @@ from tests.federations.simulated.data_sites import NAME, NAMESPACE
 
 BUCKET = bucket_at(SCHEDULE["repository"]["url"], dict.fromkeys(CREDENTIALS, "secret"))
 BEFORE, AFTER, IN_MEMBER = "before", "after", "in a member"
-_SETTINGS = named("configmaps"), {"metadata": {"name": "settings"}, "data": {"a": "b"}}
+_STATE = {"position": "100"}
+_SETTINGS = CONFIG_MAPS, {"metadata": {"name": "settings"}, "data": {"a": "b"}}
 
 
 class NoConversion:
@@ -63,6 +66,16 @@ async def install(history: DataHistory, objects: list[Manifest], cluster: str = 
     await asyncio.sleep(15)
 
 
+def helm_record(release: str, objects: list[Object], revision: int = 1, **fields: object) -> Object:
+    """Return the Secret in which Helm records a revision with these objects."""
+    labels = {"owner": "helm", "name": release, "version": str(revision), "status": "deployed"}
+    metadata = {"name": f"sh.helm.release.v1.{release}.v{revision}", "namespace": NAMESPACE, "labels": labels}
+    record = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": "helm.sh/release.v1", "data": {}}
+    manifest = "".join(f"---\n{yaml_document.dump(obj)}" for obj in objects)
+    write_release(record, {"name": release, "namespace": NAMESPACE, "info": {}, "manifest": manifest, **fields})
+    return record
+
+
 def lasting_pods(history: DataHistory) -> set[str]:
     pods = history.sites["east"].member.objects(PODS, NAMESPACE)
     return {pod["metadata"]["uid"] for pod in pods if pod["metadata"].get("labels", {}).get("app") in (NAME, "web")}
@@ -73,6 +86,8 @@ class ProtectedShape(Shape):
     deployed: str = IN_MEMBER
     """When and where the application was deployed, relative to the command."""
     is_started: bool = False
+    first_write: tuple[int, ...] = ()
+    """The database's, if its program also keeps state in ConfigMaps."""
 
     def manifests(self) -> list[Manifest]:
         rules = [manifests.DATABASE_RULE] * self.has_kind_rule
@@ -90,6 +105,7 @@ class ProtectedShape(Shape):
             await history.install_operator()
         if self.deployed == IN_MEMBER:
             await install(history, self.objects())
+            await self._write_as_program(history)
         elif self.deployed == BEFORE:
             await history.stack.api.patch(CLUSTERS, "west", {"spec": {"unschedulable": True}})
             await history.apply_manifests()
@@ -105,6 +121,19 @@ class ProtectedShape(Shape):
         limit = {"spec": {"failover": {"data": {"maxAgeSeconds": self.max_age or None}}}}
         await history.stack.api.patch(PROPAGATION_POLICIES, NAMESPACE, limit, namespace=NAMESPACE)
         assert before and lasting_pods(history) == before, "a Pod has restarted"  # noqa: PT018 - one property
+
+    async def _write_as_program(self, history: DataHistory) -> None:
+        """Create a ConfigMap, and add a key to a declared one."""
+        east, self.first_write = history.commands.members["east"], history.sites["east"].volume[:1]
+        await east.create(CONFIG_MAPS, {"metadata": {"name": "cursor"}, "data": _STATE}, namespace=NAMESPACE)
+        await east.patch(CONFIG_MAPS, "settings", {"data": _STATE}, namespace=NAMESPACE)
+
+    def check_end(self, history: DataHistory) -> None:
+        for site in history.sites.values():
+            if self.first_write and site.has_database and site.volume[:1] == self.first_write:
+                for name in ("cursor", "settings"):
+                    data = (site.member.get(CONFIG_MAPS, name, NAMESPACE) or {}).get("data", {})
+                    assert data.items() >= _STATE.items(), f"{site.name} has the data without ConfigMap {name}: {data}"
 
 
 def run_protected(seed: int, script: tuple[str, ...] = ()) -> list[str]:

@@ -90,6 +90,9 @@ class Shape:
     async def start(self, history: object) -> None:
         """Run the commands that follow the first apply of the manifests."""
 
+    def check_end(self, history: object) -> None:
+        """Check what only this kind of shape promises, once its history is over."""
+
     def _workloads(self) -> list[Manifest]:
         apart, volumes = [NAME] * self.is_spread, ["data", *["log"] * self.has_log]
         if self.has_operator:

@@ -192,6 +192,8 @@ def test_a_placements_status_is_written_for_the_clusters_that_it_names() -> None
     condition = status["conditions"][0]
     assert (condition["status"], condition["message"]) == ("False", "in 1 of 2 clusters; not in west")
     assert status["observedGeneration"] == 5
+    nowhere = status_with({**placement, "spec": {**placement["spec"], "clusters": []}}, {}, "t1")["conditions"][0]
+    assert (nowhere["status"], nowhere["reason"]) == ("False", "NoCluster")
     again = {**placement, "status": status}
     assert status_with(again, found, "t2") == status
     status = status_with(again, {"west": MemberStatus(APPLIED, "u1", "h", 1, 2)}, "t3")

@@ -47,6 +47,8 @@ def write(kind, fields, old=None):
         (RESTORES, {"spec": {"backup": "a"}}, ["secrets", "networkpolicies", "persistentvolumeclaims"]),
         (DRILLS, {"spec": {"schedule": "@daily"}}, ["secrets", "networkpolicies", "persistentvolumeclaims"]),
         (SCHEDULES, {"spec": {"drill": {"schedule": "@daily"}}}, ["persistentvolumeclaims"]),
+        (RESTORES, {"spec": {"savedObjects": ["ConfigMap"]}}, ["secrets", "configmaps"]),
+        (SCHEDULES, {"spec": {"savedObjects": ["ConfigMap/a.b"]}}, ["secrets", "configmaps"]),
         (resources.LEASES, LEASE, ["deployments"]),
     ],
 )
@@ -60,7 +62,8 @@ async def test_author_needs_each_permission(kind, fields, needed):
 
 async def test_only_an_administrator_can_give_a_drill_the_applications_roles():
     drill = {"spec": {"apiServer": True}}
-    for request in (write(DRILLS, drill), write(SCHEDULES, {"spec": {"drill": drill["spec"]}})):
+    custom = write(SCHEDULES, {"spec": {"savedObjects": ["Note.notes.test"]}})
+    for request in (write(DRILLS, drill), write(SCHEDULES, {"spec": {"drill": drill["spec"]}}), custom):
         assert "cannot create roles" in await refused(granting(EDIT), request)
         await admit(granting(EDIT + RULES["system:aggregate-to-admin"]), request)
     await admit(granting(RULES["system:controller:backup-controller"]), write(DRILLS, drill))

@@ -22,18 +22,14 @@ from federation.placement.policies import EVERYTHING
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import MOVED, NAMES, POLICY, starting_application
-from tests.federations.simulated.data_protection import BUCKET, install, lasting_pods, protect, protector
+from tests.federations.simulated.data_protection import BUCKET, helm_record, install, lasting_pods, protect, protector
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.data_workloads import CRON_JOBS, DATABASE_DEFINITION, DATABASES
 from tests.federations.simulated.staged_application import put
 from tests.waiting import until
 
 PROTECTED = f"Namespace {NAMESPACE} is Protected."
-RECORD = {
-    "metadata": {"name": "sh.helm.release.v1.shop.v1", "labels": {"owner": "helm", "name": "shop", "version": "1"}},
-    "type": "helm.sh/release.v1",
-    "data": {"release": "eA=="},
-}
+RECORD = helm_record("shop", [])
 APPLICATION = [
     manifests.stateful_set(NAME),
     manifests.claim("files"),
@@ -113,7 +109,7 @@ async def test_it_continues_after_a_kill_at_any_write(tmp_path):
             writes = itertools.count(1)
 
             async def mortal(method, *arguments, limit=limit, writes=writes, **options):
-                if method != "GET" and next(writes) > limit:
+                if method != "GET" and not arguments[0].endswith("reviews") and next(writes) > limit:
                     raise Killed
                 return await request(method, *arguments, **options)
 

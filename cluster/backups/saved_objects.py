@@ -1,0 +1,303 @@
+"""
+Selects the objects that belong to an application's data, and gives them to the cluster that continues it.
+
+These are the Secrets that a BackupSchedule names in `secrets`, and what programs have written of the resources in its
+`savedObjects`. Of an object that a federation manages, only the keys that others have written count.
+"""
+
+import base64
+import contextlib
+import hashlib
+import itertools
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass
+
+import orjson
+
+from cluster.api.acme.names import is_managed_secret
+from cluster.api.resources import CONFIG_MAPS, SECRETS, Resource, by_kind
+from cluster.backups.claims import former_name
+from cluster.backups.creation import Author
+from cluster.backups.errors import BackupError
+from cluster.backups.kinds import EXCLUDE, FEDERATION, MANAGED, kind_of, title_of
+from cluster.backups.objects import cleaned, is_generated, is_helm_record
+from cluster.backups.privileges import namespace_administrator
+from cluster.backups.selection import list_all
+from cluster.backups.writers import (
+    KEYED_KINDS,
+    KeyPath,
+    entries_of,
+    is_declared,
+    is_federation,
+    keys_patch,
+    keys_written_by,
+    manager_of,
+    value_of,
+)
+from cluster.client.discovery import preferred_resources_of, served_resources
+from cluster.client.rest import ApiClient, get_or_none
+from cluster.machinery.json_values import json_equal
+from cluster.machinery.names import dns_subdomain
+from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
+from cluster.machinery.patches import merge_patch
+from cluster.machinery.status_errors import AlreadyExists, BadRequest, Forbidden, InternalError, Invalid, NotFound
+
+FIELD = "savedObjects"
+_LOCAL = f"{FEDERATION}local"
+_TOKEN = "kubernetes.io/service-account-token"  # noqa: S105 - the type of a Secret
+_LEADER = "control-plane.alpha.kubernetes.io/leader"
+_AUTHORITIES = ("istio-ca-root-cert", "istio-ca-crl", "openshift-service-ca.crt")
+_BUNDLE = "trust.cert-manager.io/bundle"
+_KEYED = {resource.kind: resource for resource in (CONFIG_MAPS, SECRETS)}
+_MAX_OBJECTS, _MAX_BYTES = 1000, 4 * 2**20
+Warn = Callable[[str], None]
+
+
+def is_custom(obj: Object) -> bool:
+    """Return whether an object or an owner reference is of a kind that neither Kubernetes nor Hanse defines."""
+    group = obj["apiVersion"].rpartition("/")[0]
+    return "." in group and not group.endswith((".k8s.io", ".hanse.io")) and not by_kind(obj["apiVersion"], obj["kind"])
+
+
+def stays_in_cluster(obj: Object) -> bool:
+    """Return whether an object is only right in its own cluster, or is created again from its owner."""
+    labels, owners = labels_of(obj), obj["metadata"].get("ownerReferences") or ()
+    if "true" in (labels.get(EXCLUDE), labels.get(_LOCAL)) or is_generated(obj) or is_helm_record(obj):
+        return True
+    if _LEADER in annotations_of(obj) or _BUNDLE in labels or obj["metadata"].get("deletionTimestamp"):
+        return True
+    match kind_of(obj):
+        case "Secret":  # an operator would generate another password
+            return obj.get("type") == _TOKEN or is_managed_secret(obj)
+        case "ConfigMap":
+            return name_of(obj) in _AUTHORITIES or any(map(is_custom, owners))
+        case _:
+            return bool(owners) or not is_custom(obj)
+
+
+def unmanaged_keys(obj: Object) -> set[KeyPath]:
+    """Return the keys of a federated ConfigMap or Secret that others have written."""
+    return keys_written_by(obj, lambda _: True)
+
+
+@dataclass(frozen=True, slots=True)
+class SavedObjects:
+    secrets: Collection[str] = ()
+    entries: Collection[str] = ()
+    """Each is `KIND.GROUP`, or `KIND.GROUP/NAME` for an object that counts whichever tool writes it."""
+    credentials: str = ""
+    """The name of the repository's Secret."""
+
+    @classmethod
+    def of(cls, spec: Object) -> "SavedObjects":
+        """Read the spec of a BackupSchedule, a VolumeRestore or a Drill."""
+        credentials = (spec.get("repository") or {}).get("secretName", "")
+        return cls(tuple(spec.get("secrets") or ()), tuple(spec.get(FIELD) or ()), credentials)
+
+    @property
+    def kinds(self) -> set[str]:
+        return {entry.partition("/")[0] for entry in self.entries}
+
+    def names(self, kind: str, name: str) -> bool:
+        return f"{kind}/{name}" in self.entries or (kind == SECRETS.kind and name in self.secrets)
+
+    def covers(self, obj: Object) -> bool:
+        """Return whether `savedObjects` applies to the object, if a program writes it."""
+        kind, name = kind_of(obj), name_of(obj)
+        is_listed = kind in self.entries or f"{kind}/{name}" in self.entries
+        return is_listed and (kind, name) != (SECRETS.kind, self.credentials) and not stays_in_cluster(obj)
+
+    def includes(self, obj: Object) -> bool:
+        is_named = self.names(kind_of(obj), name_of(obj))
+        if not self.covers(obj):
+            return is_named and kind_of(obj) == SECRETS.kind and name_of(obj) in self.secrets
+        return bool(unmanaged_keys(obj)) if MANAGED in labels_of(obj) else is_named or not is_declared(obj)
+
+    def excess(self, objects: Iterable[Object]) -> list[Object]:
+        """Return the largest objects, which a restore leaves out so that they cannot keep it from starting."""
+        unnamed = (obj for obj in objects if self.includes(obj) and not self.names(kind_of(obj), name_of(obj)))
+        sized = sorted(((len(orjson.dumps(obj)), obj) for obj in unnamed), key=lambda each: each[0])
+        totals = itertools.accumulate(size for size, _ in sized[:_MAX_OBJECTS])
+        return [obj for _, obj in sized[sum(total <= _MAX_BYTES for total in totals) :]]
+
+    def among(self, objects: Iterable[Object], namespace: str) -> list[Object]:
+        """Return the saved objects in the form that `restore_objects` takes."""
+        return [
+            saved_form(obj, namespace) if self.covers(obj) else cleaned(obj, namespace)
+            for obj in objects
+            if self.includes(obj)
+        ]
+
+    async def read(self, client: ApiClient, namespace: str) -> list[Object]:
+        """Return the saved objects that a cluster has now. Raises BackupError or ApiError."""
+        kinds = self.kinds
+        served, failed = await preferred_resources_of(client, {kind.partition(".")[2] for kind in kinds} - {""})
+        if failed:
+            raise BackupError(f"the API {', '.join(failed)} is unavailable, so its objects cannot be read")
+        resources = [each for each in (*_KEYED.values(), *served) if f"{each.kind}.{each.group}".rstrip(".") in kinds]
+        objects = [obj for each in resources if each.namespaced for obj in await list_all(client, each, namespace)]
+        names = () if SECRETS.kind in kinds else self.secrets
+        identity = {"apiVersion": SECRETS.api_version, "kind": SECRETS.kind}
+        objects += [obj | identity for name in names if (obj := await get_or_none(client, SECRETS, name, namespace))]
+        return self.among(objects, namespace)
+
+
+def saved_form(obj: Object, namespace: str) -> Object:
+    """Return a copy with its status and its field managers. It changes only if the object's content does."""
+    copy = cleaned(obj, namespace) | ({"status": obj["status"]} if "status" in obj else {})
+    if entries := [{name: value for name, value in entry.items() if name != "time"} for entry in entries_of(obj)]:
+        copy["metadata"]["managedFields"] = sorted(entries, key=manager_of)
+    return copy
+
+
+def with_saved(objects: Iterable[Object], saved: Iterable[Object]) -> list[Object]:
+    """Return the objects as they would be after a restore of the saved ones. Of two with one name, the later counts."""
+    result = {(kind_of(obj), name_of(obj)): obj for obj in objects}
+    for key, obj in {(kind_of(obj), name_of(obj)): obj for obj in saved}.items():
+        if key in result and was_federated(obj):
+            keys = keys_patch((path, value_of(obj, path)) for path in unmanaged_keys(obj))
+            result[key] = merge_patch.apply(result[key], keys)
+        else:
+            result[key] = obj
+    return list(result.values())
+
+
+def was_federated(saved: Object) -> bool:
+    return any(is_federation(manager_of(entry)) for entry in entries_of(saved))
+
+
+async def restore_objects(
+    client: ApiClient, namespace: str, saved: Sequence[Object], warn: Warn, *, replace: bool
+) -> None:
+    """
+    Create the objects. Raises BackupError or ApiError.
+
+    With `replace`, one that differs is changed, and its previous content is kept under another name. The objects are
+    not trusted, so custom resources are written with the rights of the namespace's administrator. One that the cluster
+    rejects does not keep the application down, because its webhook may be a part of the application.
+    """
+    for obj in saved:
+        if not (kind_of(obj) in KEYED_KINDS or is_custom(obj)) or dns_subdomain(name_of(obj)):
+            raise BackupError(f"{title_of(obj)} cannot belong to the data")
+        if kind_of(obj) in KEYED_KINDS:
+            await _Restore(Author(client), _KEYED[obj["kind"]], namespace, warn, replace).run(obj)
+    if not (custom := list(filter(is_custom, saved))):
+        return
+    served = {(each.api_version, each.kind): each for each in (await served_resources(client))[0] if each.namespaced}
+    async with namespace_administrator(client, namespace) as author:
+        for obj in custom:
+            if (resource := served.get((obj["apiVersion"], obj["kind"]))) is None:
+                warn(f"{title_of(obj)} is not restored, because the cluster does not serve its kind")
+                continue
+            try:
+                await _Restore(author, resource, namespace, warn, replace).run(obj)
+            except (BadRequest, Forbidden, InternalError, Invalid) as error:
+                warn(f"{title_of(obj)} is not restored: {error}")
+
+
+@dataclass(frozen=True, slots=True)
+class _Restore:
+    author: Author
+    resource: Resource
+    namespace: str
+    warn: Warn
+    replaces: bool
+
+    async def run(self, saved: Object) -> None:
+        if saved.get("type") == _TOKEN:  # the next backup would give the source a token of this cluster
+            return self.warn(f"{title_of(saved)} is not restored, because it is the token of a ServiceAccount")
+        wanted = cleaned({**saved, "metadata": {**saved["metadata"], "namespace": self.namespace}}, self.namespace)
+        wanted |= {"status": saved["status"]} if "status" in saved else {}
+        if (live := await self._read(name_of(saved))) is None:
+            live = await self.author.create(self.resource, wanted)
+        elif MANAGED in labels_of(live) and not was_federated(saved):
+            if _content(live) != _content(wanted):
+                self.warn(f"{title_of(saved)} differs from the backup, and is not changed")
+            return None
+        elif patch := _keys_change(live, saved) if MANAGED in labels_of(live) else _change(live, wanted):
+            if not self.replaces or labels_of(live).get(_LOCAL) == "true" or labels_of(live).get(EXCLUDE) == "true":
+                if _content(live) != _content(merge_patch.apply(live, patch)):
+                    self.warn(f"{title_of(saved)} differs from the backup, and is not changed")
+                return None
+            live = await self._replace(live, patch)
+        return await self._complete(live, saved)
+
+    async def _read(self, name: str) -> Object | None:
+        """Use a list, which is all that the backup controller may do with every kind."""
+        selector = f"metadata.name={name}"
+        listed = await self.author.client.list(self.resource, namespace=self.namespace, field_selector=selector)
+        identity = {"apiVersion": self.resource.api_version, "kind": self.resource.kind}
+        return next((obj | identity for obj in listed.get("items") or ()), None)
+
+    async def _replace(self, live: Object, patch: Object) -> Object:
+        changed: Object = merge_patch.apply(live, patch)
+        if _loses_content(live, changed):
+            await self._keep(live)
+        if live.get("type") == changed.get("type") and not live.get("immutable"):
+            return await self.author.patch(self.resource, _for(live, patch))
+        options = {"preconditions": {field: live["metadata"][field] for field in ("uid", "resourceVersion")}}
+        await self.author.client.delete(self.resource, name_of(live), namespace=self.namespace, options=options)
+        return await self.author.create(self.resource, cleaned(changed, self.namespace))
+
+    async def _keep(self, live: Object) -> None:
+        """Copy the content to an object without its labels. An operator would act on a second custom resource."""
+        kind = _KEYED.get(kind_of(live), SECRETS)
+        content = {field: live[field] for field in ("data", "binaryData") if live.get(field)}
+        if kind_of(live) not in KEYED_KINDS:
+            content = {"data": {"object.json": base64.b64encode(orjson.dumps(live)).decode()}}
+        version = hashlib.sha256("/".join(live["metadata"][each] for each in ("uid", "resourceVersion")).encode())
+        name = former_name({"metadata": {"name": name_of(live), "uid": version.hexdigest()}})
+        metadata = {"name": name, "namespace": self.namespace, "labels": {EXCLUDE: "true"}}
+        with contextlib.suppress(AlreadyExists):
+            await self.author.client.create(kind, {"metadata": metadata, **content})
+        self.warn(f"the previous data of {title_of(live)} is in {kind.kind} {name}")
+
+    async def _complete(self, live: Object, saved: Object) -> None:
+        """Restore the status, and the field managers, without which a program's next apply would conflict."""
+        own = [entry for entry in entries_of(live) if is_federation(manager_of(entry))]
+        if others := [entry for entry in entries_of(saved) if not is_federation(manager_of(entry))]:
+            live = await self.author.patch(self.resource, _for(live, {"metadata": {"managedFields": [*own, *others]}}))
+        if status := _difference(live.get("status") or {}, saved.get("status") or {}):
+            with contextlib.suppress(NotFound):  # without the subresource, the status was written with the object
+                await self.author.patch(self.resource, _for(live, {"status": status}), subresource="status")
+
+
+def _content(obj: Object) -> Object:
+    return {name: value for name, value in obj.items() if name not in ("metadata", "status") and value != {}}
+
+
+def _loses_content(live: Object, changed: Object) -> bool:
+    if kind_of(live) not in KEYED_KINDS:
+        return not json_equal(_content(live), _content(changed))
+    return any((live.get(each) or {}).items() - (changed.get(each) or {}).items() for each in ("data", "binaryData"))
+
+
+def _change(live: Object, wanted: Object) -> Object:
+    """Return the merge patch that gives an object the wanted content, labels and annotations."""
+
+    def comparable(obj: Object) -> Object:
+        metadata = {"labels": labels_of(obj), "annotations": annotations_of(obj)}
+        return {**_content(obj), "metadata": metadata, **({"status": obj["status"]} if "status" in obj else {})}
+
+    return _difference(comparable(live), comparable(wanted))
+
+
+def _keys_change(live: Object, saved: Object) -> Object:
+    """Return the merge patch that gives a federated object the keys that others had written, and no stale ones."""
+    values = dict.fromkeys(unmanaged_keys(live)) | {key: value_of(saved, key) for key in unmanaged_keys(saved)}
+    return keys_patch((key, value) for key, value in values.items() if value != value_of(live, key))
+
+
+def _difference(old: Object, new: Object) -> Object:
+    patch: Object = dict.fromkeys(old.keys() - new.keys())
+    for name, value in new.items():
+        if not json_equal(old.get(name), value):
+            is_map = isinstance(old.get(name), dict) and isinstance(value, dict)
+            patch[name] = _difference(old[name], value) if is_map else value
+    return patch
+
+
+def _for(live: Object, patch: Object) -> Object:
+    """Return the patch for only this object."""
+    identity = {"namespace": key_of(live).namespace, "name": name_of(live), "uid": live["metadata"]["uid"]}
+    return {**patch, "metadata": {**patch.get("metadata", {}), **identity}}
