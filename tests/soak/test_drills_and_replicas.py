@@ -17,6 +17,7 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
+from cluster.api.drill_dns import SERVICE
 from cluster.backups.drills.isolation import namespace_name
 from cluster.clock import utc_now
 from cluster.machinery.timestamps import format_time
@@ -265,7 +266,12 @@ def test_a_single_cluster_drills_its_backup_apart_from_production(sites: Sites) 
     wait_until(lambda: "drill-check" in east.try_kubectl("get", "pods", "-n", temporary).out, "the check runs", 200)
     kinds = "services,ingresses,cronjobs,backupschedules,resourcequotas,secrets"
     objects = {(obj["kind"], obj["metadata"]["name"]): obj for obj in east.get(kinds, "-n", temporary)["items"]}
-    assert objects.keys() == {("Service", "notes"), ("ResourceQuota", "pods"), ("Secret", "token")}
+    assert objects.keys() == {
+        ("Service", "notes"),
+        ("Service", SERVICE),
+        ("ResourceQuota", "pods"),
+        ("Secret", "token"),
+    }
     assert objects["Service", "notes"]["spec"]["type"] == "ClusterIP"
     assert east.get("namespace", temporary)["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] == "baseline"
     passed = local_result(sites)
