@@ -28,17 +28,20 @@ spec:
         - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: DoNotSchedule, nodeTaintsPolicy: Honor, labelSelector: {matchLabels: {app: etcd}}}
       containers:
         - name: etcd
-          image: IMAGE
-          env: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]
+          image: "{{ .Values.image }}"
+          env:
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: DOMAIN, value: "members.{{ .Release.Namespace }}.svc.cluster.local"}
+            - {name: RELEASE, value: "{{ .Values.release }}"}
           command:
             - etcd
             - --name=$(POD)
             - --data-dir=/data/etcd
             - --listen-client-urls=http://0.0.0.0:2379
             - --listen-peer-urls=http://0.0.0.0:2380
-            - --advertise-client-urls=http://$(POD).members:2379
-            - --initial-advertise-peer-urls=http://$(POD).members:2380
-            - --initial-cluster=etcd-0=http://etcd-0.members:2380,etcd-1=http://etcd-1.members:2380,etcd-2=http://etcd-2.members:2380
+            - --advertise-client-urls=http://$(POD).$(DOMAIN):2379
+            - --initial-advertise-peer-urls=http://$(POD).$(DOMAIN):2380
+            - --initial-cluster=etcd-0=http://etcd-0.$(DOMAIN):2380,etcd-1=http://etcd-1.$(DOMAIN):2380,etcd-2=http://etcd-2.$(DOMAIN):2380
             - --heartbeat-interval=300
             - --election-timeout=3000
           readinessProbe: {httpGet: {path: /health, port: 2379}, periodSeconds: 5, timeoutSeconds: 5}
