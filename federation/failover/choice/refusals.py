@@ -9,12 +9,13 @@ from federation.failover.records.operation import Stage, Type
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import DataState, Place
 
+REFUSED = (Reason.STANDBY_CANNOT_START, Reason.STANDBY_REFUSES)
 _MAX_LISTED = 5
 _BEFORE_STOP = (None, Stage.PLANNING, Stage.WAITING)
 
 
 def refuses(checks: Checks, cluster: str) -> bool:
-    return any(problem.reason == Reason.STANDBY_REFUSES for problem in checks.refusals.get(cluster, ()))
+    return any(problem.reason in REFUSED for problem in checks.refusals.get(cluster, ()))
 
 
 def refusal_holds(state: DataState, situation: Situation, listed: Sequence[Place]) -> Iterator[Problem]:
@@ -22,7 +23,7 @@ def refusal_holds(state: DataState, situation: Situation, listed: Sequence[Place
     chosen = first_usable(listed)
     for cluster in (name for name in situation.candidates if name != state.cluster):
         for problem in situation.checks.refusals.get(cluster, ()):
-            if problem.reason == Reason.STANDBY_REFUSES or (chosen is not None and chosen.cluster == cluster):
+            if problem.reason in REFUSED or (chosen is not None and chosen.cluster == cluster):
                 yield problem
 
 
@@ -38,7 +39,7 @@ def is_optional(state: DataState, situation: Situation) -> bool:
     """
     Return whether the operation is a restore that is about to stop an application whose data is intact.
 
-    Only such an operation ends because of a refusal. A failover is needed, and the cause can be fixed after it.
+    Only such an operation ends because of any refusal. A failover waits only if the application could not start.
     """
     own = next((each for each in situation.operations if state.operation and each.uid == state.operation.uid), None)
     is_requested = own is not None and own.spec.type == Type.RESTORE and own.status.stage in _BEFORE_STOP

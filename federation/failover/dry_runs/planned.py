@@ -12,6 +12,7 @@ from cluster.backups.objects import cleaned
 from cluster.backups.workloads import is_switched, pod_of, stop_switch
 from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
 from federation.api.refs import Ref, ref_of
+from federation.failover.inventory.expected import essential_pods
 from federation.placement.dropped_fields import allows_dropped_fields
 from federation.placement.kind_rules import NO_PATHS
 from federation.placement.members import Member
@@ -41,6 +42,12 @@ class Planned:
     @property
     def ref(self) -> Ref:
         return ref_of(self.obj)
+
+    @property
+    def is_essential(self) -> bool:
+        """Whether it is a claim, or has Pods without which the application would not run."""
+        is_operated_pod = self.is_operated and self.ref.kind == "Pod"
+        return self.ref.kind == CLAIMS.kind or is_operated_pod or bool(pod_of(self.obj) and essential_pods(self.obj))
 
 
 def federated(

@@ -28,6 +28,8 @@ class Refusal(NamedTuple):
     is_certain: bool = True
     """False if the cluster could not be asked exactly."""
     subject: Ref | None = None
+    prevents_start: bool = False
+    """The application could not run without the refused object."""
 
 
 def is_verdict(error: ApiError) -> bool:

@@ -71,7 +71,8 @@ class _Target:
         listed = [*self._planned.values(), *implied.values()]
         self._live = dict(zip((each.ref for each in listed), await for_each(listed, self._read), strict=True))
         self._planned |= {ref: each for ref, each in implied.items() if self._live[ref] is None}
-        found = [refusal for refusal in await for_each(self._planned.values(), self._judge) if refusal]
+        verdicts = zip(self._planned.values(), await for_each(self._planned.values(), self._judge), strict=True)
+        found = [refusal._replace(prevents_start=each.is_essential) for each, refusal in verdicts if refusal]
         stored = [charge.obj for charge in self._charges]
         found += await missing_classes(self._client, stored, self._served.values(), self._planned)
         found += await taken_addresses(self._client, [each.obj for each in self._planned.values()])

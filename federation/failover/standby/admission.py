@@ -22,6 +22,7 @@ from cluster.wording import pluralize
 from federation.api.refs import Ref, group_of, ref_of
 from federation.failover.applications.data import ApplicationData
 from federation.failover.applications.unapplied import why_stuck
+from federation.failover.choice.refusals import REFUSED
 from federation.failover.choice.situation import Situation
 from federation.failover.dry_runs.planned import Planned, federated, operated_pod
 from federation.failover.dry_runs.prerequisites import copy_command
@@ -82,7 +83,7 @@ class Admission:
         except FAILURES as error:
             self._failing_since = self._failing_since or monotonic()
             if self._basis is None or monotonic() - self._failing_since >= READ_TIMEOUT:
-                refused = (each for each in self._answer if each.reason == Reason.STANDBY_REFUSES)
+                refused = (each for each in self._answer if each.reason in REFUSED)
                 return (*refused, unanswered(self._cluster, describe_failure(error)))
         else:
             self._failing_since = None
@@ -215,7 +216,7 @@ class Admission:
         self, refusals: Sequence[Refusal], state: DataState, situation: Situation
     ) -> tuple[Problem, ...]:
         problems = []
-        for refusal in sorted(refusals, key=lambda each: not each.is_certain):
+        for refusal in sorted(refusals, key=lambda each: (not each.is_certain, not each.prevents_start)):
             if not refusal.is_certain:
                 problems.append(unanswered(self._cluster, f"it {refusal.message}"))
             elif await self._matters(refusal.missing, state, situation):
@@ -238,8 +239,9 @@ class Admission:
         """A definition alone would not start an operator's Pods, so copying it is not offered."""
         message, subject = f"standby {self._cluster} {refusal.message}", refusal.subject
         if subject is not None and any(each.startswith(f"{subject.kind} ") for each in state.operated):
-            return Problem(Reason.STANDBY_REFUSES, as_message(f"{message}; install its operator there"))
-        return Problem(Reason.STANDBY_REFUSES, as_message(message), copy_command(refusal, state.cluster, self._cluster))
+            return Problem(Reason.STANDBY_CANNOT_START, as_message(f"{message}; install its operator there"))
+        reason = Reason.STANDBY_CANNOT_START if refusal.prevents_start else Reason.STANDBY_REFUSES
+        return Problem(reason, as_message(message), copy_command(refusal, state.cluster, self._cluster))
 
 
 def _without_values(obj: Object) -> Object:

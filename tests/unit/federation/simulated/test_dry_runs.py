@@ -274,7 +274,7 @@ async def test_priority_class_of_an_override_is_a_hold_and_blocks_a_move_until_i
 
     async def refused():
         placed = await read_placement(sites.federation, Ref(SCHEDULES.group, SCHEDULES.kind, sites.namespace, "db"))
-        return [hold for hold in placed.data.holds if hold.reason == "StandbyRefuses"]
+        return [hold for hold in placed.data.holds if hold.reason == "StandbyCannotStart"]
 
     await asyncio.sleep(20)
     assert await refused() == []

@@ -74,12 +74,27 @@ async def test_standby_is_asked_again_only_after_a_change_and_silence_is_not_hea
     await app.protected()
 
 
+@protected_scenario(DATABASE, drills=False)
+async def test_failover_waits_while_the_standby_refuses_the_pods(app, first):
+    app.west.member.behaves.refused = {"Pod": "no PriorityClass with name important was found"}
+    await app.api.patch(STATEFUL_SETS, NAME, {"metadata": {"labels": {"changed": "yes"}}}, namespace=NAMESPACE)
+    await hold_with(app, "StandbyCannotStart")
+
+    await app.east.change(power=False)
+    await asyncio.sleep(90)
+
+    status = await app.status()
+    assert (status["cluster"], status["holds"][0]["reason"]) == ("east", "StandbyCannotStart")
+    app.west.member.behaves.refused = {}
+    await app.runs_in(app.west, first)
+
+
 @scenario()
 async def test_failover_prefers_the_standby_that_accepts(app, first):
     app.west.member.behaves.refused = {"Deployment": "not here"}
     await app.tenant.patch(STATEFUL_SETS, NAME, {"metadata": {"labels": {"changed": "yes"}}}, namespace=NAMESPACE)
 
-    assert "standby west refuses Deployment web" in (await hold_with(app, "StandbyRefuses"))["message"]
+    assert "standby west refuses Deployment web" in (await hold_with(app, "StandbyCannotStart"))["message"]
     assert (await app.status())["prediction"]["cluster"] == "north"
     await app.east.change(power=False)
     await app.runs_in(app.north, first)
