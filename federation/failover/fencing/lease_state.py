@@ -114,7 +114,7 @@ class LeaseState:
         return self.is_short and self.report.guarded and not (has_problem or self.maintenance)
 
     def _update_withdrawal(self, *, is_withdrawn: bool) -> None:
-        """Forget a withdrawal before the lease is granted again, and begin it anew if it has assumed too much."""
+        """Forget a withdrawal before the lease is granted again, and restart it if it has assumed too much."""
         self.short_since = min(self.short_since, monotonic()) if self.is_short else math.inf
         is_enforced, wait = not self.report.problem, SHORT.wait if self.is_short else STANDARD.wait
         if not is_withdrawn:
