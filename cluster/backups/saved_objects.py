@@ -49,6 +49,8 @@ _LEADER = "control-plane.alpha.kubernetes.io/leader"
 _AUTHORITIES = ("istio-ca-root-cert", "istio-ca-crl", "openshift-service-ca.crt")
 _BUNDLE = "trust.cert-manager.io/bundle"
 _KEYED = {resource.kind: resource for resource in (CONFIG_MAPS, SECRETS)}
+_WITHOUT_RECORDS = f"owner!=helm,{EXCLUDE}!=true"
+"""The records of Helm and of a standby are large, and never saved."""
 _MAX_OBJECTS, _MAX_BYTES = 1000, 4 * 2**20
 Warn = Callable[[str], None]
 
@@ -135,8 +137,9 @@ class SavedObjects:
         if failed:
             raise BackupError(f"the API {', '.join(failed)} is unavailable, so its objects cannot be read")
         resources = [each for each in (*_KEYED.values(), *served) if f"{each.kind}.{each.group}".rstrip(".") in kinds]
-        objects = [obj for each in resources if each.namespaced for obj in await list_all(client, each, namespace)]
-        names = () if SECRETS.kind in kinds else self.secrets
+        lists = [await list_all(client, each, namespace, _WITHOUT_RECORDS) for each in resources if each.namespaced]
+        objects = [obj for listed in lists for obj in listed]
+        names = sorted({*self.secrets} - {name_of(obj) for obj in objects if kind_of(obj) == SECRETS.kind})
         identity = {"apiVersion": SECRETS.api_version, "kind": SECRETS.kind}
         objects += [obj | identity for name in names if (obj := await get_or_none(client, SECRETS, name, namespace))]
         return self.among(objects, namespace)
@@ -269,7 +272,8 @@ def _content(obj: Object) -> Object:
 def _loses_content(live: Object, changed: Object) -> bool:
     if kind_of(live) not in KEYED_KINDS:
         return not json_equal(_content(live), _content(changed))
-    return any((live.get(each) or {}).items() - (changed.get(each) or {}).items() for each in ("data", "binaryData"))
+    maps = ((live.get(field) or {}, changed.get(field) or {}) for field in ("data", "binaryData"))
+    return any(value and value != new.get(key) for old, new in maps for key, value in old.items())
 
 
 def _change(live: Object, wanted: Object) -> Object:

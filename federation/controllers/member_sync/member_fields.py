@@ -2,7 +2,7 @@
 Keeps an apply from changing what belongs to the member, although the template has it or had it. Pure.
 
 A program may overwrite a key that a chart gives an initial value. If such keys travel with the application's data, the
-key is left to the program until its value in the template changes.
+key is left to the program until its value in the template changes to one that is not empty.
 """
 
 import hashlib
@@ -12,7 +12,18 @@ import msgspec
 
 from cluster.backups.kinds import kind_of
 from cluster.backups.saved_objects import SavedObjects
-from cluster.backups.writers import KEYED_KINDS, KeyPath, entries_of, is_person, keys_written_by, remove_keys, value_of
+from cluster.backups.writers import (
+    KEYED_KINDS,
+    KeyPath,
+    entries_of,
+    is_federation,
+    is_person,
+    keys_of,
+    keys_written_by,
+    manager_of,
+    remove_keys,
+    value_of,
+)
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, copy_object, name_of
 from federation.controllers.member_sync.copies import owns
@@ -47,6 +58,8 @@ def without_program_keys(wanted: Object, live: Object, is_program: Callable[[str
         if (value := value_of(wanted, key)) is not None:
             digest = hashlib.sha256(f"{live['metadata']['uid']}{value}".encode()).hexdigest()[:16]
             left |= {key: digest} if before.get(" ".join(key), digest) == digest else {}
+    written = (key for entry in entries_of(live) if _is_programs(entry, is_program) for key in keys_of(entry))
+    left |= {key: "" for key in written if key[0] == "data" and value_of(wanted, key) == ""}
     result = copy_object(wanted)
     remove_keys(result, left)
     result["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"]
@@ -54,6 +67,10 @@ def without_program_keys(wanted: Object, live: Object, is_program: Callable[[str
         text = msgspec.json.encode({" ".join(key): digest for key, digest in left.items()}, order="sorted").decode()
         result["metadata"].setdefault("annotations", {})[LEFT_KEYS] = text
     return result
+
+
+def _is_programs(entry: Object, is_program: Callable[[str], bool]) -> bool:
+    return not is_federation(manager_of(entry)) and is_program(manager_of(entry))
 
 
 @for_releases_until("0.4.0")

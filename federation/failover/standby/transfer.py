@@ -121,7 +121,7 @@ class Transfer:
         for name in (claims.keys() - copy.claims.keys()) | source.broken.keys():
             copy = copy.with_earlier(parts[name])
         sent = copy.sent_bytes + (last.sent_bytes if last else 0)
-        saved = await self._saved.read(self.uncached_source, key.namespace)
+        saved = await self._saved.read(self.source, key.namespace)
         copy = msgspec.structs.replace(copy, sent_bytes=sent).with_saved(saved)
         for name, standby_claim in standby_claims.items():
             if name in (last.claims if last else ()) and parts[name].volumes[name] != copy.volumes.get(name):

@@ -167,7 +167,8 @@ def _promoted(objects: Sequence[Object], authors: Authors) -> tuple[Promoted, ..
     promoted = []
     for live in apply_order(objects):
         template, programs = template_of(live), authors.programs_in(live)
-        remove_keys(template, keys_written_by(live, programs.__contains__))
+        if not str(live.get("type")).startswith("kubernetes.io/"):  # these types of Secrets are invalid without keys
+            remove_keys(template, keys_written_by(live, programs.__contains__))
         if kind_of(live) == CLAIMS.kind and not names_class(live):
             template["spec"].pop("storageClassName", None)  # the claim can then be converted later
         promoted.append(Promoted(authors.kinds[live["apiVersion"], live["kind"]], live, template, programs))

@@ -121,3 +121,9 @@ def test_a_key_that_a_program_has_deleted_stays_deleted_until_the_template_chang
     live = written("ConfigMap", "federation", annotations=applied["metadata"]["annotations"])
     assert "data" not in without_program_keys(wanted, live, lambda _: True)
     assert without_program_keys(wanted | {"data": {"program": "2"}}, live, lambda _: True)["data"] == {"program": "2"}
+
+
+def test_an_empty_value_never_replaces_what_a_program_has_written():
+    live = written("Secret", "program", "federation")
+    live["metadata"]["managedFields"][1]["fieldsV1"] = {"f:data": {"f:program": {}}}  # the template had the same value
+    assert "data" not in without_program_keys(written("Secret") | {"data": {"program": ""}}, live, lambda _: True)

@@ -14,6 +14,13 @@ apiVersion: v1
 kind: Secret
 metadata: {name: keys}
 ---
+# The program fills these keys, which the type requires.
+apiVersion: v1
+kind: Secret
+metadata: {name: certificate}
+type: kubernetes.io/tls
+data: {tls.crt: "", tls.key: ""}
+---
 # The program overwrites the position.
 apiVersion: v1
 kind: ConfigMap
