@@ -44,6 +44,7 @@ def is_settled(api):
         status = one.get("status") or {}
         if one["spec"].get("tombstones") or one["spec"].get("evicting"):
             return False
-        if not any(each["type"] == "Applied" and each["status"] == "True" for each in status.get("conditions") or ()):
+        reasons = [each["reason"] for each in status.get("conditions") or () if each["type"] == "Applied"]
+        if reasons not in (["Everywhere"], ["NoCluster"]):
             return False
     return True
