@@ -55,7 +55,7 @@ def role(site, name=NAME):
 
 async def problems(app):
     placements = (await app.api.list(PLACEMENTS))["items"]
-    return {(each.kind, each.occurrence) for each in find_problems(Observed([], placements, [], []), utc_now())}
+    return {(each.reason, each.occurrence) for each in find_problems(Observed([], placements, [], []), utc_now())}
 
 
 @scenario(fencing=True)
