@@ -30,6 +30,7 @@ _TIMEOUTS: dict[str, int] = {
     Reason.ON_ONLY_MASTER: 10,
     Reason.USES_OTHER_NAMESPACE: 10,
     Reason.STANDBY_REFUSES: 30,
+    Reason.STANDBY_CANNOT_START: 30,
     Reason.BACKUP_FAILED: 180,
 }
 """The seconds after which these reasons count as lasting until the user acts."""

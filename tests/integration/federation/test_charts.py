@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from cluster.backups.kinds import MANIFEST
+from cluster.backups.saved_objects import SavedObjects, restore_objects
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import name_of
@@ -288,6 +289,63 @@ def test_everyday_changes_need_no_other_manifest_after_a_conversion(
     has_claims()
     release.run("install", name, chart, "--wait", f"--set=storageClass={storage_class}")
     has_claims("data-db-0", "files")
+
+
+async def _carry(site: Site, namespace: str, spec: dict) -> list[str]:
+    """Restore the saved objects of `east` in `west`, and return the warnings."""
+    east, west = (ApiClient.from_kubeconfig(site.members[name].kubeconfig) for name in ("east", "west"))
+    async with east, west:
+        saved, warnings = await SavedObjects.of(spec).read(east, namespace), []
+        await restore_objects(west, namespace, saved, warnings.append, replace=True)
+        return warnings
+
+
+@pytest.mark.parametrize("version", [pytest.param(each, marks=() if each == "4.3" else long_run) for each in PINS])
+def test_an_upgrade_after_the_takeover_works_and_keeps_what_the_program_writes(site: Site, version: str) -> None:
+    name, chart, east, west = f"taken{version[0]}", CHARTS.parent / "taken", site.members["east"], site.members["west"]
+    release, inside = Release(site, site.programs[version], name, chart), f"--namespace={name}"
+    program = (inside, f"--as=system:serviceaccount:{name}:default")
+    east.did("create", "-f-", stdin=VOLUME.replace("NAME", name))
+    replace(release, site=replace(site, federation=east)).run(
+        "install", name, str(chart), "--create-namespace", "--wait"
+    )
+
+    def write(number: str) -> None:
+        for kind, field in (("secret/keys", "stringData"), ("configmap/state", "data"), ("configmap/cursor", "data")):
+            east.did("patch", kind, *program, "--patch", json.dumps({field: {"position": number}}))
+
+    def positions(member) -> str:
+        objects = ("configmap/state", "configmap/cursor", "secret/keys")
+        return member.did("get", *objects, inside, "-ojsonpath={.items[*].data.position}")
+
+    east.did("create", "configmap", "cursor", "--from-literal=position=0", *program)
+    east.did("create", "serviceaccount", "plain", inside)
+    east.did("create", "role", "reminders", "--verb=create", "--resource=reminders.taken.test", inside)
+    east.did("create", "rolebinding", "reminders", "--role=reminders", f"--serviceaccount={name}:default", inside)
+    reminder = "{apiVersion: taken.test/v1, kind: Reminder, metadata: {name: written, labels: {by: program}}}"
+    east.did("create", "-f-", "--field-manager=program", *program, stdin=reminder)
+    write("100")
+    east.did("patch", "secret/certificate", *program, "--patch", '{"stringData": {"tls.crt": "a", "tls.key": "b"}}')
+
+    lines = asyncio.run(_protect(site, name))
+
+    assert {"  ServiceAccount: plain", "  ConfigMap: cursor", "  Reminder: written"} <= {*lines}, lines
+    assert any(f"do not fail over: ConfigMap kube-public/{name}" in line for line in lines), lines
+    write("101")
+    release.run("upgrade", name, str(chart))
+    revision = ("get", "configmap/state", inside, "-ojsonpath={.data.revision}")
+    eventually(lambda: east.did(*revision) == west.did(*revision) == "2", "the upgrade in both members")
+    assert positions(east) == "101 101 MTAx"
+
+    spec = json.loads(site.federation.did("get", "backupschedule", name, inside, "-ojson"))["spec"]
+    warnings = asyncio.run(_carry(site, name, spec))
+    assert [warning.partition(" is in ")[0] for warning in warnings] == ["the previous data of ConfigMap state"]
+    assert west.did("get", "reminder/written", inside, "-ojsonpath={.metadata.labels.by}") == "program"
+    release.run("upgrade", name, str(chart))
+    eventually(lambda: west.did(*revision) == "3", "the next upgrade in the standby")
+    assert positions(west) == "101 101 MTAx"
+    certificate = ("get", "secret/certificate", inside, "-ojsonpath={.data.*}")
+    assert {*east.did(*certificate).split()} == {*west.did(*certificate).split()} == {"YQ==", "Yg=="}
 
 
 def test_rollout_status_wait_and_delete_complete(site: Site) -> None:
