@@ -293,6 +293,7 @@ spec:
               minSequence: {type: integer, minimum: 0, description: Use no backup with a lower sequence number.}
               skipBackups: {type: array, items: {type: string}, description: The names of backups not to use.}
               dryRun: {type: boolean, description: Only choose the backup and check the StorageClasses.}
+              withoutClaims: {type: boolean, description: 'Also accept a backup that has no claims, for its saved objects.'}
               stopWorkloads: {type: boolean, description: Stop the workloads that use the claims during the restore.}
               secrets:
                 type: array
@@ -439,6 +440,12 @@ spec:
                 type: array
                 description: Names of StatefulSets' claims without their ordinal, such as data-db.
                 items: {type: string}
+              group:
+                type: array
+                maxItems: 32
+                description: The namespaces whose Drills run together, and reach each other under production's names. A Drill in
+                  each of them must have the same list.
+                items: {type: string, maxLength: 63, pattern: '^[a-z0-9]([a-z0-9-]*[a-z0-9])?$'}
               objectsFrom:
                 type: string
                 description: A Secret with the objects that a failover would create. They and this namespace's own

@@ -1,4 +1,4 @@
-"""The unfinished DataOperations, by the namespace of their application."""
+"""The unfinished DataOperations, as each namespace of their application sees them."""
 
 from collections.abc import Callable
 
@@ -18,14 +18,15 @@ class OperationIndex:
         """Wait for the informer, and then enqueue every object that an operation names or has named."""
 
         def changed(old: Object | None, new: Object | None) -> None:
-            before, after = (operation_of(stored) if stored else None for stored in (old, new))
-            if before is not None:
-                self._unfinished.get(before.namespace, {}).pop(before.uid, None)
-                if not self._unfinished.get(before.namespace):
-                    self._unfinished.pop(before.namespace, None)
-            if after is not None and after.status.result is None:
-                self._unfinished.setdefault(after.namespace, {})[after.uid] = after
-            for ref in {ref for operation in (before, after) if operation for ref in _named(operation)}:
+            before, after = (operation_of(stored).parts() if stored else [] for stored in (old, new))
+            for part in before:
+                self._unfinished.get(part.namespace, {}).pop(part.uid, None)
+                if not self._unfinished.get(part.namespace):
+                    self._unfinished.pop(part.namespace, None)
+            for part in after:
+                if part.status.result is None:
+                    self._unfinished.setdefault(part.namespace, {}).setdefault(part.uid, part)
+            for ref in {ref for part in (*before, *after) for ref in _named(part)}:
                 enqueue(ref)
 
         if self._informer is not None:

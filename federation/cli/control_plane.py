@@ -11,7 +11,6 @@ from typing import Any
 import click
 
 from cluster.api import versions
-from cluster.api.printers.ages import human_duration
 from cluster.cli_support.options import ASK_BECOME_PASS, FEDERATION_CLOUD_OPTIONS, federation_init_options, pop_flags
 from cluster.clock import utc_now
 from cluster.problems import exit_code
@@ -20,7 +19,7 @@ from cluster.wording import pluralize
 from federation.cli.frame import JSON, age, print_json, progress_printer, report_errors
 from federation.dns.providers.choose import PROVIDERS
 from federation.errors import FederateError, UnreachableError, WrongInputError
-from federation.failover.status.text import brief_status, detailed_status
+from federation.failover.status.text import status_lines
 from federation.host import control_plane, home as homes, hosts as hosts_of_its_own, members
 from federation.host.dashboard import login
 from federation.host.dns_provider import PROVIDER_DEFAULTS, ProviderFiles
@@ -369,12 +368,7 @@ def format_status(report: dict[str, Any], now: dt.datetime, *, details: bool = F
     for kept in report.get("deletions") or ():
         yield f"Deleted: {kept['what']}; to undo that before {kept['expires']}:"
         yield f"  federate retained restore {kept['name']}"
-    for data in report.get("data") or ():
-        seconds = data["backupAgeSeconds"]
-        backup = "no backup" if seconds is None else f"the last backup is {human_duration(seconds)} old"
-        facts = filter(None, (data["cluster"] and f"in {data['cluster']}", backup, data["state"]))
-        yield f"Data of {data['namespace']}/{data['name']}: {'; '.join(facts)}"
-        yield from (f"  {line}" for line in (detailed_status(data) if details else brief_status(data, now)))
+    yield from status_lines(report.get("data") or (), now, details=details)
     yield from (f"Warning: {warning}" for warning in report.get("dataWarnings") or ())
     dns = report["dns"]
     yield (

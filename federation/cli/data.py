@@ -25,10 +25,10 @@ from federation.cli.frame import (
 from federation.errors import WrongInputError
 from federation.failover.choice.points import all_points
 from federation.failover.records.state import DataState, Point
-from federation.failover.status.points import list_notes, point_fields, restore_plan
+from federation.failover.status.points import list_notes, point_fields
 from federation.host import home as homes
 from federation.host.control_plane import client
-from federation.host.data import chosen_point, operate, read_state
+from federation.host.data import group_lines, operate, read_others, read_state, restore_lines
 
 NAMESPACE = click.option("-n", "--namespace", default="default", help="Namespace of the BackupSchedule.")
 _PREVIEW = dt.timedelta(minutes=1), dt.timedelta(days=7)
@@ -82,6 +82,7 @@ def _row(point: Point) -> tuple[str, ...]:
 @click.option(
     "--preview", metavar="DURATION", help="Instead, start that data in an isolated namespace and keep it for this long."
 )
+@click.option("--alone", is_flag=True, help="Leave out the other namespaces of its group, and stay in their cluster.")
 @click.option("--dry-run", is_flag=True, help="With --at or --backup: only show what would be restored and set aside.")
 @click.option(
     "--force", is_flag=True, help="Continue without a last backup or fencing, and with an old or partial backup."
@@ -89,7 +90,9 @@ def _row(point: Point) -> tuple[str, ...]:
 @YES
 @FEDERATION
 @JSON
-def restore(schedule: str, namespace: str, sure: bool, federation: str | None, as_json: bool, **given: Any) -> None:
+def restore(
+    schedule: str, namespace: str, alone: bool, sure: bool, federation: str | None, as_json: bool, **given: Any
+) -> None:
     """
     Restore the application of a BackupSchedule. A reachable cluster stops it and takes a last backup first.
 
@@ -99,7 +102,7 @@ def restore(schedule: str, namespace: str, sure: bool, federation: str | None, a
         spec = _restore_spec(**given)
     what = "it" if spec["at"] else spec["backup"] or "its newest backup"
     question = "" if sure or "keepSeconds" in spec else f"Stop the application of {schedule} and restore {what}?"
-    _run(Key(namespace, schedule), spec, question, federation, as_json, dry_run=given["dry_run"])
+    _run(Key(namespace, schedule), spec, question, federation, as_json, dry_run=given["dry_run"], alone=alone)
 
 
 def _restore_spec(
@@ -145,7 +148,14 @@ def use(
 
 
 def _run(
-    schedule: Key, spec: Object, question: str, federation: str | None, as_json: bool, *, dry_run: bool = False
+    schedule: Key,
+    spec: Object,
+    question: str,
+    federation: str | None,
+    as_json: bool,
+    *,
+    dry_run: bool = False,
+    alone: bool = False,
 ) -> None:
     report = click.echo if dry_run and not as_json else progress_printer(as_json)
 
@@ -153,16 +163,19 @@ def _run(
         home = homes.select_home(federation)
         home.require()
         async with client(home) as api:
+            state, point, plan = await read_state(api, schedule), None, list[str]()
             if spec["type"] == "Restore" and (spec["at"] or spec["backup"]):
-                state = await read_state(api, schedule)
-                point = chosen_point(state, spec["at"], spec["backup"])
-                report("\n".join(plan := list(restore_plan(state, point, spec["backup"], spec["claims"]))))
-                if dry_run:
-                    return {"point": point and point_fields(point), "plan": plan, "dryRun": True}
+                point, plan = restore_lines(state, spec["at"], spec["backup"], spec["claims"])
+            if not (alone or spec.get("claims")):
+                plan += group_lines(await read_others(api, state), spec)
+            if plan:
+                report("\n".join(plan))
+            if dry_run:
+                return {"point": point and point_fields(point), "plan": plan, "dryRun": True}
         if question and not as_json:
             confirm(question)
         async with client(home) as api:
-            return await operate(api, schedule, spec, report)
+            return await operate(api, schedule, spec, report, alone=alone)
 
     with report_errors(as_json):
         result = asyncio.run(run())

@@ -68,7 +68,7 @@ def _host_addresses(home: homes.Home, report: Callable[[str], None]) -> dict[str
 
 
 @click.command()
-@click.argument("namespace")
+@click.argument("namespaces", metavar="NAMESPACE...", nargs=-1, required=True)
 @click.option(
     "--bucket",
     metavar="s3:URL",
@@ -119,6 +119,7 @@ def _host_addresses(home: homes.Home, report: Callable[[str], None]) -> dict[str
     help="Also take over what exceeds the role admin or the Pod Security level baseline, such as CRDs.",
 )
 @click.option("--remove", is_flag=True, help="Remove the protection. The application, its claims and backups stay.")
+@click.option("--leave", is_flag=True, help="Take the namespace out of its group. It stays protected by itself.")
 @click.option("--dry-run", is_flag=True, help="Print the plan without making changes.")
 @click.option("-o", "--output", type=click.Choice(["yaml"]), help="With --dry-run, print the policy and the schedule.")
 @click.option(
@@ -133,11 +134,12 @@ def _host_addresses(home: homes.Home, report: Callable[[str], None]) -> dict[str
 @FEDERATION
 @JSON
 def protect(
-    namespace: str,
+    namespaces: tuple[str, ...],
     bucket: str | None,
     cacert: str | None,
     consistency: str | None,
     remove: bool,
+    leave: bool,
     dry_run: bool,
     output: str | None,
     seconds: int,
@@ -152,11 +154,17 @@ def protect(
     It covers all that the namespace has now and later. Objects and Helm releases that exist only in one member are
     taken over by the federation, and their Pods keep running.
 
+    Several namespaces form a group, which is drilled, moved and failed over as one application. The check of a drill
+    runs in the first one.
+
     The command shows its plan first, and ends when the first drill has passed. Repeat it to follow that again or to
     change an option. Options that are not given keep their values.
     """
     has_image = settings["check_from"] or settings["check_image"]
+    namespace, *others = namespaces
     mistakes = {
+        "--leave takes one namespace and no other option": leave
+        and (others or remove or output or bucket or consistency or any(settings.values())),
         "--output needs --dry-run, and excludes --json and --remove": output and (not dry_run or as_json or remove),
         "--remove takes no settings": remove and (bucket or consistency or any(settings.values())),
         "--check excludes --no-drill": settings["check"] and settings["drills"] is False,
@@ -175,13 +183,14 @@ def protect(
     async def run() -> Object:
         options = Options(
             namespace=namespace,
+            group=others,
             bucket=None if bucket is None else bucket_at(bucket, variables),
             password=os.environ.get(PASSWORD, ""),
             consistency=(consistency or "").capitalize(),
             **settings,
         )
         home = homes.select_home(federation)
-        hosts = None if remove else await asyncio.to_thread(_host_addresses, home, report)
+        hosts = None if remove or leave else await asyncio.to_thread(_host_addresses, home, report)
         async with fleet(home) as found:
             members = {name: member.client for name, member in found.members.items()}
             protector = Protector(
@@ -191,8 +200,10 @@ def protect(
                 confirm=confirm if is_interactive else lambda _: None,
                 accepts=lambda question: is_interactive and click.confirm(question, err=True),
             )
+            if leave:
+                return await protector.leave(namespace, dry_run=dry_run)
             if remove:
-                return await protector.remove(namespace, dry_run=dry_run)
+                return await protector.remove(*namespaces, dry_run=dry_run)
             return await (protector.preview(options) if dry_run else protector.protect(options, seconds))
 
     with report_errors(as_json):
@@ -200,6 +211,7 @@ def protect(
         if as_json:
             print_json({**result, "dryRun": dry_run})
         elif output:
-            secret = result["objects"][-1]["spec"]["repository"]["secretName"]
-            click.echo(f"# These objects need the Secret {secret}. `federate protect {namespace}` creates it.")
+            for schedule in result["objects"][1::2]:
+                secret, name = schedule["spec"]["repository"]["secretName"], schedule["metadata"]["namespace"]
+                click.echo(f"# These objects need the Secret {secret}. `federate protect {name}` creates it.")
             click.echo(yaml.safe_dump_all(result["objects"], sort_keys=False), nl=False)

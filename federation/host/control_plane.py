@@ -25,8 +25,7 @@ from federation.api.kinds import definitions
 from federation.dns.key_files import KeyFileError
 from federation.dns.public_addresses import warnings_in
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
-from federation.failover.records.current_copies import with_current_copy
-from federation.failover.status.summary import data_summary
+from federation.failover.status.groups import data_summaries
 from federation.host.admin_kubeconfig import renewed_kubeconfig
 from federation.host.deletions import read_deletions, summary_of
 from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider
@@ -249,11 +248,7 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
         name.lower(): counted[name] for name in ("Applied", "Pending", "Conflict", "Failed", "Deleting")
     }
     report["rollouts"] = [hold for placement in (*placements, *wide) for hold in holds_of(placement)]
-    report["data"] = [
-        data_summary(with_current_copy(placement, clusters), utc_now())
-        for placement in placements
-        if "data" in placement["spec"]
-    ]
+    report["data"] = data_summaries(placements, clusters, utc_now())
     report["dataWarnings"] = await _data_warnings(home, state, clusters, placements)
     report["deletions"] = [summary_of(deletion) for deletion in deletions if deletion.is_kept]
     report["dns"] = _dns(records)

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
@@ -14,21 +14,28 @@ from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PLACEMENTS, plac
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.failover.choice.points import all_points, point_at, why_no_point
 from federation.failover.records.current_copies import with_current_copy
-from federation.failover.records.operation import Result, Status, operation_of
-from federation.failover.records.state import DataState, Point
+from federation.failover.records.operation import Operation, Result, Type, operation_of
+from federation.failover.records.state import DataState, Part, Point
+from federation.failover.status.points import restore_plan
 from federation.failover.status.text import describe_hold
 
 POLL_SECONDS = 0.5
 
 
-async def operate(federation: ApiClient, schedule: Key, spec: Object, report: Callable[[str], None]) -> Object:
-    """Return the operation after its success. An equal unfinished one is followed. Raises FederateError."""
+async def operate(
+    federation: ApiClient, schedule: Key, spec: Object, report: Callable[[str], None], *, alone: bool = False
+) -> Object:
+    """
+    Return the operation after its success. An equal unfinished one is followed. Raises FederateError.
+
+    It acts on the schedule's whole group, unless it names claims or is to act `alone`.
+    """
     try:
-        stored = await _create(federation, schedule, spec)
+        stored = await _create(federation, schedule, spec, alone=alone)
         report(f"DataOperation {name_of(stored)} continues if this command is interrupted. Delete it to cancel it.")
         told = ""
-        while (status := operation_of(stored).status).result is None:
-            if (line := _progress(status)) != told:
+        while (status := (operation := operation_of(stored)).status).result is None:
+            if (line := _progress(operation)) != told:
                 report(told := line)
             await asyncio.sleep(POLL_SECONDS)
             stored = await federation.get(DATA_OPERATIONS, name_of(stored), namespace=schedule.namespace)
@@ -85,8 +92,38 @@ def chosen_point(state: DataState, at: str, backup: str) -> Point | None:
     return point
 
 
-async def _create(federation: ApiClient, schedule: Key, spec: Object) -> Object:
+def restore_lines(state: DataState, at: str, backup: str, claims: Sequence[str]) -> tuple[Point | None, list[str]]:
+    """Return the point that a restore is expected to choose, and its plan. Raises WrongInputError."""
+    if state.is_stateless and not backup:
+        return None, ["It has no claims, so it only starts again."]
+    return (point := chosen_point(state, at, backup)), list(restore_plan(state, point, backup, claims))
+
+
+def group_lines(others: Mapping[Key, DataState], spec: Object) -> list[str]:
+    """Say what an operation does in the other namespaces of the group. Raises WrongInputError."""
+    lines = []
+    for key, state in others.items():
+        if spec["type"] == Type.RESTORE and spec["at"]:
+            plan = restore_lines(state, spec["at"], "", ())[1]
+            lines += [f"Namespace {key.namespace} is in the same group:", *(f"  {line}" for line in plan)]
+        elif spec["type"] != Type.PREVIEW:
+            lines.append(f"Namespace {key.namespace} is in the same group, and goes to the same cluster.")
+    return lines
+
+
+async def read_others(federation: ApiClient, state: DataState) -> dict[Key, DataState]:
+    """Return the states of the group's other namespaces. Raises FederateError."""
+    keys = sorted(Key(*other) for other in (state.group.others.items() if state.group else ()))
+    return {key: await read_state(federation, key) for key in keys}
+
+
+async def _create(federation: ApiClient, schedule: Key, spec: Object, *, alone: bool) -> Object:
     state = await read_state(federation, schedule)
+    if alone:
+        spec = {**spec, "to": spec.get("to") or (state.cluster if spec["type"] != Type.PREVIEW else "")}
+    elif not spec.get("claims"):
+        others = await read_others(federation, state)
+        spec = {**spec, "group": [Part(*key, (other.origin,)).as_json() for key, other in others.items()]}
     spec = {field: value for field, value in spec.items() if value}
     spec |= {"schedule": schedule.name, "replaces": [state.origin]}
     for stored in (await federation.list(DATA_OPERATIONS, namespace=schedule.namespace)).get("items") or ():
@@ -98,7 +135,10 @@ async def _create(federation: ApiClient, schedule: Key, spec: Object) -> Object:
     return await federation.create(DATA_OPERATIONS, {**wanted, "spec": spec}, params={"fieldValidation": "Strict"})
 
 
-def _progress(status: Status) -> str:
-    holds = (describe_hold(msgspec.structs.asdict(hold)) for hold in status.holds)
-    details = "; ".join(filter(None, (status.message, *holds)))
-    return f"{status.stage or 'Pending'}{': ' * bool(details)}{details}"
+def _progress(operation: Operation) -> str:
+    details = []
+    for part in operation.parts():
+        holds = (describe_hold(msgspec.structs.asdict(hold)) for hold in part.status.holds)
+        label = f"namespace {part.namespace}: " * bool(operation.spec.group)
+        details += [label + text for text in (part.status.message, *holds) if text]
+    return f"{operation.status.stage or 'Pending'}{': ' * bool(details)}{'; '.join(details)}"

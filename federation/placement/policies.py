@@ -142,6 +142,8 @@ class Failover:
     objectives: Objectives | None = None
     keep_deleted_seconds: int | None = None
     """How long a deletion can be undone. None for a policy that was stored before the field existed."""
+    group: tuple[str, ...] = ()
+    """The namespaces that fail over together, with the policy's own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,6 +281,7 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
             replication,
             _objectives(failover, waits.delay),
             (failover.get("data") or {}).get("keepDeletedSeconds"),
+            tuple(sorted((failover.get("data") or {}).get("group") or ())),
         ),
         rights=rights_of(policy),
         fault=fault,

@@ -19,8 +19,8 @@ from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import DNS_RECORD_SETS
 from federation.controllers.member_sync.sources import Sources
 from federation.failover.deletions.record import deletions_in
-from federation.failover.records.current_copies import with_current_copy
-from federation.failover.status.summary import PROTECTED, data_summary
+from federation.failover.status.groups import data_summaries
+from federation.failover.status.summary import PROTECTED
 from federation.problems.find import CERTIFICATES, Observed, find_problems, lost_host
 
 METRICS_SECONDS = 30.0
@@ -122,11 +122,7 @@ class ProblemReporter:
         observed, now = self._observed(), utc_now()
         counts = Counter((problem.reason, problem.severity.value) for problem in find_problems(observed, now))
         values: dict[tuple[Gauge, tuple[str, ...]], float] = {(PROBLEMS, labels): n for labels, n in counts.items()}
-        for summary in (
-            data_summary(with_current_copy(placement, observed.clusters), now)
-            for placement in observed.placements
-            if "data" in placement["spec"]
-        ):
+        for summary in data_summaries(observed.placements, observed.clusters, now):
             key = (summary["namespace"], summary["name"])
             values[DATA_PROTECTED, (*key, summary["cluster"])] = float(summary["state"] == PROTECTED)
             if summary["backupTime"]:

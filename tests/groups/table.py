@@ -112,7 +112,7 @@ _ONLY_IN_POOL = {
     "simulated-limits": _simulated(2, "protection_limits silent_members"),
     "simulated-refusals": _simulated(2, "dry_runs standby_refusals"),
     "simulated-node-losses": _simulated(2, "node_losses"),
-    "simulated-groups": _simulated(5, "groups"),
+    "simulated-groups": _simulated(3, "groups"),
     "simulated-leases": _simulated(3, "lease_faults"),
     "simulated-upgrades": _simulated(5, "released_operations"),
 }
@@ -271,6 +271,7 @@ POOL = {
     "deletions": _soak(5, "deletions", on_hosts=True),
     "several-workers": _soak(10, "several_workers", on_hosts=True),
     "quorum": _soak(20, "quorum", on_hosts=True),
+    "namespace-groups": _soak(12, "groups", on_hosts=True),
     "operator-fencing": _soak(5, "operator_fencing", on_hosts=True),
     "upgrade-with-data": _soak(20, "upgrade_with_data", on_hosts=True),
     "upgrade-of-protection": _soak(12, "upgrade_of_protection", on_hosts=True),

@@ -4,9 +4,10 @@ import asyncio
 import base64
 import contextlib
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import TypeVar
 
 from cluster.api.gateway_api.kinds import GRPC_ROUTES, HTTP_ROUTES, TLS_ROUTES
 from cluster.api.resources import NAMESPACES, SECRETS, SERVICES, Resource, by_kind, named
@@ -38,7 +39,7 @@ from cluster.backups.saved_objects import SavedObjects, with_saved
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.standby.storage import clone_copy, read_copy
-from cluster.backups.waiting import wait_until
+from cluster.backups.waiting import for_each, wait_until
 from cluster.backups.writers import KEYED_KINDS
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
@@ -46,6 +47,7 @@ from cluster.machinery.objects import Object, copy_object, name_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from cluster.machinery.timestamps import format_time
 
+T = TypeVar("T")
 CHECK_ATTEMPTS, CHECK_PAUSE = 3, 5.0
 """A Service leads to a Pod only shortly after that has become ready."""
 _MAX_LEFT_OUT, _SHOW_SECONDS = 10, 5
@@ -85,31 +87,68 @@ class Recovery:
         self._client, self._spec, self._source = client, spec, source
         self._repository, self._report = repository, report
         self._namespace, self._began, self._deadline = "", 0.0, 0.0
+        self._workloads: list[tuple[Resource, str]] = []
+        self._why_idle = ""
+        """Set if nothing in the namespace would start. Another namespace of its group may have a workload."""
         self.limits: list[str] = []
         """How the recovery differs from a real one. Each continues "it has recovered the application, but"."""
 
     async def run(self, namespace: str) -> Object:
         """Recover into a new namespace, and return `status.lastRecovery`. Raises BackupError or ApiError."""
-        try:
-            return await self._run(namespace)
-        except CannotIsolate as error:
-            if self._is_preview:
-                raise
-            raise BackupError(
-                error.why, f"{error.next_step} To do without drills, {WITHOUT_DRILLS}.".strip()
-            ) from error
-        except (KeyError, TypeError, AttributeError, ValueError) as error:  # another cluster writes the backup
-            raise BackupError(f"an object of the application is malformed: {error!r}") from error
+        return (await self.run_together({self: namespace}))[0]
 
-    async def _run(self, namespace: str) -> Object:
+    @staticmethod
+    async def run_together(namespaces: Mapping["Recovery", str]) -> list[Object]:
+        """Like `run`, for the namespaces of a group. Each phase ends in all of them before the next begins."""
+        parts, authors = list(namespaces), dict[Recovery, Author]()
+
+        async def in_all(phase: Callable[[Recovery], Awaitable[T]]) -> list[T]:
+            async def run(part: Recovery) -> T:
+                with part._explained(f"in namespace {part._source}, " * (len(parts) > 1)):
+                    return await phase(part)
+
+            return await for_each(parts, run)
+
+        await in_all(lambda part: part._show("the isolation is being tested"))
+        with parts[0]._explained():
+            confinement = await confine(
+                parts[0]._client,
+                {part._source: namespace for part, namespace in namespaces.items()},
+                image=parts[0]._spec.get("image", ""),
+                reaches_api=bool(parts[0]._spec.get("apiServer")),
+            )
+        restored = dict(zip(parts, await in_all(lambda part: part._fill(namespaces[part], confinement)), strict=True))
+        if all(part._why_idle for part in parts):
+            with parts[0]._explained():
+                raise CannotIsolate(parts[0]._why_idle)
+        names = confinement.names
+        async with contextlib.AsyncExitStack() as exits:
+            for part in parts:
+                authors[part] = await exits.enter_async_context(namespace_administrator(part._client, part._namespace))
+            await in_all(lambda part: part._configure(authors[part], restored[part][0], names))
+            aliases = await _aliases(parts[0]._client, names)
+            await in_all(lambda part: part._start(authors[part], restored[part][0], names, aliases))
+            await in_all(Recovery._wait_until_ready)
+            await in_all(lambda part: part._check(authors[part], names, aliases))
+        return [part._result(restored[part][1]) for part in parts]
+
+    @contextlib.contextmanager
+    def _explained(self, where: str = "") -> Iterator[None]:
+        try:
+            yield
+        except BackupError as error:
+            if isinstance(error, CannotIsolate) and not self._is_preview:
+                advice = f"{error.next_step} To do without drills, {WITHOUT_DRILLS}.".strip()
+                raise BackupError(where + error.why, advice) from error
+            if where:
+                raise BackupError(where + error.why, error.next_step, error.reason) from error
+            raise
+        except (KeyError, TypeError, AttributeError, ValueError) as error:  # another cluster writes the backup
+            raise BackupError(f"{where}an object of the application is malformed: {error!r}") from error
+
+    async def _fill(self, namespace: str, confinement: Confinement) -> tuple[list[Object], Object]:
+        """Restore the claims within the timeout, and return what `_restore` does."""
         spec, self._namespace = self._spec, namespace
-        await self._show("the isolation is being tested")
-        confinement = await confine(
-            self._client,
-            {self._source: namespace},
-            image=spec.get("image", ""),
-            reaches_api=bool(spec.get("apiServer")),
-        )
         self._began = monotonic() - confinement.node_seconds
         self._deadline = monotonic() + timeout_of(spec)
         await self._show("the claims are being restored")
@@ -123,8 +162,9 @@ class Recovery:
                 raise
             raise BackupError(f"the repository is damaged: {error.why}", reason=error.reason) from error
         self.limits += _unresolved_names(objects, confinement)
-        async with namespace_administrator(self._client, self._namespace) as author:
-            await self._start(author, objects, confinement.names)
+        return in_creation_order(objects), data
+
+    def _result(self, data: Object) -> Object:
         for limit in () if self._is_preview else self.limits:
             self._report(f"{WARNING}{limit}")
         result = {"time": format_time(utc_now()), "seconds": max(1, round(monotonic() - self._began)), **data}
@@ -232,33 +272,33 @@ class Recovery:
             workloads.append(isolation.check_pod(spec["check"], self._namespace))
         if not any(workload["spec"].get("replicas") != 0 for workload in workloads):
             what = "a preview starts" if self._is_preview else "a drill starts, and the drill has no check"
-            raise CannotIsolate("; ".join([f"the application has no workload that {what}", *left_out]))
+            self._why_idle = "; ".join([f"the application has no workload that {what}", *left_out])
+            if "group" not in spec:
+                raise CannotIsolate(self._why_idle)
         if missing := isolation.missing_reference(workloads, {(kind_of(obj), name_of(obj)) for obj in objects}):
             raise BackupError(missing)
         return objects
 
-    async def _start(self, author: Author, objects: Sequence[Object], names: Names) -> None:
-        namespace, readiness = self._namespace, Readiness(self._client, self._namespace)
-        named_copy = partial(with_production_names, names=names, reaches_api=bool(self._spec.get("apiServer")))
-        ordered = in_creation_order(objects)
-        account = {
-            "apiVersion": "v1",
-            "kind": "ServiceAccount",
-            "metadata": {"name": "default", "namespace": namespace},
-        }
-        for obj in (account, *(obj for obj in ordered if not runs_pods(obj))):
-            copy = named_copy(isolation.isolated(obj, namespace), aliases=())
+    def _named(self, copy: Object, names: Names, aliases: Sequence[Object] = ()) -> Object:
+        return with_production_names(copy, names, aliases, reaches_api=bool(self._spec.get("apiServer")))
+
+    async def _configure(self, author: Author, objects: Sequence[Object], names: Names) -> None:
+        """Create the objects that run no Pods."""
+        metadata = {"name": "default", "namespace": self._namespace}
+        account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
+        for obj in (account, *(obj for obj in objects if not runs_pods(obj))):
+            copy = self._named(isolation.isolated(obj, self._namespace), names)
             await _create(author, copy)
             await copy_result(self._client, obj, copy)
-        aliases = [] if names.resolver else service_aliases(await list_all(self._client, SERVICES, namespace), names)
-        for kind in (_INGRESSES, HTTP_ROUTES, GRPC_ROUTES, TLS_ROUTES):
-            with contextlib.suppress(NotFound):  # the cluster does not serve the Gateway API
-                aliases += public_name_aliases(await list_all(self._client, kind, self._source))
-        owner = await self._client.get(NAMESPACES, namespace)
-        copies = [named_copy(isolation.isolated(obj, namespace), aliases=aliases) for obj in ordered if runs_pods(obj)]
-        workloads = [(await _create(author, isolation.owned(copy, owner)), name_of(copy)) for copy in copies]
+
+    async def _start(self, author: Author, objects: Sequence[Object], names: Names, aliases: Sequence[Object]) -> None:
+        namespace, owner = self._namespace, await self._client.get(NAMESPACES, self._namespace)
+        copies = [self._named(isolation.isolated(obj, namespace), names, aliases) for obj in objects if runs_pods(obj)]
+        self._workloads = [(await _create(author, isolation.owned(copy, owner)), name_of(copy)) for copy in copies]
+
+    async def _wait_until_ready(self) -> None:
         try:
-            await self._wait(partial(readiness.of_workloads, workloads))
+            await self._wait(partial(Readiness(self._client, self._namespace).of_workloads, self._workloads))
         except CannotStart as error:
             raise NotReady(error.why) from error
         except BackupError as error:
@@ -266,8 +306,12 @@ class Recovery:
             if self._is_preview:
                 raise NotReady(error.why) from error
             raise NotReady(". Unlike a real recovery, ".join([error.why.rstrip("."), *self.limits]), advice) from error
+
+    async def _check(self, author: Author, names: Names, aliases: Sequence[Object]) -> None:
+        readiness = Readiness(self._client, self._namespace)
         for attempt in range(1, CHECK_ATTEMPTS + 1) if "check" in self._spec else ():
-            pod = named_copy(isolation.check_pod(self._spec["check"], namespace), aliases=aliases)
+            owner = await self._client.get(NAMESPACES, self._namespace)
+            pod = self._named(isolation.check_pod(self._spec["check"], self._namespace), names, aliases)
             pod["metadata"]["name"] += f"-{attempt}"
             await _create(author, isolation.owned(pod, owner))
             try:
@@ -293,6 +337,17 @@ class Recovery:
             return why
 
         await wait_until(shown, max(1, self._deadline - monotonic()))
+
+
+async def _aliases(client: ApiClient, names: Names) -> list[Object]:
+    """Return the entries for the /etc/hosts of all Pods. The Services of all temporary namespaces must exist."""
+    aliases = []
+    for source, temporary in names.namespaces.items():
+        aliases += [] if names.resolver else service_aliases(await list_all(client, SERVICES, temporary), names)
+        for kind in (_INGRESSES, HTTP_ROUTES, GRPC_ROUTES, TLS_ROUTES):
+            with contextlib.suppress(NotFound):  # the cluster does not serve the Gateway API
+                aliases += public_name_aliases(await list_all(client, kind, source))
+    return aliases
 
 
 def _unresolved_names(objects: Sequence[Object], confinement: Confinement) -> list[str]:

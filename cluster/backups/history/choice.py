@@ -26,6 +26,8 @@ class Choice:
     """The backup has no data that was written after this time."""
     claims: ClaimSet = field(default_factory=ClaimSet)
     only_files: bool = False
+    without_claims: bool = False
+    """With `only_files`, a backup without claims will do. Otherwise it may be the first one of a new application."""
     min_sequence: int = 0
     skipped: Sequence[str] = ()
 
@@ -37,7 +39,7 @@ class Choice:
             and self.origin in ("", backup.origin)
             and (self.before is None or backup.time <= self.before)
             and (self.at is None or max(backup.time, backup.until or backup.time) <= self.at)
-            and bool(backup.claims or not self.only_files)
+            and bool(backup.claims or self.without_claims or not self.only_files)
             and self.claims.is_covered_by(backup.claims)
         )
 

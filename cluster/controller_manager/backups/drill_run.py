@@ -2,9 +2,11 @@
 
 import asyncio
 import contextlib
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from cluster.api.resources import NAMESPACES, Resource
+from cluster.backups.copying.copier import watched
+from cluster.backups.drills.groups import group_of, read_group, require_agreement
 from cluster.backups.drills.isolation import kept_until, namespace_name
 from cluster.backups.drills.namespace import create_namespace, delete_namespace
 from cluster.backups.drills.recovery import Recovery
@@ -22,7 +24,7 @@ from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.wording import printable
 
-_CLOCK_SECONDS, _BACKUP_SECONDS, _CLEANUP_SECONDS = 60, 5, 1
+_CLOCK_SECONDS, _BACKUP_SECONDS, _CLEANUP_SECONDS, _GROUP_SECONDS = 60, 5, 1, 10
 _PREVIEW_SECONDS = 10
 """How soon a change of a preview's end is noticed."""
 _LABELS = ("namespace", "drill")
@@ -31,6 +33,10 @@ DRILL_FAILED = Gauge("hanse_drill_failed", "1 if the last run of a Drill failed.
 DRILL_OVERDUE = Gauge("hanse_drill_overdue", "1 if a Drill has no result an hour after its time and timeout.", _LABELS)
 RECOVERED = Gauge("hanse_drill_last_success_timestamp_seconds", "When a Drill last recovered, or 0.", _LABELS)
 DURATION = Gauge("hanse_drill_last_success_duration_seconds", "How long that took, or 0.", _LABELS)
+
+
+class _GroupChanged(Exception):
+    pass
 
 
 class DrillRun(Run):
@@ -67,7 +73,11 @@ class DrillRun(Run):
             except BackupError as error:
                 await self._finish(error)
                 await asyncio.Event().wait()  # the metrics last until the spec changes
-            if seconds > 0:
+            if group_of(self._object)[1:]:
+                await self._attempt_with_group(is_due=seconds <= 0)
+                await asyncio.sleep(_GROUP_SECONDS)
+                await self._refresh()
+            elif seconds > 0:
                 await asyncio.sleep(min(seconds, _CLOCK_SECONDS))  # the clock can be set meanwhile
             elif await self._awaits_first_backup():
                 await asyncio.sleep(_BACKUP_SECONDS)
@@ -81,20 +91,47 @@ class DrillRun(Run):
             return not last or not ClaimSet.of(self._spec).is_covered_by(last.get("claims") or ())
         return False
 
-    async def _attempt(self) -> None:
-        async with self._shares.drill(self._namespace, namespace_name(self._namespace)):
-            await self._set_status(phase="Running", message=None, startTime=format_time(utc_now()))
+    async def _attempt_with_group(self, *, is_due: bool) -> None:
+        """Run all Drills of the group if this is its first one, and any of them is due."""
+        if isinstance(drills := await read_group(self._client, self._object), str):
+            await self._show(drills * is_due)
+        elif group_of(self._object)[0] == self._namespace:
+            others = [DrillRun(self._client, self._events, self._kind, each, self._shares) for each in drills]
+            is_due = is_due or any(_is_due(each) for each in drills)
+            if is_due and not any([await run._awaits_first_backup() for run in (self, *others)]):
+                with contextlib.suppress(_GroupChanged):
+                    await watched(self._attempt(*others), lambda: self._require_same_group(drills))
+
+    async def _require_same_group(self, drills: Sequence[Object]) -> str:
+        """End the run when one of the other Drills is changed or deleted, as that would end its own run."""
+        for drill in drills:
+            namespace, name = key_of(drill)
+            live = (await get_or_none(self._client, DRILLS, name, namespace) or {}).get("metadata", {})
+            if any(live.get(field) != drill["metadata"][field] for field in ("uid", "generation")):
+                raise _GroupChanged
+        return ""
+
+    async def _attempt(self, *others: "DrillRun") -> None:
+        runs = (self, *others)
+        async with self._shares.drill(self._namespace, *(namespace_name(run._namespace) for run in runs)):
+            for run in runs:
+                await run._set_status(phase="Running", message=None, startTime=format_time(utc_now()))
             try:
-                repository = await self._repository()
-                temporary = name_of(await create_namespace(self._client, self._namespace))
-                drill = Recovery(
-                    self._client, self._namespace, self._object["spec"], repository, self._report, self._show
-                )
-                recovery = await drill.run(temporary)
+                for other in others:
+                    require_agreement(self._object, other._object)
+                recoveries = await Recovery.run_together(dict([await run._prepare() for run in runs]))
             except (BackupError, ApiError) as error:
-                await self._finish(error)
+                for run in runs:
+                    await run._finish(error)
             else:
-                await self._finish(None, lastRecovery=recovery)
+                for run, recovery in zip(runs, recoveries, strict=True):
+                    await run._finish(None, lastRecovery=recovery)
+
+    async def _prepare(self) -> tuple[Recovery, str]:
+        """Return the recovery, and the new namespace for it."""
+        repository, spec = await self._repository(), self._object["spec"]
+        temporary = name_of(await create_namespace(self._client, self._namespace))
+        return Recovery(self._client, self._namespace, spec, repository, self._report, self._show), temporary
 
     async def _show(self, obstacle: str) -> None:
         if obstacle and (message := printable(obstacle[:MESSAGE_LENGTH])) != self._shown:
@@ -110,6 +147,15 @@ class DrillRun(Run):
         }
         self._shown = ""
         await self._set_status(phase="Waiting", message=result["message"] or None, lastResult=result, **fields)
+
+
+def _is_due(drill: Object) -> bool:
+    """Return False for an invalid schedule, which the Drill's own run reports."""
+    now = utc_now()
+    try:
+        return due_time(drill, now) <= now
+    except BackupError:
+        return False
 
 
 def _owns(schedule: Object, drill: Object) -> bool:

@@ -77,13 +77,16 @@ class Shares:
                 await self._have_started.wait()
 
     @contextlib.asynccontextmanager
-    async def drill(self, namespace: str, temporary: str) -> AsyncIterator[None]:
+    async def drill(self, namespace: str, *temporary: str) -> AsyncIterator[None]:
+        """Reserve the temporary namespaces. The drill of a group that a namespace has just left may still have one."""
         async with self._drills.slot(namespace):
-            self.drill_namespaces.add(temporary)
+            while not self.drill_namespaces.isdisjoint(temporary):  # noqa: ASYNC110 - that run ends within seconds
+                await asyncio.sleep(1)
+            self.drill_namespaces.update(temporary)
             try:
                 yield
             finally:
-                self.drill_namespaces.discard(temporary)
+                self.drill_namespaces.difference_update(temporary)
 
     @contextlib.asynccontextmanager
     async def backup(self, namespace: str) -> AsyncIterator[None]:
@@ -214,6 +217,7 @@ class RestoreRun(Run):
             before=parse_time(spec["before"]) if spec.get("before") else None,
             claims=ClaimSet.of(spec),
             only_files=True,
+            without_claims=spec.get("withoutClaims", False),
             min_sequence=spec.get("minSequence", 0),
             skipped=spec.get("skipBackups") or (),
         )

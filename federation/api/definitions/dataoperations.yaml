@@ -54,6 +54,8 @@ spec:
               message: claims need a Restore with backup or at
             - rule: (self.type == 'Preview') == has(self.keepSeconds)
               message: keepSeconds is required for a Preview, and not allowed otherwise
+            - rule: "!has(self.group) || !(has(self.claims) || self.type == 'Undelete')"
+              message: single claims and deletions are restored in one namespace, without group
             properties:
               type:
                 type: string
@@ -71,6 +73,21 @@ spec:
                 description: >-
                   The origin of the current data, as `federate status --json` shows it. A Move lists one for each
                   BackupSchedule. The operation is rejected if the data has another origin.
+              group:
+                type: array
+                maxItems: 31
+                x-kubernetes-list-type: map
+                x-kubernetes-list-map-keys: [namespace]
+                description: >-
+                  The other namespaces of the application's group, in which the author needs the same permissions. Without
+                  them, the operation cannot take the namespace away from their cluster. `backup` does not apply to them.
+                items:
+                  type: object
+                  required: [namespace, schedule, replaces]
+                  properties:
+                    namespace: {type: string, maxLength: 63, pattern: '^[a-z0-9]([a-z0-9-]*[a-z0-9])?$'}
+                    schedule: {type: string, minLength: 1, maxLength: 253, description: Its BackupSchedule.}
+                    replaces: {type: array, maxItems: 100, items: {type: string, maxLength: 253}, description: The origin of its current data.}
               from: {type: string, maxLength: 253, description: The cluster that a Move leaves.}
               to: {type: string, minLength: 1, maxLength: 253, description: 'The cluster that gets the application. For a restore, the default is the best one.'}
               backup: {type: string, maxLength: 512, description: The backup to restore. The default is the newest of the current data.}
@@ -200,3 +217,8 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 description: What the operation asks of the placement controller now.
               move: {type: object, x-kubernetes-preserve-unknown-fields: true, description: The plan and the progress of a Move.}
+              skipped: {type: array, items: {type: string}, description: The stages in which this namespace of a group has nothing to do.}
+              group:
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                description: The progress in each namespace of `spec.group`, with the fields of this status.

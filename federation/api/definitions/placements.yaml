@@ -282,6 +282,8 @@ spec:
                   foundClaims: {type: array, items: {type: string}, description: The claims that no federated object names.}
                   unusedClaims: {type: array, items: {type: string}, description: The claims that have never had a volume.}
                   hasOnlyOwnClaims: {type: boolean, description: Whether the namespace has no other claims in the cluster.}
+                  isStateless: {type: boolean, description: Whether a failover has nothing to restore.}
+                  group: {type: object, x-kubernetes-preserve-unknown-fields: true, description: What the other namespaces of its group need to know.}
                   claimNodes: {type: object, additionalProperties: {type: string}, description: The node of each claim's volume.}
                   claimOwners: {type: object, x-kubernetes-preserve-unknown-fields: true, description: The federated object that has each claim.}
                   deleted:
@@ -396,6 +398,7 @@ spec:
                       stage: {type: string}
                       message: {type: string}
                       isVoid: {type: boolean, description: Whether it is from before a restore of the federation's store.}
+                      namespace: {type: string, maxLength: 63, description: Its namespace if it acts on a group.}
                   restore:
                     type: object
                     description: An unfinished restore.
@@ -409,6 +412,7 @@ spec:
                       claims: {type: array, items: {type: string}}
                       minSequence: {type: integer}
                       skip: {type: array, items: {type: string}, description: Damaged backups.}
+                      withoutClaims: {type: boolean, description: Whether only saved objects are restored.}
                       promotes: {type: boolean, description: Whether the cluster's replica provides the other claims.}
                       unmerged: {type: boolean, description: Whether the claims that it sets aside have writes that the backup lacks.}
                   staleClaims: {type: array, items: {type: string}, description: 'The claims that a failover has older files of, until all replicas may start.'}
@@ -431,6 +435,7 @@ spec:
                       replicaTime: {type: string, format: date-time, description: When the promoted replica was last fresh.}
                       copyTime: {type: string, format: date-time, description: Set if the data began with the warm standby's copy.}
                       lostClaims: {type: array, items: {type: string}, description: Set if only these claims lack writes.}
+                      isStateless: {type: boolean, description: Whether the namespace had no claims.}
                       isInPlace: {type: boolean, description: Whether the application stayed in its cluster.}
                       replacedCopy: {type: string, description: "The standby's last copy of the earlier data, if updates may replace it."}
                       requestedTime: {type: string, format: date-time, description: The time that a restore was asked to go back to.}

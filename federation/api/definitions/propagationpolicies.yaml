@@ -498,6 +498,8 @@ spec:
                     x-kubernetes-validations:
                     - rule: "!(has(self.warmStandby) && has(self.replication))"
                       message: warmStandby cannot be combined with replication, because the standbys already run replicas
+                    - rule: "!(has(self.group) && has(self.replication))"
+                      message: group cannot be combined with replication, because a replica is promoted without the other namespaces
                     - rule: "!has(self.timers) || self.timers == 'Fixed' || (has(self.objectives) && has(self.objectives.recoverySeconds))"
                       message: 'timers: FromObjective needs objectives.recoverySeconds'
                     properties:
@@ -506,6 +508,14 @@ spec:
                         minLength: 1
                         maxLength: 253
                         description: The BackupSchedule in the namespace that saves their claims. The policy must select it too.
+                      group:
+                        type: array
+                        minItems: 2
+                        maxItems: 32
+                        x-kubernetes-list-type: set
+                        items: {type: string, maxLength: 63, pattern: '^[a-z0-9]([a-z0-9-]*[a-z0-9])?$'}
+                        description: The namespaces that are drilled, moved and failed over together, with the policy's own. A policy
+                          in each of them must name the others.
                       maxAgeSeconds: {type: integer, minimum: 1, description: The objects do not start with an older backup.}
                       fencing: {type: boolean, description: The nodes of a cluster that is cut off stop the Pods before they start in
                         another. It needs a repository in S3.}

@@ -15,12 +15,19 @@ from cluster.backups.permissions import TO_REPLACE_DATA, Permission
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PLACEMENTS, PROPAGATION_POLICIES
+from federation.api.resources import (
+    CLUSTER_PROPAGATION_POLICIES,
+    CLUSTERS,
+    DATA_OPERATIONS,
+    PLACEMENTS,
+    PROPAGATION_POLICIES,
+)
 from federation.apiserver.admission.annotations import annotation_of
 from federation.failover.records.operation import Type, operation_of
 from federation.failover.records.requests import DATA_IN, MOVING, RESTORE_IN
 from federation.membership.leave import why_data_stays
 
+_POLICIES = (PROPAGATION_POLICIES.qualified, CLUSTER_PROPAGATION_POLICIES.qualified)
 _CHANGEABLE = ("cancel", "force")
 _TO_UNDELETE = tuple((verb, SECRETS, "") for verb in ("list", "create", "update"))
 """The deleted objects of all tenants are in the Secrets of federation-system."""
@@ -29,7 +36,7 @@ _TO_UNDELETE = tuple((verb, SECRETS, "") for verb in ("list", "create", "update"
 class DataOperations(Plugin):
     name = "DataOperations"
     operations = frozenset({CREATE, UPDATE, DELETE})
-    resources = frozenset({DATA_OPERATIONS.qualified, SCHEDULES.qualified, CLUSTERS.qualified})
+    resources = frozenset({DATA_OPERATIONS.qualified, SCHEDULES.qualified, CLUSTERS.qualified, *_POLICIES})
 
     async def validate(self, request: AdmissionRequest) -> None:
         new, old, kind = request.obj, request.old, request.resource.qualified
@@ -40,6 +47,8 @@ class DataOperations(Plugin):
                 and (why := why_data_stays(old, self.reader.list(PLACEMENTS), force=True))
             ):
                 raise refuse(request, why)
+        elif kind in _POLICIES:
+            await self._check_group(request)
         elif kind == SCHEDULES.qualified:
             keys = (DATA_IN, RESTORE_IN, MOVING)
             if new and old and any(annotation_of(new, key) != annotation_of(old, key) for key in keys):
@@ -66,7 +75,20 @@ class DataOperations(Plugin):
             return
         policies = [("patch", PROPAGATION_POLICIES, "")] if operation.spec.type == Type.MOVE else []
         needed = [*TO_REPLACE_DATA, ("patch", SCHEDULES, ""), *policies]
-        await self._require(request, operation.namespace, needed)
+        for namespace in sorted(operation.namespaces):
+            await self._require(request, namespace, needed)
+
+    async def _check_group(self, request: AdmissionRequest) -> None:
+        """Let a namespace be added to a group only by a user who may act on the data of all its namespaces."""
+        named, before = (set(_group_of(policy)) for policy in (request.obj, request.old))
+        if named and not request.namespace:
+            raise refuse(
+                request, "only a PropagationPolicy can have failover.data.group, because each namespace has to agree"
+            )
+        if named and request.namespace not in named:
+            raise refuse(request, f"failover.data.group must include the policy's own namespace, {request.namespace}")
+        for namespace in sorted(named) if named - before else ():
+            await self._require(request, namespace, [*TO_REPLACE_DATA, ("patch", PROPAGATION_POLICIES, "")])
 
     async def _require(self, request: AdmissionRequest, namespace: str, needed: Iterable[Permission]) -> None:
         if missing := await missing_permission(self.plugin_context.authorizer, request.user, namespace, needed):
@@ -77,3 +99,8 @@ class DataOperations(Plugin):
 
 def _fixed(operation: Object) -> Object:
     return {name: value for name, value in spec_of(operation).items() if name not in _CHANGEABLE}
+
+
+def _group_of(policy: Object | None) -> list[str]:
+    data = (spec_of(policy).get("failover") or {}).get("data") if policy else None
+    return list((data or {}).get("group") or ())

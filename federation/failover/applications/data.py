@@ -30,6 +30,7 @@ from federation.failover.applications.unapplied import unapplied_objects
 from federation.failover.applications.workload_reports import ReportedWorkload, why_not_fresh
 from federation.failover.choice.deletions import keep_deleted_command
 from federation.failover.choice.evidence import Evidence
+from federation.failover.choice.groups import common_candidates, peer_of, peers_of
 from federation.failover.choice.planning import (
     candidates_for,
     local_secrets,
@@ -39,7 +40,7 @@ from federation.failover.choice.planning import (
 )
 from federation.failover.choice.refusals import refuses
 from federation.failover.choice.risks import with_risks
-from federation.failover.choice.situation import Checks, Situation, status_for
+from federation.failover.choice.situation import Checks, Peer, Situation, status_for
 from federation.failover.choice.stopping import stopped_clusters
 from federation.failover.choice.transitions import next_state
 from federation.failover.inventory.expected import essential_objects, essential_pods, uses_application
@@ -54,9 +55,9 @@ from federation.failover.inventory.patterns import (
     owner_of,
     replicated_claims,
 )
-from federation.failover.inventory.source import is_named
+from federation.failover.inventory.source import has_no_claims, is_named
 from federation.failover.records.current_copies import current_copies
-from federation.failover.records.state import DataState, Following
+from federation.failover.records.state import DataState, Following, Group
 from federation.membership.cluster_status import credential_problem
 from federation.placement.assignments import PENDING
 from federation.placement.dependencies import Reference
@@ -110,6 +111,12 @@ def _followed(data: Object | None) -> object:
         return None
     replicas = [replica["cluster"] for replica in data.get("replicas") or () if replica.get("isRunning")]
     return [data.get(name) for name in _FOLLOWED], (data.get("backup") or {}).get("claims"), replicas
+
+
+def _without_copies(failover: Failover) -> Failover:
+    """Return the settings while there is no claim. The standby and the limits of the loss apply to claims."""
+    objectives = failover.objectives and replace(failover.objectives, loss_seconds=None)
+    return replace(failover, warm_standby=None, max_backup_age_seconds=None, objectives=objectives)
 
 
 def _with_created_only(record: Record, reports: Mapping[str, Report]) -> Record:
@@ -166,11 +173,25 @@ class ApplicationData:
                 self._gathered.pop(Key(ref.namespace, ref.name), None)
                 self._readers.pop(Key(ref.namespace, ref.name), None)
             self.enqueue(ref)
+            if "group" in {*(before or ()), *(after or ())}:
+                self._replan_group(Key(ref.namespace, ref.name), before, after)
             for template in self.templates.list(ref.namespace) if _followed(before) != _followed(after) else ():
                 self.enqueue(ref_of(template))
         elif old is None or new is None or old["spec"] != new["spec"]:  # the object may use an application
             for schedule in [key for key in self._checks if key.namespace == ref.namespace]:
                 self.replan(schedule)
+
+    def _replan_group(self, key: Key, *versions: Object | None) -> None:
+        """Replan the other parts if what they read from this one has changed."""
+        peers = [peer_of(key, msgspec.convert(data, DataState) if data else None) for data in versions]
+        if peers[0] != peers[1]:
+            namespaces = {name for peer in peers if peer for name in (*peer.group.namespaces, *peer.group.others)}
+            for other in [other for other in self._checks if other.namespace in namespaces and other != key]:
+                self.replan(other)
+
+    def _part_in(self, namespace: str) -> Peer | None:
+        keys = sorted(key for key in self._checks if key.namespace == namespace)
+        return next(filter(None, (peer_of(key, self.state_of(key)) for key in keys)), None)
 
     def _template_changed(self, ref: Ref, change: Change) -> None:
         """A schedule decides where its Secret goes."""
@@ -383,6 +404,14 @@ class ApplicationData:
         with_nodes = {member.name: self._status(member.name).get("nodes", {}).get("ready") or 0 for member in members}
         serving = list(filter(is_service_workload, followers))
         claims = application_claims(followers, schedule, excluded, state.found_claims)
+        failover = (
+            _without_copies(policy.failover) if (is_claimless := has_no_claims(state, claims)) else policy.failover
+        )
+        group, peers = None, peers_of(key, named, self._part_in) if (named := policy.failover.group) else []
+        if named:
+            group = Group(named, {peer.key.namespace: peer.key.name for peer in peers}, tuple(candidates))
+            reasons |= dict.fromkeys(candidates, "another namespace of the group cannot use it")
+            candidates = common_candidates(key, state.cluster, candidates, peers)
         source = self.clusters.get(Key("", state.cluster)) if state.cluster in self.fleet.members else None
         situation = Situation(
             key=key,
@@ -412,6 +441,9 @@ class ApplicationData:
                 for name in (*record.holders(), *(gone.cluster for gone in record.tombstones))
             },
             claims=claims,
+            has_no_claims=is_claimless,
+            group=group,
+            peers=peers,
             declared=declared_by(followers, excluded, state.unused_claims),
             workloads=[
                 reported.readiness(template, state.cluster)
@@ -424,14 +456,14 @@ class ApplicationData:
             status=status_for(state, status),
             reports={name: report.restore for name, report in reports.items() if report.restore is not None},
             messages={name: report.message for name, report in reports.items()},
-            max_age_seconds=policy.failover.max_backup_age_seconds,
+            max_age_seconds=failover.max_backup_age_seconds,
             has_fencing=policy.failover.lease is not None,
             toleration_seconds=policy.failover.toleration_seconds,
             current_copies=current_copies(source),
-            warm_standby=policy.failover.warm_standby,
+            warm_standby=failover.warm_standby,
             replicated=replicated_claims(replicated, schedule, excluded, state.found_claims) if replication else None,
             lagging=lagging,
-            objectives=policy.failover.objectives,
+            objectives=failover.objectives,
             deleted_claims=self.deleted_claims(key).get(state.origin, ()),
             deleted_generation=self.deleted_generation(key),
             ownership=ownership_of(

@@ -39,6 +39,8 @@ def with_measurements(before: DataState | None, state: DataState, situation: Sit
 
 def _recovery_point(state: DataState) -> tuple[str, str]:
     """Return the time up to which a failover would have all writes, and what has them. A fresh replica has no time."""
+    if state.is_stateless:
+        return "", "the absence of claims"
     if is_fully_replicated(state):
         return "", "a fresh replica"
     is_copy = state.standby is not None and state.standby.time == state.recovery_point

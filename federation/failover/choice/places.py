@@ -173,6 +173,9 @@ def _standby(state: DataState) -> Standby | None:
 
 def _in_cluster(cluster: str, state: DataState, situation: Situation, findings: Findings | None) -> Iterator[Place]:
     """Of equally recent places, the earlier one is taken."""
+    if state.is_stateless:
+        yield Place(Kind.SOURCE, cluster, is_stateless=True)
+        return
     backup, time = _newest_backup(state, situation, findings)
     if replica := next((each for each in state.replicas if each.cluster == cluster and each.fresh_time), None):
         others = [name for name in state.claims if name not in state.replicated]

@@ -16,6 +16,7 @@ from cluster.problems import Problem
 from federation.failover.choice.availability import describe_node, node_hold, node_warnings, readiness_warnings
 from federation.failover.choice.deleted_claims import deleted_data_hold
 from federation.failover.choice.drills import failed_drills
+from federation.failover.choice.groups import group_holds, with_common_places
 from federation.failover.choice.places import first_usable, places
 from federation.failover.choice.refusals import refusal_holds, unapplied_holds
 from federation.failover.choice.replicas import replica_warnings
@@ -42,10 +43,12 @@ def with_risks(state: DataState, situation: Situation) -> DataState:
         holds = [_why_nowhere(state, situation)]
     else:
         listed = places(state, situation, situation.standbys(state))
+        state, listed = with_common_places(state, situation, listed)
         holds = [*_source_risks(state, situation, listed), *_backup_risks(state, situation)]
         holds += (*_place_risks(state, situation, listed, holds), *failed_drills(state, in_all=True))
         holds += situation.checks.services
         holds += (*unapplied_holds(state, situation), *refusal_holds(state, situation, listed))
+    holds += group_holds(state, situation) if operation is None else ()
     message = state.message if state.cluster else _why_nowhere(state, situation).message[:_MAX_MESSAGE]
     shown = tuple(replace(place, obstacle=place.obstacle and _cut(place.obstacle)) for place in listed[:_MAX_PLACES])
     warnings = [warning for warning in warnings if warning not in holds]
@@ -238,7 +241,7 @@ def _warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
         else:
             why = standby.obstacle or standby.message
             yield Problem(Reason.STANDBY_COLD, f"no standby is warm, so a failover restores a backup: {why}")
-    if (spec.get("consistency") or situation.status.get("consistency")) == "Live":
+    if (spec.get("consistency") or situation.status.get("consistency")) == "Live" and not situation.has_no_claims:
         yield Problem(Reason.LIVE_BACKUPS, "a database may not start from a backup with the consistency Live")
     if source is not None and source.error:
         yield Problem(Reason.CLAIMS_NOT_CHECKED, f"cannot read the claims in {cluster}: {source.error}")

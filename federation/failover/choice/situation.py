@@ -19,6 +19,7 @@ from federation.failover.records.state import (
     ClaimOwner,
     DataState,
     DrillReport,
+    Group,
     Line,
     Point,
     Replica,
@@ -49,6 +50,16 @@ class Unapplied(NamedTuple):
     title: str
     why: str
     has_pods: bool = False
+
+
+class Peer(NamedTuple):
+    """Another part of the same group, as its Placement has it."""
+
+    key: Key
+    cluster: str
+    origin: str
+    is_stateless: bool
+    group: Group
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -194,6 +205,10 @@ class Situation:
     with_workloads: Collection[str] = ()
     """The clusters that have, or may still have, one of the application's workloads."""
     claims: tuple[str, ...] = ()
+    has_no_claims: bool = False
+    group: Group | None = None
+    """Set if the policy names a group."""
+    peers: Sequence[Peer] = ()
     declared: Declared = field(default_factory=Declared)
     workloads: Sequence[Readiness] = ()
     unapplied: Sequence[Unapplied] = ()
@@ -232,6 +247,11 @@ class Situation:
     @property
     def replicas(self) -> frozenset[str]:
         return self.declared.replicas
+
+    @property
+    def is_stateless(self) -> bool:
+        """Whether a failover has nothing to restore: neither a claim, nor an object that a program has written."""
+        return self.has_no_claims and not any(self.schedule["spec"].get(field) for field in ("secrets", "savedObjects"))
 
     @property
     def acting(self) -> list[Operation]:

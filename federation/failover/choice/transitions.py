@@ -21,6 +21,7 @@ from federation.failover.choice.deleted_claims import (
     without_acceptance,
 )
 from federation.failover.choice.drills import with_drills
+from federation.failover.choice.groups import may_begin_in, parts_to_fail_over, with_group
 from federation.failover.choice.objectives import with_measurements
 from federation.failover.choice.points import with_points
 from federation.failover.choice.replicas import with_replicas
@@ -44,6 +45,7 @@ def next_state(before: DataState | None, situation: Situation) -> DataState:
     if state.is_new:  # the repository still has the backups of a deleted application
         state = replace(state, generation=max(state.generation, situation.deleted_generation))
     state = replace(without_acceptance(state), claims=situation.claims, max_age_seconds=situation.max_age_seconds)
+    state = replace(state, is_stateless=situation.is_stateless)
     state = _with_order(_with_kept_claims(_with_backup(state, situation), situation), situation)
     if not state.cluster and state.is_new and not situation.operations:
         state = _first_cluster(state, situation)
@@ -106,6 +108,8 @@ def _begun(state: DataState, cluster: str, now: dt.datetime) -> DataState:
 def _first_cluster(state: DataState, situation: Situation) -> DataState:
     """Start where the workloads already are, or else where they would not be empty although backups exist."""
     if len(situation.with_claims) > 1 or not (cluster := next(iter(situation.with_claims or situation.candidates), "")):
+        return state
+    if not may_begin_in(cluster, situation):
         return state
     generation = 0
     if not situation.with_claims and not situation.schedule["spec"]["repository"]["url"].startswith("claim:"):
@@ -173,6 +177,7 @@ def _with_order(state: DataState, situation: Situation) -> DataState:
     else:
         if owner is None or owner.uid != operation.uid:
             owner = LockOwner(operation.key.name, operation.uid, type=operation.spec.type.value)
+            owner = replace(owner, namespace=operation.key.namespace) if operation.spec.group else owner
         owner = replace(owner, stage=str(operation.status.stage or ""), message=operation.status.message)
         order = order if owner.is_void else operation.status.order
         if order.switch is not None:
@@ -266,10 +271,13 @@ def _with_requests(state: DataState, situation: Situation) -> DataState:
     if state.request is not None and state.request.name in names:
         state = replace(state, request=None)
     state = with_requests(state, situation.schedule)
-    must_wait = state.request or state.why_paused or situation.operations or situation.evidence.is_alive
-    must_wait = must_wait or has_only_deleted_data(state, situation)
-    if not must_wait and needs_failover(state, situation) and not waits_for_node(state, situation):
-        state = requested(state, situation.schedule, Type.FAILOVER)
+    is_down = needs_failover(state, situation) and not waits_for_node(state, situation)
+    must_wait = bool(state.request or state.why_paused or situation.operations or situation.evidence.is_alive)
+    # A part that can hand over its claims brings no deleted ones back.
+    must_wait = must_wait or (has_only_deleted_data(state, situation) and (is_down or not situation.is_whole(state)))
+    state = with_group(state, situation, is_down=is_down, delays_failover=must_wait)
+    if not must_wait and (group := parts_to_fail_over(state, situation, is_down=is_down)) is not None:
+        state = requested(state, situation.schedule, Type.FAILOVER, group=group)
     last = situation.ended[-1] if situation.ended and not situation.operations else None
     if last is None or last.status.switch_time or last.status.result not in (Result.REJECTED, Result.FAILED):
         return replace(state, rejected="")

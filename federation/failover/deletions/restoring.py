@@ -27,7 +27,7 @@ from federation.failover.deletions.record import Application, Deletion, Entry
 from federation.failover.deletions.volumes import end_pods_of, rebind, restore_kept
 from federation.failover.members.access import FAILURES, Members, describe_failure
 from federation.failover.operations.context import Refusal
-from federation.failover.records.operation import Result, Spec, Type, operation_of
+from federation.failover.records.operation import Operation, Result, Spec, Type, operation_of
 from federation.failover.records.state import DataState
 from federation.membership.retention.kept_volumes import kept_objects
 from federation.placement.not_propagated import LOCAL
@@ -229,7 +229,7 @@ class Restoring:
 
     async def choose_data(self) -> str:
         for application in self.deletion.applications:
-            if wait := await self._choose(application):
+            if wait := await self._choose(application) or await self._rejoin_group(application):
                 return wait
         return ""
 
@@ -240,14 +240,12 @@ class Restoring:
             return ""
         if (state := self.data.state_of(key)) is None:
             return f"waiting for a policy to name BackupSchedule {key.name} in failover.data"
-        digest = hashlib.sha256(f"{self.identity}/{self.time}".encode()).hexdigest()[:8]
-        name = f"{key.name[:200].rstrip('.-')}-undo-{digest}"
+        name = self._operation_name(key, "undo")
         if stored := await get_or_none(self.federation, DATA_OPERATIONS, name, key.namespace):
             operation = operation_of(stored)
             status = operation.status
             if status.result is None:
-                details = "; ".join(hold.message for hold in status.holds) or status.message
-                return f"{operation.title} is {status.stage or 'Pending'}{': ' * bool(details)}{details}"
+                return _progress_of(operation)
             if not self._is_settled(state):
                 raise Refusal(f"{operation.title} has ended with the result {status.result}: {status.message}")
             if status.switch_time and (operation.spec.type == Type.RESTORE or status.result != Result.SUCCEEDED):
@@ -263,6 +261,30 @@ class Restoring:
             return ""
         if isinstance(spec := await self._operation_for(application), str):
             return spec
+        return await self._create_operation(key, name, state, spec)
+
+    async def _rejoin_group(self, application: Application) -> str:
+        """Hand the namespace over to the cluster that its group has gone to meanwhile, and return what it waits for."""
+        key = self._key(application)
+        state, situation = self.data.state_of(key), self.data.situation(key)
+        if state is None or situation is None or state.group is None:
+            return ""
+        name = self._operation_name(key, "rejoin")
+        if stored := await get_or_none(self.federation, DATA_OPERATIONS, name, key.namespace):
+            if (operation := operation_of(stored)).status.result is None:
+                return _progress_of(operation)
+            self.notes.append(f"its group is in {operation.spec.target}: {operation.status.message}")
+            return ""
+        clusters = {peer.cluster for peer in situation.peers} - {""}
+        if len(clusters) != 1 or state.cluster in ("", *clusters):
+            return ""
+        return await self._create_operation(key, name, state, {"type": Type.RESTORE, "to": clusters.pop()})
+
+    def _operation_name(self, key: Key, purpose: str) -> str:
+        digest = hashlib.sha256(f"{self.identity}/{self.time}".encode()).hexdigest()[:8]
+        return f"{key.name[:200].rstrip('.-')}-{purpose}-{digest}"
+
+    async def _create_operation(self, key: Key, name: str, state: DataState, spec: Mapping[str, str]) -> str:
         head = {"apiVersion": DATA_OPERATIONS.api_version, "kind": DATA_OPERATIONS.kind}
         metadata = {"name": name, "namespace": key.namespace}
         wanted = {**head, "metadata": metadata, "spec": {**spec, "schedule": key.name, "replaces": [state.origin]}}
@@ -295,9 +317,17 @@ class Restoring:
                 )
         if target not in self.data.fleet.members and not (target := next(iter(situation.candidates), "")):
             return "waiting for a cluster that can take the application"
+        if not (application.claims or situation.claims or situation.declared.operated):  # there is nothing to restore
+            return {"type": Type.DECLARE, "to": target}
         if not await get_or_none(self.members.client(target), SECRETS, application.secret, key.namespace):
             return f"waiting for Secret {application.secret} in {target}"
         return {"type": Type.RESTORE, "to": target}
+
+
+def _progress_of(operation: Operation) -> str:
+    status = operation.status
+    details = "; ".join(hold.message for hold in status.holds) or status.message
+    return f"{operation.title} is {status.stage or 'Pending'}{': ' * bool(details)}{details}"
 
 
 def _of_kind(objects: Iterable[Object], kind: Resource) -> list[Object]:

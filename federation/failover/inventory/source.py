@@ -119,6 +119,13 @@ def is_named(claim: Object, state: DataState, schedule: Object, taken: Collectio
     return is_ordinary(claim) and not schedule["spec"].get("selector") and not matches(name_of(claim), taken)
 
 
+def has_no_claims(state: DataState, claims: Collection[str]) -> bool:
+    """Return whether no federated object, reading of the cluster, last backup, copy or deletion has a claim."""
+    has_copy = (state.standby is not None and state.standby.time) or any(point.cluster for point in state.points)
+    is_known = state.claim_owners is not None and state.backup is not None and not state.backup.claims
+    return is_known and not (claims or state.claim_nodes or state.operated or state.deleted or has_copy)
+
+
 def assess(
     inventory: Inventory, state: DataState, declared: Declared, schedule: Object, taken: Collection[str]
 ) -> Source:

@@ -7,9 +7,10 @@ from collections.abc import Collection, Iterable, Sequence
 from cluster.api.resources import PODS, Resource
 from cluster.backups.dead_nodes import node_of
 from cluster.backups.history.contents import contents_of
-from cluster.backups.kinds import CLAIMS, RESTORES, RESTORING
+from cluster.backups.kinds import CLAIMS, DEFINITIONS, DRILLS, RESTORES, RESTORING
 from cluster.backups.selection import list_all
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import ApiError, BadRequest, Invalid, NotFound
 from federation.failover.choice.situation import Inspection
@@ -53,13 +54,21 @@ async def why_running(
 
 
 async def inspect_repository(
-    member: ApiClient, schedule: Object, purpose: str, *, backup: str = "", origin: str = "", skip: Sequence[str] = ()
+    member: ApiClient,
+    schedule: Object,
+    purpose: str,
+    *,
+    backup: str = "",
+    origin: str = "",
+    skip: Sequence[str] = (),
+    without_claims: bool = False,
 ) -> Inspection:
     """Let the member choose a backup without restoring it. `schedule` is rendered. Each purpose has its own object."""
     namespace = schedule["metadata"]["namespace"]
     spec = {field: schedule["spec"][field] for field in ("repository", "image") if field in schedule["spec"]}
     spec |= {"schedule": name_of(schedule), "dryRun": True} | ({"backup": backup} if backup else {})
     spec |= ({"origin": origin} if origin else {}) | ({"skipBackups": list(skip)} if skip else {})
+    spec |= {"withoutClaims": True} if without_claims else {}
     metadata = {
         "name": f"check-{hash_of({'schedule': name_of(schedule), 'purpose': purpose})[:12]}",
         "namespace": namespace,
@@ -91,6 +100,14 @@ async def inspect_repository(
     is_present = report.backup is not None and bool(present) and present == report.backup.contents
     error = "" if is_answer else fault or as_message(status.get("message") or report.reason)
     return Inspection(error=error, backup=report.backup, line=report.current_line, is_present=is_present)
+
+
+@for_releases_until("0.4.0")
+async def drills_groups(member: ApiClient) -> bool:
+    """Return whether the member knows a Drill's `spec.group`. Otherwise it would drill each namespace alone."""
+    definition = await get_or_none(member, DEFINITIONS, DRILLS.qualified)
+    schema = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"] if definition else None
+    return schema is not None and "group" in schema["properties"]["spec"]["properties"]
 
 
 async def accept_partial_restores(member: ApiClient, namespace: str, patterns: Collection[str]) -> None:

@@ -115,6 +115,7 @@ def _volume_restore(schedule: Object, restore: Restore, *, any_origin: bool) -> 
         "origin": origin,
         "minSequence": restore.min_sequence,
         "skipBackups": list(restore.skip),
+        "withoutClaims": restore.without_claims,
     }
     spec |= {field: value for field, value in choice.items() if value}
     name = f"failover-{hash_of({'attempt': restore.origin, 'spec': spec})[:12]}"

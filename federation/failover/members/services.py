@@ -39,15 +39,15 @@ def _is_declared_workload(obj: Object) -> bool:
     return not (is_over or SESSION in labels_of(obj) or obj["spec"].get("replicas") == 0 or any(owners))
 
 
-async def unserved_uses(uses: Iterable[ServiceUse], members: Mapping[str, ApiClient]) -> list[str]:
+async def unserved_uses(uses: Iterable[ServiceUse], members: Mapping[str, ApiClient]) -> dict[Key, str]:
     """Describe one use of each Service that one of the members does not serve. Shared tools run in all of them."""
     first: dict[Key, ServiceUse] = {}
     for use in uses:
         first.setdefault(use.service, use)
-    described = []
+    described = {}
     for service, use in first.items():
         if lacking := [name for name, member in members.items() if not await _serves(member, service)]:
-            described.append(f"{use}, which does not run in {' or '.join(lacking)}")
+            described[service] = f"{use}, which does not run in {' or '.join(lacking)}"
     return described
 
 

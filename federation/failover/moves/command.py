@@ -3,7 +3,7 @@
 import asyncio
 import base64
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -22,7 +22,9 @@ from federation.api.resources import DATA_OPERATIONS
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.failover.members.site import Site
 from federation.failover.moves import journal
-from federation.failover.moves.plan import plan_move
+from federation.failover.moves.findings import Findings
+from federation.failover.moves.groups import parts_to_move
+from federation.failover.moves.plan import Plan, plan_move
 from federation.failover.moves.planning import require_undoable
 from federation.failover.moves.record import (
     ROLLBACK,
@@ -38,7 +40,8 @@ from federation.failover.moves.record import (
 )
 from federation.failover.moves.services import check_services
 from federation.failover.moves.staging import STAGING
-from federation.failover.records.operation import Operation, Result, Stage, Type, operation_of
+from federation.failover.records.operation import Operation, Result, Stage, Status, Type, objects_of_part, operation_of
+from federation.failover.records.state import Part
 from federation.migration.progress import POLL_SECONDS
 from federation.migration.promote import Refused
 
@@ -97,18 +100,33 @@ class Command:
         else:
             source, target = (Site(name, request.namespace, self.connect) for name in (request.source, request.target))
             plan = await plan_move(self.federation, request, source, target)
-            await check_services(plan.findings, self.federation, plan.record.objects, source, target)
+            group = await parts_to_move(self.federation, plan.record)
+            plans = [plan, *[await self._plan_part(part, plan.findings) for part in group]]
+            moving = {ref for each in plans for ref in each.record.objects}
+            await check_services(plan.findings, self.federation, moving, source, target)
             findings = {"blockers": plan.findings.blockers, "warnings": plan.findings.warnings}
-            for line in (*(plan.lines() if dry_run else ()), *(f"Warning: {text}." for text in findings["warnings"])):
+            lines = [f"Namespace {part.namespace} moves too, because it is in the same group." for part in group]
+            lines += [line for each in plans for line in each.lines() if dry_run]
+            for line in (*lines, *(f"Warning: {text}." for text in findings["warnings"])):
                 self.report(line)
             if dry_run:
-                return _summary(plan.record, findings)
+                return _summary([each.record for each in plans], findings)
             if plan.findings.blockers:
                 raise Refused("; ".join(plan.findings.blockers))
             return await self._finish(
-                await self._create(request, self.settings, plan.record.templates.origins), findings
+                await self._create(request, self.settings, plan.record.templates.origins, group), findings
             )
         return await self._finish(operation, {"blockers": [], "warnings": []})
+
+    async def _plan_part(self, part: Part, findings: Findings) -> Plan:
+        """Plan another namespace of the group as the operation will, and add its findings."""
+        objects = objects_of_part(part, self.request.objects)
+        request = replace(self.request, namespace=part.namespace, objects=objects)
+        source, target = (Site(name, part.namespace, self.connect) for name in (request.source, request.target))
+        plan = await plan_move(self.federation, request, source, target)
+        findings.blockers += [f"in namespace {part.namespace}, {text}" for text in plan.findings.blockers]
+        findings.warnings += [f"in namespace {part.namespace}, {text}" for text in plan.findings.warnings]
+        return plan
 
     async def _finish(self, operation: Operation, findings: dict[str, list[str]]) -> dict[str, Any]:
         what = f"the move from {self.request.source} to {self.request.target}"
@@ -116,9 +134,9 @@ class Command:
         if operation.status.result == Result.ROLLED_BACK:
             advice = "Fix the error and run the same command again."
             raise FederateError(f"{what} was rolled back", why=operation.status.message, next_step=advice)
-        if operation.status.result != Result.SUCCEEDED or (record := record_of(operation)) is None:
+        if operation.status.result != Result.SUCCEEDED or not (records := _records_of(operation)):
             raise Refused(operation.status.message)
-        return _summary(record, findings) | {"operation": "/".join(operation.key)}
+        return _summary(records, findings) | {"operation": "/".join(operation.key)}
 
     async def roll_back(self) -> dict[str, Any]:
         cancel = ROLLBACK_LEAVING_DATA if self.request.leave_data else ROLLBACK
@@ -137,8 +155,7 @@ class Command:
         if operation.status.result == Result.SUCCEEDED:
             advice = "To undo a finished move, swap --from and --to."
             raise FederateError("the move was not rolled back", why="it has just finished", next_step=advice)
-        record = record_of(operation)
-        objects = list(map(str, record.objects)) if record else []
+        objects = [str(ref) for record in _records_of(operation) for ref in record.objects]
         return {"objects": objects, "rolledBack": True, "operation": "/".join(operation.key)}
 
     def _require_undoable(self, request: Request, stage: Stage | None, *, is_operation: bool = True) -> None:
@@ -181,11 +198,14 @@ class Command:
             (move for move in moves if move.namespace == self.request.namespace and not move.status.result), None
         )
 
-    async def _create(self, request: Request, settings: Settings, replaces: tuple[str, ...] = ()) -> Operation:
+    async def _create(
+        self, request: Request, settings: Settings, replaces: tuple[str, ...] = (), group: Sequence[Part] = ()
+    ) -> Operation:
         name = f"move-{secrets.token_hex(4)}"
         if self.repository:
             settings = replace(settings, repository=RepositoryRef(str(self.repository.location), name))
         spec = spec_of(request, settings) | ({"replaces": list(replaces)} if replaces else {})
+        spec |= {"group": [part.as_json() for part in group]} if group else {}
         body = {"metadata": {"name": name, "namespace": SYSTEM_NAMESPACE}, "spec": spec}
         operation = operation_of(await self.federation.create(DATA_OPERATIONS, body))
         await self._store_credentials(operation)
@@ -209,8 +229,8 @@ class Command:
     async def _follow(self, operation: Operation, what: str) -> Operation:
         """Print the log until the operation ends. Raises FederateError if it fails repeatedly, or nothing runs it."""
         key, request, seconds = operation.key, request_of(operation), self.settings.timeout_seconds
-        record = record_of(operation)
-        printed, first, entered, answered = record.logged if record else 0, operation.status, monotonic(), monotonic()
+        printed = {record.request.namespace: record.logged for record in _records_of(operation)}
+        first, entered, answered = _with_errors(operation), monotonic(), monotonic()
         while operation.status.result is None:
             await asyncio.sleep(POLL_SECONDS)
             try:
@@ -223,11 +243,13 @@ class Command:
                     advice = _next_step(request, operation.status.stage)
                     raise UnreachableError(what, why=str(error) or "a request timed out", next_step=advice) from error
                 continue
-            status, answered = operation.status, monotonic()
-            if (record := record_of(operation)) and record.logged > printed:
-                for line in record.log[printed - record.logged :]:
-                    self.report(line)
-                printed = record.logged
+            status, answered = _with_errors(operation), monotonic()
+            for record in _records_of(operation):
+                name = record.request.namespace
+                if (new := record.logged - printed.get(name, 0)) > 0:
+                    for line in record.log[-new:]:
+                        self.report(f"Namespace {name}: {line}" if operation.spec.group else line)
+                    printed[name] = record.logged
             if status.stage != first.stage:
                 if status.failure != first.failure and not operation.is_canceled and status.stage:
                     self.report(f"The move has failed: {status.failure}.")
@@ -241,8 +263,20 @@ class Command:
         return operation
 
 
-def _summary(record: MoveRecord, findings: dict[str, list[str]]) -> dict[str, Any]:
-    objects = list(map(str, record.objects))
-    if record.request.keeps_running:
+def _records_of(operation: Operation) -> list[MoveRecord]:
+    return list(filter(None, map(record_of, operation.parts())))
+
+
+def _with_errors(operation: Operation) -> Status:
+    """Return the status of the namespace whose step has failed most often."""
+    return max((part.status for part in operation.parts()), key=lambda status: status.attempts)
+
+
+def _summary(records: Sequence[MoveRecord], findings: dict[str, list[str]]) -> dict[str, Any]:
+    """Summarize the move. The claims of a group's other namespaces are named as NAMESPACE/NAME."""
+    objects, (own, *others) = [str(ref) for record in records for ref in record.objects], records
+    if own.request.keeps_running:
         return {"objects": objects}
-    return {**findings, "objects": objects, "claims": record.claims.copied, "downtimeSeconds": record.downtime}
+    claims = own.claims.copied + [f"{each.request.namespace}/{name}" for each in others for name in each.claims.copied]
+    downtime = max((record.downtime for record in records if record.downtime is not None), default=None)
+    return {**findings, "objects": objects, "claims": claims, "downtimeSeconds": downtime}

@@ -11,6 +11,7 @@ from cluster.machinery.objects import key_of
 from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.failover.moves import journal
+from federation.failover.moves.groups import require_whole_group
 from federation.failover.moves.plan import plan_move
 from federation.failover.moves.policies import Mover, refs_of
 from federation.failover.moves.record import MoveRecord
@@ -30,12 +31,16 @@ _UNDONE_BY = for_releases_until("0.2.0")({Stage.STARTING: Stage.RETURNING, Stage
 async def plan(state: MoveState) -> Outcome:
     """Plan the move, lock its data and save the record. Raises Refused, Refusal, BackupError or ApiError."""
     context, request = state.context, state.request
-    _check_spec(state)
+    is_own = not context.operation.part_namespace  # the request of another part is derived from this one
+    if is_own:
+        _check_spec(state)
     if await _take_over_journal(state):
         return Outcome(Event.RESUMED)
     planned = await plan_move(context.federation, request, state.source, state.target)
     if planned.findings.blockers:
         raise Refused("; ".join(planned.findings.blockers))
+    if is_own:
+        await require_whole_group(context.federation, context.operation, planned.record)
     if state.is_tenant:
         await _require_own_policies(state, planned.record)
     await context.lock_data(planned.record.templates.schedules)
@@ -122,5 +127,7 @@ def _check_spec(state: MoveState) -> None:
         raise Refused("the repository's URL must begin with s3:, or be an absolute path")
     if settings.rollback and not settings.resumes:
         raise Refused("spec.move.rollback needs spec.move.resumes: to undo an operation, set its spec.cancel")
+    if settings.resumes and state.context.operation.spec.group:
+        raise Refused("spec.move.resumes and spec.group exclude each other")
     if request.mistake:
         raise Refused(request.mistake)

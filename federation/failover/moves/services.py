@@ -26,5 +26,5 @@ async def check_services(
         findings.warn(f"cannot check which Services of other namespaces are used: {describe_failure(error)}")
         return
     staying = (use for use in uses if use.user not in moving and Ref("", "Service", *use.service) in moving)
-    for warning in (*warnings, *(f"{use}, and stays in {source.name} without it" for use in staying)):
+    for warning in (*warnings.values(), *(f"{use}, and stays in {source.name} without it" for use in staying)):
         findings.warn(warning)

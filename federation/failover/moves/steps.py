@@ -8,7 +8,8 @@ See federation/decisions/0031-moves-with-data.md.
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from functools import partial
 from typing import TypeVar
 
 from cluster.backups.copying.choice import choose_copier, clean_up
@@ -32,6 +33,7 @@ from federation.failover.members.workloads import Workloads
 from federation.failover.moves import claims, instant_copies, journal, member_objects, planning, privileges
 from federation.failover.moves.federated_objects import FederatedObjects
 from federation.failover.moves.findings import Findings
+from federation.failover.moves.groups import Handover
 from federation.failover.moves.member_objects import MemberObjects, read_moving
 from federation.failover.moves.plan import change_since_plan, require_allowed, why_still_used
 from federation.failover.moves.policies import subject_of
@@ -40,6 +42,7 @@ from federation.failover.moves.staging import Staging
 from federation.failover.moves.state import MoveState
 from federation.failover.moves.target_checks import check_target
 from federation.failover.operations.context import Context, Refusal, Step
+from federation.failover.operations.parts import run_together
 from federation.failover.operations.table import DONE, Outcome
 from federation.failover.records.operation import Stage
 from federation.failover.records.orders import EVERYWHERE
@@ -68,16 +71,23 @@ def describe(error: Exception) -> str:
 
 @contextlib.asynccontextmanager
 async def open_steps(context: Context) -> AsyncIterator[Mapping[Stage, Step]]:
-    move = _Move(MoveState(context))
+    moves: list[_Move] = []
+    handover = Handover(context)
+    moves += [_Move(MoveState(part), moves, handover) for part in context.parts()]
+    parts = [(part, move.steps()) for part, move in zip(context.parts(), moves, strict=True)]
     try:
-        yield move.steps()
+        yield {stage: partial(run_together, [(part, steps[stage]) for part, steps in parts]) for stage in parts[0][1]}
     finally:
-        await move.release()
-    await move.staging.delete_credentials()
+        for move in moves:
+            await move.release()
+    await moves[0].staging.delete_credentials()
 
 
 class _Move:
-    def __init__(self, state: MoveState) -> None:
+    """The move of one namespace. `parts` has those of all namespaces of the operation."""
+
+    def __init__(self, state: MoveState, parts: Sequence["_Move"], handover: Handover) -> None:
+        self._parts, self._handover = parts, handover
         self._state, self._context, self.staging = state, state.context, Staging(state)
         self._source, self._target, self._seconds = state.source, state.target, state.seconds
         self._ends: dict[str, End] = {}
@@ -142,7 +152,7 @@ class _Move:
                 await self._end()
         except FAILURES as error:
             await self.release()
-            if stage == Stage.STARTING and await self._may_have_new_data():
+            if stage == Stage.STARTING and any([await part._may_have_new_data() for part in self._parts]):
                 raise Delayed(describe(error)) from error
             if repeats and stage in (*_BEFORE_HANDOVER, Stage.STARTING) and await self._outlast_silence(error):
                 self._is_target_unused = False  # it was not watched meanwhile
@@ -389,7 +399,7 @@ class _Move:
             await claims.record_copies(source, target, self._record)
             for site in (source, target):
                 await claims.mark(site, self._record, claims.UNFINISHED, present=True)
-            await self._state.update(has_handed_over=True)
+            await self._handover.reach(self._state)
             self._is_target_unused = True
         elif await self._state.is_reachable(source):
             await self._lock(source)

@@ -59,7 +59,9 @@ class TemplatePlanner:
             if (placed := Placed(ref_of_template(placement), placement)).assigned:
                 self._placed[placed.ref] = placed
         wanted = await (self._named() if request.objects else self._whole_namespace())
-        schedules = self._schedules = sorted({self._placed[ref].schedule for ref in wanted} - {""})
+        schedules = self._schedules = sorted(
+            {ref.name if self._placed[ref].data else self._placed[ref].schedule for ref in wanted} - {""}
+        )
         followers = [ref for ref, placed in self._placed.items() if placed.schedule in schedules]
         own = [Ref(SCHEDULES.group, SCHEDULES.kind, request.namespace, name) for name in schedules]
         pinned = [(self._kinds[ref.group, ref.kind], ref.name) for ref in wanted if ref not in (*followers, *own)]

@@ -51,6 +51,7 @@ def next_attempt(
         min_sequence=known.sequence if known and is_own and not (backup or skip or operation.spec.force) else 0,
         skip=skip,
         promotes=promotes,
+        without_claims=situation.has_no_claims,
         unmerged=is_running or not state.cluster or (cluster == state.cluster and not is_saved),
     )
 

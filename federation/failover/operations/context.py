@@ -16,7 +16,7 @@ from federation.api.resources import DATA_OPERATIONS
 from federation.failover.operations.table import Outcome
 from federation.failover.records.operation import Operation, Stage, Status, operation_of
 from federation.failover.records.orders import Switch
-from federation.failover.records.state import DataState, LockOwner
+from federation.failover.records.state import DataState, LockOwner, Part
 
 POLL_SECONDS = 0.25
 """Seconds between reads of the caches while a step waits."""
@@ -51,17 +51,36 @@ class Environment:
 class Context:
     def __init__(self, environment: Environment, stored: Object) -> None:
         self.environment, self.federation, self.member = environment, environment.federation, environment.member
-        self.operation: Operation = operation_of(stored)
+        self._operation = operation_of(stored)
         self.spec_changed = asyncio.Event()
         self._stored, self._writing = stored, asyncio.Lock()
         self._generation: int = stored["metadata"]["generation"]
+
+    @property
+    def operation(self) -> Operation:
+        return self._operation
+
+    def parts(self) -> list["Context"]:
+        """Return a context for each namespace of the operation, its own first."""
+        return [self, *(_PartContext(self, part) for part in self.operation.spec.group)]
+
+    async def update_parts(self, change: Callable[[Operation], Status]) -> None:
+        """Change the status of all namespaces in one write, so that a new leader finds all changed or none."""
+
+        def changed(_: Status) -> Status:
+            status = change(self.operation)
+            for part in self.operation.parts()[1:]:
+                status = status.with_part(part.namespace, change(part))
+            return status
+
+        await self.update(changed)
 
     def take_newer_spec(self, stored: Object) -> None:
         """Take the spec of a newer version. The status of a cached version may be outdated."""
         seen = operation_of(stored)
         if stored["metadata"]["generation"] > self._generation or seen.is_deleted > self.operation.is_deleted:
             self._generation = stored["metadata"]["generation"]
-            self.operation = replace(seen, status=self.operation.status)
+            self._operation = replace(seen, status=self.operation.status)
             self.spec_changed.set()
 
     async def save(self, **fields: Any) -> None:
@@ -103,16 +122,18 @@ class Context:
 
     def _adopt(self, stored: Object) -> None:
         self.take_newer_spec(stored)
-        self._stored, self.operation = stored, replace(self.operation, status=operation_of(stored).status)
+        self._stored, self._operation = stored, replace(self.operation, status=operation_of(stored).status)
 
     def data(self, schedule: str) -> DataState | None:
         return self.environment.data(Key(self.operation.namespace, schedule))
 
     async def cancel(self, owner: LockOwner) -> None:
-        """Ask another operation in the same namespace to end."""
+        """Ask another operation on the same data to end."""
         patch = {"metadata": {"uid": owner.uid}, "spec": {"cancel": "Rollback"}}
         with contextlib.suppress(NotFound):
-            await self.federation.patch(DATA_OPERATIONS, owner.name, patch, namespace=self.operation.namespace)
+            await self.federation.patch(
+                DATA_OPERATIONS, owner.name, patch, namespace=owner.namespace or self.operation.namespace
+            )
 
     async def lock_data(self, schedules: Collection[str], *, checks_origins: bool = True) -> None:
         """
@@ -143,3 +164,18 @@ class Context:
                 if owner.switches >= switch.number or owner.is_void:
                     break
                 await asyncio.sleep(POLL_SECONDS)
+
+
+class _PartContext(Context):
+    """What the steps in another namespace of a group work with. It has that namespace's share of the status."""
+
+    def __init__(self, whole: Context, part: Part) -> None:
+        self.environment, self.federation, self.member = whole.environment, whole.federation, whole.member
+        self._whole, self._part = whole, part
+
+    @property
+    def operation(self) -> Operation:
+        return self._whole.operation.view_for(self._part)
+
+    async def update(self, change: Callable[[Status], Status]) -> None:
+        await self._whole.update(lambda status: status.with_part(self._part.namespace, change(self.operation.status)))

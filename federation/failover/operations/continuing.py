@@ -34,7 +34,8 @@ from federation.failover.operations.decider import Decider
 from federation.failover.operations.decisions import GLANCE_SECONDS, Decisions
 from federation.failover.operations.from_point import FromPoint, continued_by, restored_to
 from federation.failover.operations.from_standby import FromStandby, continued_backup, restored_from
-from federation.failover.operations.losses import restored_from_backup
+from federation.failover.operations.joint_choice import usable_target
+from federation.failover.operations.losses import restored_from_backup, without_claims
 from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import Kind, Place, Point, ReportedBackup, Restore, Restored, RestoreReport
@@ -58,6 +59,7 @@ class Continuation:
         self._standby = FromStandby(decisions.data, decisions.standbys, decisions.context)
         self._slots = slots
         self._last_progress, self._without_preview = monotonic(), set[str]()
+        self._has_asked_to_revoke = False
 
     async def run(self) -> Outcome:
         context, self._last_progress = self._context, monotonic()
@@ -68,9 +70,13 @@ class Continuation:
             decider = await self._decisions.surveyed()
             self._note_stalled_restore(decider)
             choice = decider.interruption() or decider.why_back() or decider.choose()
+            self._has_asked_to_revoke = False
             verdict = await self._continue_from(decider, choice) if isinstance(choice, Place) else choice
+            self._decisions.is_ready &= self._has_asked_to_revoke
             if isinstance(verdict, Outcome):
                 return verdict
+            if (not isinstance(choice, Place) or choice.obstacle) and self._has_better_target(decider):
+                return Outcome(Event.HELD)
             if isinstance(choice, Problem):
                 await context.save(choice=decider.expected())
             doing = (
@@ -80,6 +86,13 @@ class Continuation:
                 self._findings.waiting_since = self._findings.waiting_since or decider.situation.now
                 self._retry_copies()
             await self._decisions.show_and_pause(verdict, doing or "")
+
+    def _has_better_target(self, decider: Decider) -> bool:
+        """Return whether a group that is stuck in its target could continue in another cluster."""
+        if not decider.group_target or decider.is_slow(decider.group_target):
+            return False
+        deciders = [decider, *(other.now() for other in self._decisions.others)]
+        return usable_target(deciders) not in ("", decider.group_target)
 
     def _note_stalled_restore(self, decider: Decider) -> None:
         """Count a restore that makes no progress as a failure of its place, until it makes progress again."""
@@ -110,6 +123,8 @@ class Continuation:
         await context.save(target=place.cluster, is_decided=status.is_decided or decider.operation.spec.force)
         if place.cluster != decider.state.cluster:
             await self._end_preview(place.cluster)
+        if place.is_stateless and (backup := decider.state.backup):
+            return await self._save_result(decider, without_claims(decider, backup), backup, 0)
         if point := decider.operation.copy:
             return await self._promote_point(decider, point, place.cluster)
         if place.source == Kind.COPY and (found := self._findings.copies.get(place.cluster)):
@@ -158,10 +173,14 @@ class Continuation:
 
     async def _allow_revocation(self, decider: Decider, age: int = 0) -> Problem | None:
         """Let the source's lease be revoked if the failover can then continue, and return why it must wait for that."""
-        if decider.operation.status.is_source_stopped:
-            return None
-        if hold := decider.before_exceeding_loss(age):
+        is_stopped, decisions = decider.operation.status.is_source_stopped, self._decisions
+        if not is_stopped and (hold := decider.before_exceeding_loss(age)):
             return hold
+        self._has_asked_to_revoke, decisions.is_ready = True, is_stopped or decider.may_revoke
+        if decisions.is_ready and (late := [other.key.namespace for other in decisions.others if not other.is_ready]):
+            return Problem(Reason.GROUP_WAITS, f"namespace {late[0]} of the group cannot switch yet")
+        if is_stopped:
+            return None
         await self._context.save(is_decided=decider.may_revoke)
         return decider.gate(switching=True)
 

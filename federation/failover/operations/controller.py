@@ -13,10 +13,11 @@ from functools import partial
 from cluster.client.informer import Informer
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object, key_of
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time
 from federation.api.resources import DATA_OPERATIONS
-from federation.failover.operations.context import Context, Environment, OpenSteps, Refusal, Step, Superseded
+from federation.failover.operations.context import Context, Environment, OpenSteps, Step, Superseded
+from federation.failover.operations.parts import MAX_MESSAGE, run_with_retries
 from federation.failover.operations.table import TABLE, Event, Outcome, advanced
 from federation.failover.records.operation import Stage, Type
 
@@ -24,8 +25,6 @@ log = logging.getLogger(__name__)
 
 FINALIZER = "federation.hanse.io/data-operation"
 """Turns the deletion of an unfinished operation into a cancellation."""
-MAX_BACKOFF = 30.0  # seconds
-MAX_MESSAGE = 4096
 _EXCLUSIVE = (Type.MOVE, Type.PREVIEW, Type.UNDELETE)
 
 
@@ -94,7 +93,9 @@ class OperationController:
         own, is_earlier = context.operation, True
         for other in (running.operation for running, _ in self._running.values()):
             is_earlier = is_earlier and other.uid != own.uid
-            has_same_subject = (other.namespace, other.spec.deletion) == (own.namespace, own.spec.deletion)
+            has_same_subject = other.spec.deletion == own.spec.deletion and not other.namespaces.isdisjoint(
+                own.namespaces
+            )
             is_rival = other.spec.type == own.spec.type in _EXCLUSIVE and has_same_subject
             if is_rival and other.status.result is None and (is_earlier or other.status.stage is not None):
                 return f"{other.title} has not finished"
@@ -125,9 +126,8 @@ async def _advance(context: Context, outcome: Outcome) -> None:
 
 
 async def _run_until_canceled(context: Context, stage: Stage, step: Step) -> Outcome:
-    row = TABLE[context.operation.spec.type][stage]
-    if Event.CANCEL not in row:
-        return await _run_with_retries(context, step, can_fail=Event.FAILED in row)
+    if Event.CANCEL not in TABLE[context.operation.spec.type][stage]:
+        return await run_with_retries(context, step)
 
     async def canceled() -> None:
         while not context.operation.is_canceled:
@@ -135,7 +135,7 @@ async def _run_until_canceled(context: Context, stage: Stage, step: Step) -> Out
             await context.spec_changed.wait()
 
     if not context.operation.is_canceled:
-        working = asyncio.create_task(_run_with_retries(context, step, can_fail=Event.FAILED in row))
+        working = asyncio.create_task(run_with_retries(context, step))
         tasks = (working, asyncio.create_task(canceled()))
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -149,17 +149,3 @@ async def _run_until_canceled(context: Context, stage: Stage, step: Step) -> Out
         if context.operation.status.stage != stage:
             raise Superseded
     return Outcome(Event.CANCEL, "it was canceled")
-
-
-async def _run_with_retries(context: Context, step: Step, *, can_fail: bool) -> Outcome:
-    while True:
-        try:
-            return await step()
-        except Exception as error:
-            if can_fail and isinstance(error, Refusal):
-                return Outcome(Event.FAILED, str(error))
-            is_expected = isinstance(error, ApiError | Refusal)
-            log.warning("%s is retried: %s", context.operation.title, error, exc_info=not is_expected)
-            message = (str(error) or type(error).__name__)[:MAX_MESSAGE]
-        await context.save(message=message, attempts=context.operation.status.attempts + 1)
-        await asyncio.sleep(min(MAX_BACKOFF, 2.0 ** min(context.operation.status.attempts - 1, 5)))

@@ -10,6 +10,7 @@ from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
 from federation.failover.choice.availability import node_hold, why_cannot_stop
 from federation.failover.choice.gate import Replacement, why_not_restore, why_not_switch
+from federation.failover.choice.groups import outside_group, why_splits
 from federation.failover.choice.places import (
     ADVISORY,
     Findings,
@@ -48,6 +49,40 @@ class Decider:
     state: DataState
     situation: Situation
     findings: Findings = field(default_factory=Findings)
+    group_target: str = ""
+    """The only cluster that a part of a group may continue in."""
+    is_group_down: bool = False
+    """Another part of the group needs the failover."""
+
+    def alone(self) -> "Decider":
+        """Return the decider that may choose any cluster."""
+        return dataclasses.replace(self, group_target="")
+
+    @property
+    def is_fine(self) -> bool:
+        """Whether this part has been read in a healthy cluster, and needs no failover by itself."""
+        state, situation = self.state, self.situation
+        is_back = state.cluster in situation.healthy and situation.source(state) is not None
+        return is_back and not needs_failover(state, situation)
+
+    @property
+    def is_carried(self) -> bool:
+        """Whether it fails over only because another part does. It still serves, so it hands over its writes."""
+        has_dead_claims = any(node.claims for node in self.state.dead_nodes)
+        return self.is_automatic and self.is_group_down and self.is_fine and not has_dead_claims
+
+    @property
+    def can_stay(self) -> bool:
+        """Whether this part needs nothing if the group continues in its cluster."""
+        state, situation, operation = self.state, self.situation, self.operation
+        if self.is_automatic or not operation.spec.group:
+            return self.is_carried
+        if operation.spec.type == Type.DECLARE:  # accepting one namespace's claims says nothing about the others'
+            return bool(operation.part_namespace) and state.cluster == operation.spec.target
+        source, is_broken = situation.source(state), situation.condition("Continuous").get("status") == "False"
+        is_intact = self.is_fine and source is not None and not (source.lost or is_broken or state.dead_nodes)
+        is_asked = operation.goes_back or not (operation.part_namespace or situation.is_whole(state))
+        return is_intact and not is_asked and operation.spec.target in ("", state.cluster)
 
     @property
     def is_automatic(self) -> bool:
@@ -68,6 +103,11 @@ class Decider:
     def command_with(self, *options: str) -> str:
         """Return a restore of the same claims."""
         return self.situation.command("restore", *options, *(f"--claim {name}" for name in self.operation.spec.claims))
+
+    def undoing_command(self, *options: str) -> str:
+        """Return the restore that undoes this one. Each part of a group has saved its data at another time."""
+        is_part = self.situation.peers and not self.operation.spec.claims
+        return self.command_with(*options, *["--alone"] * bool(is_part))
 
     def is_slow(self, cluster: str) -> bool:
         """Return whether the cluster has stopped being healthy during the operation, and is still tolerated."""
@@ -130,6 +170,9 @@ class Decider:
         spec, state, situation = self.operation.spec, self.state, self.situation
         if state.origin not in spec.replaces:
             return f"spec.replaces does not name the current data of {spec.schedule}, which is {state.origin}"
+        others = {peer.key: peer.cluster for peer in situation.peers}
+        if not self.operation.part_namespace and (why := why_splits(self.operation, state.cluster, others)):
+            return why
         if state.why_paused and not (spec.type == Type.DECLARE and spec.force):
             return f"move {state.moving} has not finished"
         if self.is_automatic:
@@ -141,7 +184,9 @@ class Decider:
         if spec.claims and not self.targets():
             return f"single claims can be restored only beside the others, while {state.cluster} is healthy"
         if spec.type == Type.RESTORE:
-            return f"{spec.target} cannot take the application now" if spec.target and not self.targets() else ""
+            return (
+                f"{spec.target} cannot take the application now" if spec.target and not self.possible_targets() else ""
+            )
         if spec.target == state.cluster and spec.target not in situation.healthy:
             return f"{spec.target} has the data already, and is not healthy"
         is_running = state.cluster in situation.healthy and not any(node.claims for node in state.dead_nodes)
@@ -155,27 +200,51 @@ class Decider:
 
     def interruption(self) -> Outcome | None:
         """Return the end of an operation that is no longer needed, or that the data has overtaken."""
-        state, situation = self.state, self.situation
-        owner = state.operation
+        state, owner = self.state, self.state.operation
         if owner is None or owner.uid != self.operation.uid or state.origin not in self.operation.spec.replaces:
             return Outcome(Event.FAILED, "the data has changed its origin meanwhile")
         if owner.is_void:
             return Outcome(Event.FAILED, "the federation's store was restored meanwhile")
-        is_back = state.cluster in situation.healthy and situation.source(state) is not None
-        if self.is_automatic and is_back and not needs_failover(state, situation):
+        if self.is_automatic and self.is_fine and not self.is_group_down:
             return Outcome(Event.UNNEEDED, f"{state.cluster} is healthy and has the data")
         return None
 
     def targets(self) -> list[str]:
         """Return the clusters that can take the application. One that has only lost its claims comes first."""
-        state, situation, named = self.state, self.situation, self.operation.spec.target
+        state, situation, named = self.state, self.situation, self.group_target or self.operation.spec.target
         own = [state.cluster] if situation.is_whole(state) and not (self.is_automatic and state.dead_nodes) else []
         others = [name for name in situation.candidates if name != state.cluster and not self.operation.spec.claims]
         if point := self.operation.copy:
             others.sort(key=lambda name: name != point.cluster)
         return [name for name in (*own, *others) if named in ("", name)]
 
+    def possible_targets(self) -> list[str]:
+        """Return the clusters in which a part of a group could end, whatever they lack now."""
+        if self.operation.spec.type == Type.DECLARE:
+            return [self.operation.spec.target]
+        return [self.state.cluster] * self.can_stay + self.targets()
+
+    def usable_targets(self) -> list[str]:
+        """Return those of them in which it could continue now, the best first."""
+        possible, spec = self.possible_targets(), self.operation.spec
+        if spec.type == Type.DECLARE:
+            return possible
+        if self.situation.is_whole(self.state) and not self.situation.has_lost_claims(self.state) and self.targets():
+            usable = [name for name in self.targets() if spec.force or self._problem_in(name) is None]
+            usable = [place.cluster, *usable] if isinstance(place := self._before_stopping(), Place) else usable
+        else:
+            usable = [place.cluster for place in self._places() if place.obstacle is None]
+        return [name for name in ([self.state.cluster] * self.can_stay + usable) if name in possible]
+
     def _places(self) -> list[Place]:
+        """Return the places. Those outside the group's target are unusable, so a later one is only waited for."""
+        if not (target := self.group_target):
+            return self._all_places()
+        listed = self.alone()._all_places()
+        inside = [place for place in listed if place.cluster == target]
+        return [*inside, *(outside_group(place, target) for place in listed if place.cluster != target)]
+
+    def _all_places(self) -> list[Place]:
         """A restore that has begun keeps its cluster among equally good ones."""
         operation, state, status = self.operation, self.state, self.operation.status
         contact = status.last_contact or status.start_time
@@ -195,6 +264,8 @@ class Decider:
         )
         clusters = sorted(dict.fromkeys((*self.targets(), *standbys)), key=lambda name: name != begun)
         listed = places(state, self.situation, clusters, findings)
+        if state.is_stateless:
+            return listed
         if self.has_last_writes and not status.final_backup:
             return [place for place in listed if place.source == Kind.COPY]
         if name := operation.backup or status.final_backup:
@@ -277,6 +348,9 @@ class Decider:
             return Problem(Reason.READING_CLAIMS, f"the federation is reading the claims in {state.cluster}")
         if situation.is_whole(state):
             return Outcome(Event.SOURCE_READY) if is_declared else self._before_stopping()
+        if self.is_carried:  # it runs without a node, and must not give up the claims on the others
+            why = why_cannot_stop(state, situation) or "none of its claims can be read"
+            return self._before_stopping_partly() or self.why_not_ready() or Problem(Reason.CANNOT_STOP, why)
         is_gone = needs_failover(state, situation) if self.is_automatic else self.is_source_gone
         if not is_gone or self.is_slow(state.cluster):
             return Problem(Reason.SOURCE_UNDECIDED, f"it is not yet known whether {state.cluster} is lost")
@@ -302,6 +376,14 @@ class Decider:
             return None
         is_stuck = situation.evidence.cannot_revoke or not self.may_revoke
         return (self.gate(switching=True) if is_stuck else None) or place
+
+    def why_not_ready(self) -> Problem | Outcome | None:
+        """Return what else than the end of its lease stands before the switch of this part."""
+        if not isinstance(place := self.choose(), Place):
+            return place
+        is_stuck = self.situation.evidence.cannot_revoke or not self.may_revoke
+        hold = place.obstacle or self.before_exceeding_loss(self.age_of(place))
+        return hold or (self.gate(switching=True) if is_stuck else None)
 
     def may_revoke_early(self, place: Place) -> bool:
         """Return whether the lease of a source with dead nodes may end while its other claims are being saved."""
@@ -330,7 +412,10 @@ class Decider:
             )
         if backup := self.operation.backup:
             return Place(Kind.BACKUP, target, backup=backup)
-        if not (place := hand_over(state, situation, target)).uses_copy or place.cluster in targets:
+        place, warm = hand_over(state, situation, target), state.standby
+        if self.is_carried and warm and warm.cluster == target and warm.time and not (warm.obstacle or warm.message):
+            place = replace(place, uses_copy=True)  # the group is down, and a restore could take hours
+        if not place.uses_copy or place.cluster in targets:
             return place
         why = f"the warm standby in {place.cluster} has newer files of claim {min(place.earlier)} than any backup"
         refusal = Outcome(Event.FAILED, f"{why}; restore in that cluster, or give them up with `{self.forced_command}`")
@@ -368,6 +453,8 @@ class Decider:
         evidence, restore = self.situation.evidence, self.situation.command("restore")
         if self.operation.spec.force or not self.state.cluster:
             return None
+        if self.is_carried:  # a front end that answers says nothing about its database
+            evidence = dataclasses.replace(evidence, answers="")
         if why := why_not_restore(evidence, self._replacement):
             return Problem(Reason.MAINTENANCE if evidence.maintenance else Reason.APPLICATION_ANSWERS, why)
         if not switching or not (why := why_not_switch(evidence, self._replacement)):

@@ -1,6 +1,7 @@
 """What the steps of one failover, restore or declaration share: the current facts, and what they have found out."""
 
 import asyncio
+import dataclasses
 import logging
 
 from cluster.backups.selection import list_all
@@ -14,6 +15,7 @@ from federation.failover.choice.places import Findings
 from federation.failover.members.access import FAILURES, PRIORITY_CLASSES, READ_TIMEOUT, Members, describe_failure
 from federation.failover.operations.context import Context, Refusal
 from federation.failover.operations.decider import Decider
+from federation.failover.records.operation import Stage
 from federation.failover.standby.fitness import read_replica, what_standby_lacks
 from federation.failover.standby.updates import WarmStandbys
 
@@ -25,15 +27,29 @@ GLANCE_SECONDS = 5.0
 
 
 class Decisions:
+    """Those for one namespace of the operation."""
+
     def __init__(self, data: ApplicationData, members: Members, standbys: WarmStandbys, context: Context) -> None:
         self.data, self.members, self.standbys, self.context = data, members, standbys, context
         self.key = Key(context.operation.namespace, context.operation.spec.schedule)
         self.findings = Findings()
+        self.others: list[Decisions] = []
+        """Those of the group's other parts."""
+        self.is_ready = False
+        """Nothing but the end of its lease stands before this part's switch."""
         self._surveyed = -SURVEY_SECONDS
         self._surveyed_targets: set[str] = set()
 
     def now(self) -> Decider:
         """Raises Refusal."""
+        decider, status = self._alone(), self.context.operation.status
+        if not self.others:
+            return decider
+        is_group_down = not all(other._alone().is_fine for other in self.others)
+        target = "" if status.stage in (Stage.PLANNING, Stage.WAITING) else status.target
+        return dataclasses.replace(decider, group_target=target, is_group_down=is_group_down)
+
+    def _alone(self) -> Decider:
         state, situation = self.data.state_of(self.key), self.data.situation(self.key)
         if state is None or situation is None:
             raise Refusal(f"no policy names a BackupSchedule {self.key.name} in failover.data")
@@ -47,9 +63,9 @@ class Decisions:
 
     async def surveyed(self, *, afresh: bool = False) -> Decider:
         """Read what each cluster that could take the application has and lacks, unless that was just done."""
-        afresh = afresh or not self._surveyed_targets.issuperset(self.now().targets())  # one has just returned
+        afresh = afresh or not self._surveyed_targets.issuperset(self._alone().targets())  # one has just returned
         if afresh or monotonic() >= self._surveyed + SURVEY_SECONDS:
-            decider, is_repeated = self.now(), not afresh and self._surveyed > -SURVEY_SECONDS
+            decider, is_repeated = self._alone(), not afresh and self._surveyed > -SURVEY_SECONDS
             await for_each(decider.targets(), lambda cluster: self._survey(decider, cluster, cached=is_repeated))
             self._surveyed, self._surveyed_targets = monotonic(), set(decider.targets())
         return self.now()

@@ -123,4 +123,4 @@ def restored_to(decider: Decider, copy: StandbyCopy, replaced: StandbyCopy | Non
     restored = replace(restored, copy_time=time, replaced_copy=replaced.name if replaced else "")
     if replaced is None or replaced.name != decider.operation.status.final_copy:
         return restored
-    return replace(restored, undo=decider.command_with("--at", until_of(replaced)))
+    return replace(restored, undo=decider.undoing_command("--at", until_of(replaced)))

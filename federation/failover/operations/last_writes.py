@@ -78,7 +78,7 @@ class LastWrites:
         state, source, choice = decider.state, decider.situation.source(decider.state), operation.status.choice
         if operation.status.dead_nodes and choice is not None:
             return await self._save_reachable_claims(decider, choice)
-        if decider.situation.has_lost_claims(state) or not operation.status.is_source_stopped:
+        if state.is_stateless or decider.situation.has_lost_claims(state) or not operation.status.is_source_stopped:
             return DONE
         if choice is not None and choice.uses_copy and (point := operation.copy):
             return await self._save_for_undoing(cluster) if (cluster := undoing_cluster(state, point)) else DONE

@@ -89,6 +89,12 @@ def loss_of(
         empty_claims=() if named else tuple(sorted(situation.replicas.difference(claims))),
         lost_claims=tuple(sorted(older)) if is_last else named,
         requested_time=decider.operation.spec.at,
-        undo=decider.command_with("--backup", status.final_backup) if status.final_backup and not is_last else "",
+        undo=decider.undoing_command("--backup", status.final_backup) if status.final_backup and not is_last else "",
         is_in_place=bool(state.cluster) and status.target == state.cluster,
     )
+
+
+def without_claims(decider: Decider, backup: ReportedBackup) -> Restored:
+    """Return the record of a namespace that has nothing to restore."""
+    restored = loss_of(decider, backup, backup.time, {}, (), is_last=False)
+    return replace(restored, lossless=True, lost_since="", is_stateless=True)

@@ -45,6 +45,8 @@ class _Steps:
     async def plan(self) -> Outcome:
         """A standby is preferred, because the application does not need its capacity."""
         context, spec = self._context, self._context.operation.spec
+        if spec.group:
+            raise Refusal("a preview starts one namespace, which cannot reach the others of its group; add --alone")
         if spec.at:
             await context.save(point=await FromPoint(self._decisions).find(spec.at))
         state, situation = (decider := self._decisions.now()).state, decider.situation

@@ -58,5 +58,6 @@ class RequestController:
 def _operation(schedule: Key, request: Request) -> Object:
     spec: Object = {"type": request.type, "schedule": schedule.name, "replaces": [request.replaces]}
     spec |= ({"to": request.cluster} if request.cluster else {}) | ({"force": True} if request.force else {})
+    spec |= {"group": [part.as_json() for part in request.group]} if request.group else {}
     metadata = {"name": request.name, "namespace": schedule.namespace, "labels": {AUTOMATIC: "true"}}
     return {"apiVersion": DATA_OPERATIONS.api_version, "kind": DATA_OPERATIONS.kind, "metadata": metadata, "spec": spec}

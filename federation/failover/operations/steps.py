@@ -4,8 +4,12 @@ import asyncio
 import contextlib
 import datetime as dt
 import logging
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from functools import partial
 
+from msgspec.structs import replace
+
+from cluster.backups.waiting import for_each
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
@@ -23,9 +27,11 @@ from federation.failover.operations.continuing import Continuation
 from federation.failover.operations.decider import NO_STANDBY, Decider
 from federation.failover.operations.decisions import POLL_SECONDS, Decisions
 from federation.failover.operations.from_point import FromPoint
+from federation.failover.operations.joint_choice import STAYS, Verdict, decide_together
 from federation.failover.operations.last_writes import LastWrites
+from federation.failover.operations.parts import labeled, run_together
 from federation.failover.operations.table import DONE, Event, Outcome
-from federation.failover.records.operation import Stage, Type
+from federation.failover.records.operation import Operation, Stage, Status, Type
 from federation.failover.records.orders import Switch
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import Place
@@ -39,42 +45,158 @@ START_TIME = dt.timedelta(minutes=15)
 """How long the application has to become ready. A database may have a long log to replay."""
 
 
+_SAVING = (Stage.STOPPING, Stage.BACKING_UP)
+
+
 @contextlib.asynccontextmanager
 async def open_steps(
     data: ApplicationData, members: Members, standbys: WarmStandbys, slots: Mapping[str, Slots], context: Context
 ) -> AsyncIterator[Mapping[Stage, Step]]:
-    decisions = Decisions(data, members, standbys, context)
-    steps, last_writes = _Steps(decisions), LastWrites(decisions)
+    shared = [Decisions(data, members, standbys, each) for each in context.parts()]
+    for decisions in shared:
+        decisions.others = [other for other in shared if other is not decisions]
+    steps = _Steps(context, [_Part(decisions, slots) for decisions in shared])
     yield {
         Stage.PLANNING: steps.plan,
         Stage.WAITING: steps.wait,
-        Stage.STOPPING: last_writes.stop,
-        Stage.BACKING_UP: last_writes.save,
-        Stage.RESTORING: Continuation(decisions, slots).run,
+        Stage.STOPPING: partial(steps.run_each, _Part.stop),
+        Stage.BACKING_UP: partial(steps.run_each, lambda part: part.last_writes.save()),
+        Stage.RESTORING: steps.restore,
         Stage.SWITCHING: steps.switch,
         Stage.STARTING: steps.start,
     }
 
 
 class _Steps:
-    def __init__(self, decisions: Decisions) -> None:
-        self._decisions, self._data, self._context = decisions, decisions.data, decisions.context
-        self._key, self._show_and_pause, self._points = decisions.key, decisions.show_and_pause, FromPoint(decisions)
+    """The steps of the whole operation. An application in one namespace has one part."""
+
+    def __init__(self, context: Context, parts: Sequence["_Part"]) -> None:
+        self._context, self._parts = context, parts
+
+    def _active(self) -> list["_Part"]:
+        stage = self._context.operation.status.stage
+        return [part for part in self._parts if stage not in part.context.operation.status.skipped]
+
+    async def run_each(self, step: Callable[["_Part"], Awaitable[Outcome]]) -> Outcome:
+        return await run_together([(part.context, partial(step, part)) for part in self._active()])
 
     async def plan(self) -> Outcome:
-        context, spec = self._context, self._context.operation.spec
-        decider = self._decisions.now()
+        """Check all parts, and then lock them. Two operations on one group ask for the same lock first."""
+        if (outcome := await self.run_each(_Part.check)) != DONE:
+            return outcome
+        for part in sorted(self._parts, key=lambda part: part.decisions.key):
+            await part.lock()
+        return DONE
+
+    async def wait(self) -> Outcome:
+        """Wait for a way to continue, and save that choice. Nothing is stopped or revoked before that."""
+        for part in self._parts:
+            await part.forget_choice()
+        while True:
+            if self._context.operation.spec.type != Type.DECLARE:
+                await for_each(self._parts, lambda part: part.decisions.surveyed())
+            decided = decide_together([part.decisions.now() for part in self._parts])
+            verdicts = dict(zip(self._parts, decided, strict=True))
+            for part, (decider, verdict) in verdicts.items():
+                await part.record_contact(decider, verdict)
+            for part, (_, verdict) in verdicts.items():
+                if isinstance(verdict, Outcome) and verdict.event not in (Event.DONE, Event.SOURCE_READY):
+                    return labeled(part.context, verdict)
+            ready = [
+                (part.context, partial(part.begin, decider, verdict))
+                for part, (decider, verdict) in verdicts.items()
+                if not isinstance(verdict, Problem)
+            ]
+            if len(ready) == len(verdicts):
+                return await run_together(ready)
+            for part, (decider, verdict) in verdicts.items():
+                await part.show_wait(decider, verdict)
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def restore(self) -> Outcome:
+        active = self._active()
+        for part in self._parts:
+            part.decisions.is_ready = part not in active
+        outcome = await self.run_each(lambda part: part.continuation.run())
+        for part in active if outcome == DONE and self._parts[1:] else ():  # it may have been done for a long time
+            decider = part.decisions.now()
+            if change := decider.interruption() or decider.why_back():
+                return labeled(part.context, change)
+        return outcome
+
+    async def switch(self) -> Outcome:
+        """Order all switches in one write, and let nothing end the operation before all have taken effect."""
+        active = self._active()
+        for part in active:
+            part.why_unfenced = part.decisions.data.evidence(part.decisions.key).cannot_fence
+        if all(part.context.operation.status.order.switch is None for part in active):
+            for part in self._parts:
+                if (outcome := part.decisions.now().interruption()) and outcome.event == Event.FAILED:
+                    return labeled(part.context, outcome)
+            await self._context.update_parts(_with_switch)
+        for part in active:
+            await part.context.switch(part.context.operation.status.target)
+        return await self.run_each(_Part.finish_switch)
+
+    async def start(self) -> Outcome:
+        """Wait until the application is ready. The message stays that of the switch."""
+        switched = self._context.operation.status.message
+        until = parse_time(max(part.context.operation.status.switch_time for part in self._parts)) + START_TIME
+        while True:
+            waits: dict[_Part, Problem] = {}
+            for part in self._parts:
+                if isinstance(verdict := part.why_not_started(until, switched), Outcome):
+                    return labeled(part.context, verdict)
+                waits |= {part: verdict} if verdict else {}
+            if not waits:
+                return Outcome(Event.DONE, switched)
+            for part in self._parts:
+                await part.context.save(holds=(waits[part],) if part in waits else ())
+            await self._context.save(message=switched)
+            await asyncio.sleep(POLL_SECONDS)
+
+
+def _with_switch(operation: Operation) -> Status:
+    status = operation.status
+    if Stage.SWITCHING in status.skipped:
+        return replace(status, switch_time=format_time(utc_now()))
+    switch = Switch(1, status.target, status.restored, status.backup, status.generation)
+    return replace(status, order=replace(status.order, switch=switch))
+
+
+class _Part:
+    """What the steps do in one namespace."""
+
+    def __init__(self, decisions: Decisions, slots: Mapping[str, Slots]) -> None:
+        self.decisions, self.context, self._data, self._key = (
+            decisions,
+            decisions.context,
+            decisions.data,
+            decisions.key,
+        )
+        self.last_writes, self.continuation = LastWrites(decisions), Continuation(decisions, slots)
+        self._points = FromPoint(decisions)
+        self.why_unfenced = ""
+        """What was known about the source just before the switch."""
+
+    async def check(self) -> Outcome:
+        """Find the point or the backup that was asked for. Raises Refusal."""
+        context, spec = self.context, self.context.operation.spec
+        decider = self.decisions.now()
         if why := decider.objection():
             raise Refusal(why)
-        if spec.at:
+        if spec.at and not decider.state.is_stateless:
             await context.save(point=await self._points.find(spec.at))
         operation = context.operation
         if spec.type == Type.RESTORE and (operation.backup or not (decider.state.cluster or operation.copy)):
-            await self._require_backup(self._decisions.now())
-        await self._cancel_lock_owner()
-        await context.lock_data([spec.schedule])
-        await context.save(source=decider.state.cluster, target=spec.target)
+            await self._require_backup(self.decisions.now())
         return DONE
+
+    async def lock(self) -> None:
+        spec = self.context.operation.spec
+        await self._cancel_lock_owner()
+        await self.context.lock_data([spec.schedule])
+        await self.context.save(source=self.decisions.now().state.cluster, target=spec.target)
 
     async def _require_backup(self, decider: Decider) -> None:
         """Find the backup and save it in the status, so that no application is stopped for a wrong name."""
@@ -82,7 +204,13 @@ class _Steps:
             raise Refusal(NO_STANDBY.message)
         schedule, name = self._data.rendered(self._key, targets[0]), decider.operation.backup
         try:
-            found = await inspect_repository(self._context.member(targets[0]), schedule, "request", backup=name)
+            found = await inspect_repository(
+                self.context.member(targets[0]),
+                schedule,
+                "request",
+                backup=name,
+                without_claims=decider.situation.has_no_claims,
+            )
         except (ApiError, MemberError) as error:
             log.info("cannot look for the backup in %s before the restore: %s", targets[0], error)
             return
@@ -90,59 +218,74 @@ class _Steps:
             raise Refusal(found.error or f"the repository has no backup {name or 'of the application'}")
         if found.backup and (missing := missing_claims(decider.operation.spec.claims, found.backup.claims)):
             raise Refusal(f"backup {found.backup.name} lacks claim {missing[0]}")
-        await self._context.save(backup=found.backup)
+        await self.context.save(backup=found.backup)
 
     async def _cancel_lock_owner(self) -> None:
-        """Cancel the operation that has the data, unless it is a move. A failover cancels only one that is starting."""
-        own = self._context.operation
-        while (owner := (state := self._decisions.now().state).operation) is not None and owner.uid != own.uid:
-            if owner.type == Type.MOVE or (own.spec.type == Type.FAILOVER and state.is_busy):
+        """
+        Cancel the operation that has the data, unless it is a move.
+
+        A failover cancels only one that is starting, and so does an operation on one namespace with that of a group.
+        """
+        own = self.context.operation
+        while (owner := (state := self.decisions.now().state).operation) is not None and owner.uid != own.uid:
+            is_weaker = own.spec.type == Type.FAILOVER or (owner.namespace and not own.spec.group)
+            if owner.type == Type.MOVE or (is_weaker and state.is_busy):
                 return
-            await self._context.cancel(owner)
+            await self.context.cancel(owner)
             await asyncio.sleep(POLL_SECONDS)
 
-    async def wait(self) -> Outcome:
-        """Wait for a way to continue, and save that choice. Nothing is stopped or revoked before that."""
-        context, is_declared = self._context, self._context.operation.spec.type == Type.DECLARE
+    async def forget_choice(self) -> None:
+        context = self.context
         await context.order(restore=None, final_backup="", stops_application=False)
-        await context.save(is_source_stopped=False, dead_nodes=(), final_backup="", final_copy="", is_decided=False)
-        while True:
-            decider = self._decisions.now() if is_declared else await self._decisions.surveyed()
-            verdict, status = decider.interruption() or decider.before_restoring(), context.operation.status
-            contact = max(status.last_contact, decider.situation.contact(decider.state))
-            has_answered = any(hold.reason == Reason.APPLICATION_ANSWERS for hold in status.holds)
-            if has_answered and verdict not in status.holds and utc_now() - parse_time(status.start_time) > PROBE_TIME:
-                contact = format_time(utc_now())
-            await context.save(last_contact=contact, is_decided=is_declared and decider.is_source_gone)
-            if isinstance(verdict, Place):
-                dead_nodes = decider.state.unready_nodes if decider.state.stranded_claims else ()
-                await context.save(choice=verdict, target=verdict.cluster, dead_nodes=dead_nodes)
-                return await self._stage(verdict.cluster)
-            if isinstance(verdict, Outcome):
-                if not decider.state.cluster and decider.operation.spec.type == Type.RESTORE:
-                    await context.order(stops_application=True)
-                return verdict
-            await context.save(choice=None if is_declared else decider.expected())
-            await self._show_and_pause(verdict)
+        await context.save(
+            is_source_stopped=False, dead_nodes=(), final_backup="", final_copy="", is_decided=False, skipped=()
+        )
+
+    async def record_contact(self, decider: Decider, verdict: Verdict) -> None:
+        """Save when the application was last known to run in the source."""
+        status, is_declared = self.context.operation.status, decider.operation.spec.type == Type.DECLARE
+        contact = max(status.last_contact, decider.situation.contact(decider.state))
+        has_answered = any(hold.reason == Reason.APPLICATION_ANSWERS for hold in status.holds)
+        if has_answered and verdict not in status.holds and utc_now() - parse_time(status.start_time) > PROBE_TIME:
+            contact = format_time(utc_now())
+        await self.context.save(last_contact=contact, is_decided=is_declared and decider.is_source_gone)
+
+    async def show_wait(self, decider: Decider, verdict: Verdict) -> None:
+        await self.context.save(choice=None if decider.operation.spec.type == Type.DECLARE else decider.expected())
+        await self.context.save(holds=(verdict,) if isinstance(verdict, Problem) else (), message="")
+
+    async def begin(self, decider: Decider, verdict: Place | Outcome) -> Outcome:
+        """Save the choice, and in a group, the common target and the stages that this part leaves out."""
+        context = self.context
+        if isinstance(verdict, Place):
+            dead_nodes = decider.state.unready_nodes if decider.state.stranded_claims else ()
+            await context.save(choice=verdict, target=verdict.cluster, dead_nodes=dead_nodes)
+            return await self._stage(verdict.cluster)
+        if decider.group_target:
+            skipped = {DONE: _SAVING, STAYS: (*_SAVING, Stage.RESTORING, Stage.SWITCHING)}.get(verdict, ())
+            await context.save(target=decider.group_target, skipped=skipped)
+        if not decider.state.cluster and decider.operation.spec.type == Type.RESTORE:
+            await context.order(stops_application=True)
+        return Outcome(verdict.event)
 
     async def _stage(self, cluster: str) -> Outcome:
         """Send the chosen recovery point, if any, to the cluster. The application runs until it has arrived."""
-        if (point := self._context.operation.copy) is not None:
+        if (point := self.context.operation.copy) is not None:
             try:
                 await self._points.stage(point, cluster)
             except FAILURES as error:
                 return Outcome(Event.FAILED, f"{cluster} cannot get {describe_point(point)}: {describe_failure(error)}")
         return Outcome(Event.SOURCE_READY)
 
-    async def switch(self) -> Outcome:
-        context = self._context
-        status, decider = context.operation.status, self._decisions.now()
-        if status.order.switch is None:
-            if (outcome := decider.interruption()) and outcome.event == Event.FAILED:
-                return outcome
-            await context.order(switch=Switch(1, status.target, status.restored, status.backup, status.generation))
-        await context.switch(status.target)
-        state = self._decisions.now().state
+    async def stop(self) -> Outcome:
+        outcome = await self.last_writes.stop()
+        if outcome.event is Event.ABANDONED and self.decisions.others:  # they still save their claims
+            await self.context.save(skipped=_SAVING)
+        return outcome
+
+    async def finish_switch(self) -> Outcome:
+        context = self.context
+        status, state = context.operation.status, self.decisions.now().state
         if state.origin in context.operation.spec.replaces or state.cluster != status.target:
             return Outcome(Event.FAILED, "the federation's store was restored meanwhile")
         if context.operation.spec.type == Type.DECLARE:
@@ -154,21 +297,18 @@ class _Steps:
         text = describe_restore(status.restored) if status.restored else ""
         back_to = status.restored.lost_since if status.restored and context.operation.goes_back else ""
         images = image_warnings(state, back_to) if back_to else ()
-        unfenced = "" if status.is_source_stopped else decider.situation.evidence.cannot_fence
+        unfenced = "" if status.is_source_stopped else self.why_unfenced
         parts = (text or f"the claims in {status.target} are the current data", unfenced, *images)
         return Outcome(Event.DONE, "; ".join(filter(None, parts)))
 
-    async def start(self) -> Outcome:
-        """Wait until the application is ready. The message stays that of the switch."""
-        status = self._context.operation.status
-        until, switched = parse_time(status.switch_time) + START_TIME, status.message
-        while True:
-            decider = self._decisions.now()
-            state, situation = decider.state, decider.situation
-            if state.cluster != status.target or state.operation is None or state.operation.is_void:
-                return Outcome(Event.FAILED, "the federation's store was restored meanwhile")
-            if not (why := why_not_started(state, situation)):
-                return Outcome(Event.DONE, switched)
-            if situation.now > until or needs_failover(state, situation):
-                return Outcome(Event.FAILED, f"{state.cluster} has the data, but {why} ({switched})")
-            await self._show_and_pause(Problem(Reason.STARTING, why, until=format_time(until)), switched)
+    def why_not_started(self, until: dt.datetime, switched: str) -> Outcome | Problem | None:
+        """Return the end of the operation, or what it waits for. `switched` is the message of the switch."""
+        decider = self.decisions.now()
+        state, situation = decider.state, decider.situation
+        if state.cluster != decider.operation.status.target or state.operation is None or state.operation.is_void:
+            return Outcome(Event.FAILED, "the federation's store was restored meanwhile")
+        if not (why := why_not_started(state, situation)):
+            return None
+        if situation.now > until or needs_failover(state, situation):
+            return Outcome(Event.FAILED, f"{state.cluster} has the data, but {why} ({switched})")
+        return Problem(Reason.STARTING, why, until=format_time(until))

@@ -97,6 +97,9 @@ def advanced(kind: Type, status: Status, outcome: Outcome, now: str) -> Status:
     following = TABLE[kind][stage][outcome.event]
     failure = status.failure or (outcome.message if outcome.event in (Event.FAILED, Event.CANCEL) else "")
     status = replace(status, message=outcome.message, failure=failure, attempts=0, holds=())
+    ended = {"order": Order()} if isinstance(following, Result) else {}
+    parts = {name: replace(part, message="", attempts=0, holds=(), **ended) for name, part in status.group.items()}
+    status = replace(status, group=parts)
     if isinstance(following, Result):
         message = outcome.message or failure
         return replace(status, stage=None, result=following, message=message, completion_time=now, order=Order())

@@ -1,15 +1,18 @@
 """The typed form of a DataOperation. Pure."""
 
+from collections.abc import Sequence
 from enum import StrEnum
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
+from cluster.backups.kinds import SCHEDULES
 from cluster.machinery.objects import Key, Object
 from cluster.problems import Problem
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.failover.records.orders import Order
-from federation.failover.records.state import Kind, Place, Point, ReportedBackup, Restored
+from federation.failover.records.state import Kind, Part, Place, Point, ReportedBackup, Restored
 from federation.placement.stored import Stored
 
 
@@ -70,6 +73,7 @@ class Spec(Stored, frozen=True):
     cancel: str = ""
     move: dict[str, Any] | None = None
     deletion: DeletionRef | None = None
+    group: tuple[Part, ...] = ()
 
 
 class Preview(Stored, frozen=True):
@@ -116,6 +120,16 @@ class Status(Stored, frozen=True):
     notes: tuple[str, ...] = ()
     """What an Undelete has not restored as it was."""
     move: dict[str, Any] | None = None
+    skipped: tuple[Stage, ...] = ()
+    """The stages in which this part of a group has nothing to do."""
+    group: dict[str, "Status"] = {}  # noqa: RUF012 - unlike a factory's result, it is omitted while it is empty
+    """The progress in each namespace of `spec.group`. The stage and the result are those of the whole operation."""
+
+    def with_part(self, namespace: str, status: "Status") -> "Status":
+        own = replace(status, stage=None, result=None, start_time="", failure="")
+        return (
+            self if own == self.group.get(namespace, Status()) else replace(self, group={**self.group, namespace: own})
+        )
 
 
 class Operation(Stored, frozen=True):
@@ -124,12 +138,39 @@ class Operation(Stored, frozen=True):
     spec: Spec
     status: Status
     is_deleted: bool = False
+    part_namespace: str = ""
+    """Set in the view of one namespace of `spec.group`."""
+
+    def parts(self) -> list["Operation"]:
+        """Return the operation as each of its namespaces sees it, its own first."""
+        return [self, *map(self.view_for, self.spec.group)]
+
+    def view_for(self, part: Part) -> "Operation":
+        """Return the same operation with the part's schedule and progress. A backup's name means nothing there."""
+        whole, move = self.status, self.spec.move
+        if move is not None:
+            move = {**move, "namespace": part.namespace, "objects": objects_of_part(part, move.get("objects") or ())}
+        spec = replace(self.spec, schedule=part.schedule, replaces=part.replaces, backup="", move=move)
+        status = replace(
+            whole.group.get(part.namespace, Status()),
+            stage=whole.stage,
+            result=whole.result,
+            start_time=whole.start_time,
+            failure=whole.failure,
+        )
+        return replace(self, spec=spec, status=status, part_namespace=part.namespace)
 
     @property
     def namespace(self) -> str:
         """The namespace of the application."""
+        if self.part_namespace:
+            return self.part_namespace
         named = self.spec.deletion.namespace if self.spec.deletion else (self.spec.move or {}).get("namespace")
         return str(named) if named and self.key.namespace == SYSTEM_NAMESPACE else self.key.namespace
+
+    @property
+    def namespaces(self) -> set[str]:
+        return {self.namespace, *(part.namespace for part in self.spec.group)}
 
     @property
     def backup(self) -> str:
@@ -159,6 +200,11 @@ class Operation(Stored, frozen=True):
     @property
     def title(self) -> str:
         return f"DataOperation {self.key.name}"
+
+
+def objects_of_part(part: Part, named: Sequence[str]) -> tuple[str, ...]:
+    """Return what moves in another part: all that follows its data, or its whole namespace if no object is `named`."""
+    return (f"{SCHEDULES.qualified}/{part.schedule}",) if named else ()
 
 
 def operation_of(obj: Object) -> Operation:

@@ -16,6 +16,8 @@ class Reason(StrEnum):
 
     DATA_LOCATION_UNKNOWN = "DataLocationUnknown", "The federation's restored store does not show where the data is."
     SEVERAL_COPIES = "SeveralCopies", "The application's workloads have claims in several clusters."
+    GROUP_INCOMPLETE = "GroupIncomplete", "A namespace that the policy names in its group does not belong to it."
+    GROUP_SPLIT = "GroupSplit", "The namespaces of a group are in different clusters."
     NO_CLUSTER = "NoCluster", "No cluster can take the application for its first start."
     BACKUPS_EXIST = "BackupsExist", "The repository has backups, so the application does not start empty."
     REPOSITORY_NOT_READ = "RepositoryNotRead", "The first start waits until a cluster has read the repository."
@@ -68,6 +70,8 @@ class Reason(StrEnum):
     REPLICA_NOT_READY = "ReplicaNotReady", "A replica cannot be promoted."
     REPLICA_TOO_OLD = "ReplicaTooOld", "A replica was last fresh longer ago than `maxAgeSeconds`."
     DRILL_FAILED = "DrillFailed", "A standby's last drill has failed."
+    GROUP_AT_RISK = "GroupAtRisk", "Another namespace of the group could not fail over, or not to the same cluster."
+    GROUP_WAITS = "GroupWaits", "The operation waits until the other namespaces of the group can switch too."
     CLAIMS_NOT_READ = "ClaimsNotRead", "The federation has not yet read the application in its cluster."
     READING_CLAIMS = "ReadingClaims", "The operation waits for the federation to read the application."
     STANDBY_NOT_CHECKED = "StandbyNotChecked", "The federation has not checked a standby, or got no answer."
@@ -97,8 +101,8 @@ class Reason(StrEnum):
     DELETION_NOT_KEPT = "DeletionNotKept", "The policy lacks `keepDeletedSeconds`, so a deletion cannot be undone."
 
 
-BRIEF = (Reason.READING_CLAIMS, Reason.SOURCE_UNDECIDED, Reason.STANDBY_NOT_CHECKED)
-"""An operation's waits that end within seconds."""
+BRIEF = (Reason.READING_CLAIMS, Reason.SOURCE_UNDECIDED, Reason.STANDBY_NOT_CHECKED, Reason.GROUP_WAITS)
+"""An operation's waits that end within seconds, or whose cause another namespace shows."""
 _IMPORTANCE: dict[str, int] = {reason: index for index, reason in enumerate(Reason)}
 
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from federation.failover.records.operation import Type
-from federation.failover.records.state import DataState, Request
+from federation.failover.records.state import DataState, Part, Request
 
 STOPPED_IN = "federation.hanse.io/stopped-in"
 """On a workload: the clusters in which it runs no Pods, separated by commas, or `*`."""
@@ -59,11 +59,19 @@ def with_requests(state: DataState, schedule: Object) -> DataState:
     return state
 
 
-def requested(state: DataState, schedule: Object, kind: Type, cluster: str = "", *, force: bool = False) -> DataState:
+def requested(
+    state: DataState,
+    schedule: Object,
+    kind: Type,
+    cluster: str = "",
+    *,
+    force: bool = False,
+    group: tuple[Part, ...] = (),
+) -> DataState:
     prefix = schedule["metadata"]["name"][:200].rstrip(".-")
     name = f"{prefix}-{kind.lower()}-{_digest(state.origin, str(state.serial))[:8]}"
     return replace(
-        state, serial=state.serial + 1, request=Request(name, kind.value, state.origin, cluster[:253], force)
+        state, serial=state.serial + 1, request=Request(name, kind.value, state.origin, cluster[:253], force, group)
     )
 
 

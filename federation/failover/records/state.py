@@ -34,6 +34,8 @@ class Place(Stored, frozen=True):
     """The source hands over through the warm standby, because that has newer files of a lost claim than any backup."""
     spare: tuple[str, ...] = ()
     """The claims of `earlier` that the application has run without since then, so that their age loses nothing."""
+    is_stateless: bool = False
+    """The namespace has no claims, so it only starts there."""
 
     @property
     def since(self) -> str:
@@ -148,6 +150,8 @@ class Restore(Stored, frozen=True):
     """The claims that it sets aside have writes that the backup lacks."""
     promotes: bool = False
     """The cluster's replica becomes the primary, so `claims` has only those that are not replicated, or none."""
+    without_claims: bool = False
+    """The namespace has no claims, so only its saved objects are restored."""
 
 
 class Restored(Stored, frozen=True):
@@ -184,6 +188,8 @@ class Restored(Stored, frozen=True):
     """The standby's last copy of the earlier data, if all its writes are kept, so that updates may replace it."""
     undo: str = ""
     """The command that brings back the data that a restore to an earlier time has replaced."""
+    is_stateless: bool = False
+    """The namespace had no claims."""
 
 
 class Standby(Stored, frozen=True):
@@ -328,6 +334,35 @@ class LockOwner(Stored, frozen=True):
     message: str = ""
     is_void: bool = False
     """It is from before a restore of the federation's store, so its order has no effect."""
+    namespace: str = ""
+    """Set if it acts on a group."""
+
+
+class Part(Stored, frozen=True):
+    """Another namespace of a group that a DataOperation acts on."""
+
+    namespace: str
+    schedule: str
+    replaces: tuple[str, ...]
+
+
+class Group(Stored, frozen=True):
+    """What one part of a group tells the others."""
+
+    namespaces: tuple[str, ...]
+    """Those that its policy names."""
+    others: dict[str, str] = msgspec.field(default_factory=dict)
+    """The BackupSchedule of each other namespace that really belongs to the group."""
+    clusters: tuple[str, ...] = ()
+    """Those that can take this part, the best first."""
+    usable: tuple[str, ...] = ()
+    """The standbys that have a usable place for it, the best first."""
+    warm: str = ""
+    """The standby that has its copy."""
+    has_drill: bool = False
+    is_down: bool = False
+    """By itself, it would fail over."""
+    delays_failover: bool = False
 
 
 class Request(Stored, frozen=True):
@@ -338,6 +373,7 @@ class Request(Stored, frozen=True):
     replaces: str
     cluster: str = ""
     force: bool = False
+    group: tuple[Part, ...] = ()
 
 
 class DataState(Stored, frozen=True):
@@ -365,6 +401,9 @@ class DataState(Stored, frozen=True):
     """Those that have never had a volume or a Pod, so no backup needs to have them."""
     has_only_own_claims: bool = False
     """The namespace has no other claims in the cluster with the data, so any new one of an operator is its own."""
+    is_stateless: bool = False
+    """The namespace has no claim and no saved object, so a failover restores nothing."""
+    group: Group | None = None
     claim_nodes: dict[str, str] = msgspec.field(default_factory=dict)
     """The claims of the inventory, each with the node of its volume."""
     claim_owners: dict[str, ClaimOwner] | None = None
@@ -439,7 +478,9 @@ class DataState(Stored, frozen=True):
 
     @property
     def recovery_point(self) -> str:
-        """The time up to which a failover would have all writes. Empty without a backup."""
+        """The time up to which a failover would have all writes. Empty without a backup, or without claims."""
+        if self.is_stateless:
+            return ""
         backup = self.backup_time or (self.restored.backup_time if self.restored else "")
         return max(backup, self.standby.time if self.standby and not self.standby.obstacle else "")
 

@@ -8,6 +8,8 @@ from federation.failover.records.state import Kind, Place, Restored, Unmerged
 
 def describe_prospect(place: Place) -> str:
     """Completes "a failover"."""
+    if place.is_stateless:
+        return f"starts in {place.cluster}, and has no claims to lose"
     where = "" if place.source in (Kind.COPY, Kind.REPLICA) else f" in {place.cluster}"
     text = f"continues from {describe_place(place)}{where}"
     if place.source == Kind.SOURCE and not place.earlier:
@@ -23,6 +25,9 @@ def _describe_promotion(restored: Restored) -> str:
 
 
 def describe_restore(restored: Restored) -> str:
+    if restored.is_stateless:
+        what = "started again" if restored.is_in_place else f"failed over from {restored.previous_cluster}"
+        return f"{what} at {restored.time}; it has no claims"
     if restored.replica_time:
         return _describe_promotion(restored)
     source = "" if restored.is_in_place else restored.previous_cluster

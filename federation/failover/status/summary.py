@@ -48,6 +48,7 @@ def data_summary(placement: Object, now: dt.datetime) -> Object:
     return {
         "namespace": template["namespace"],
         "name": template["name"],
+        "group": sorted([template["namespace"], *state.group.others]) if state.group and state.group.others else [],
         "cluster": state.cluster,
         "origin": state.origin,
         "state": _verdict(state, holds),

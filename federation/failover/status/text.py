@@ -1,16 +1,32 @@
 """The text about one application in `federate status`. Pure."""
 
 import datetime as dt
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
+from cluster.api.printers.ages import human_duration
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 from cluster.wording import pluralize
 from federation.failover.records.reasons import Reason
+from federation.failover.status.groups import parts_of
 from federation.failover.status.preparedness import describe_preparedness
 from federation.failover.status.summary import operation_text
 
 _RECENT = dt.timedelta(days=1)
+
+
+def status_lines(summaries: Sequence[Object], now: dt.datetime, *, details: bool) -> Iterator[str]:
+    """Yield one entry for each application. That of a group has the lines of all its namespaces."""
+    for parts in (parts_of(summary, summaries) for summary in summaries if summary is parts_of(summary, summaries)[0]):
+        ages = [each["backupAgeSeconds"] for each in parts]
+        backup = "no backup" if None in ages else f"the last backup is {human_duration(max(ages))} old"
+        clusters = " and ".join(sorted({each["cluster"] for each in parts} - {""}))
+        facts = filter(None, (clusters and f"in {clusters}", backup, parts[0]["state"]))
+        names = ", ".join(f"{each['namespace']}/{each['name']}" for each in parts)
+        yield f"Data of {names}: {'; '.join(facts)}"
+        for each in parts:
+            label = f"{each['namespace']}: " * (len(parts) > 1)
+            yield from (f"  {label}{line}" for line in (detailed_status(each) if details else brief_status(each, now)))
 
 
 def brief_status(summary: Object, now: dt.datetime) -> Iterator[str]:

@@ -12,6 +12,7 @@ from cluster.machinery.status_errors import NotFound
 from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.inventory.patterns import as_fields, missing_claims
+from federation.failover.members.requests import drills_groups
 from federation.failover.records.reported import drill_report
 from federation.failover.records.state import DataState, DrillReport
 from federation.failover.standby.objects import objects_after_failover
@@ -61,11 +62,22 @@ async def keep_drill(
         await member.list(DRILLS, namespace=key.namespace, limit=1)
     except NotFound:
         return not_possible("the cluster does not serve Drills; upgrade it")
+    if situation.peers:
+        if why := await _why_no_group_drill(member, situation):
+            await delete_drill(member, key)
+            return not_possible(why)
+        drill["spec"]["group"] = sorted([key.namespace, *(peer.key.namespace for peer in situation.peers)])
     if not await _create_or_update(member, SECRETS, secret, "data", {OBJECTS_KEY: base64.b64encode(packed).decode()}):
         return not_possible(f"Secret {_secret_name(key)} exists in the cluster, and belongs to someone else")
     if (live := await _create_or_update(member, DRILLS, drill, "spec", drill["spec"])) is None:
         return not_possible(f"Drill {key.name} exists in the cluster, and belongs to someone else")
     return drill_report(cluster, live.get("status") or {})
+
+
+async def _why_no_group_drill(member: ApiClient, situation: Situation) -> str:
+    if lacking := [peer.key.namespace for peer in situation.peers if not peer.group.has_drill]:
+        return f"the BackupSchedule in namespace {lacking[0]} of the group has no drill"
+    return "" if await drills_groups(member) else "the cluster's release cannot drill a group; upgrade it"
 
 
 async def delete_drill(member: ApiClient, key: Key) -> None:

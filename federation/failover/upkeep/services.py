@@ -31,7 +31,7 @@ class CheckServices(Job):
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
         trigger = state.origin, situation.images, set(situation.candidates), optional_services(situation.schedule)
-        return [] if situation.operations else [(state.cluster, trigger)]
+        return [] if situation.operations else [(state.cluster, (trigger, _group_of(situation)))]
 
     async def run(self, state: DataState, situation: Situation) -> float:
         members, (namespace, name) = self.tools.members, self.key
@@ -42,13 +42,24 @@ class CheckServices(Job):
                 federated = set(map(key_of, self.data.templates.list_kind("", "Service")))
                 self._uses = await read_uses(self.member, namespace, federated)
                 self._basis = version, monotonic() + _READ_SECONDS
-            needed = [use for use in self._uses if use.service not in optional_services(situation.schedule)]
+            optional, group = optional_services(situation.schedule), _group_of(situation)
+            needed = [use for use in self._uses if use.service not in optional and use.service.namespace not in group]
             clusters = sorted({self.cluster, *situation.candidates})
             described = await unserved_uses(needed, {each: members.client(each) for each in clusters if needed})
-        advice = f"if the application works without it, annotate BackupSchedule {name} with {OPTIONAL_SERVICES}"
-        problems = (Problem(Reason.USES_OTHER_NAMESPACE, f"{text}; {advice}") for text in described[:_MAX_PROBLEMS])
-        self.checks.services = tuple(problems)
+        advice = (
+            f"protect both together, or if it is not needed, annotate BackupSchedule {name} with {OPTIONAL_SERVICES}"
+        )
+        self.checks.services = tuple(
+            Problem(
+                Reason.USES_OTHER_NAMESPACE, f"{text}; {advice}", f"federate protect {namespace} {service.namespace}"
+            )
+            for service, text in list(described.items())[:_MAX_PROBLEMS]
+        )
         return STANDBY_SECONDS
 
     def forget(self, checks: Checks) -> None:
         checks.services = ()
+
+
+def _group_of(situation: Situation) -> set[str]:
+    return {peer.key.namespace for peer in situation.peers}

@@ -29,12 +29,12 @@ from federation.membership.retention.unmerged import is_unmerged, unmark
 INSPECTION_TIMEOUT = 900.0  # seconds
 
 
-async def inspect(job: Job, origin: str = "") -> Inspection:
+async def inspect(job: Job, origin: str = "", *, without_claims: bool = False) -> Inspection:
     try:
         async with asyncio.timeout(INSPECTION_TIMEOUT):
             schedule = job.data.rendered(job.key, job.cluster)
             await job.member.get(SECRETS, schedule["spec"]["repository"]["secretName"], namespace=job.key.namespace)
-            return await inspect_repository(job.member, schedule, "check", origin=origin)
+            return await inspect_repository(job.member, schedule, "check", origin=origin, without_claims=without_claims)
     except FAILURES as error:
         return Inspection(error=describe_failure(error))
 

@@ -63,8 +63,13 @@ class CheckRepository(Job):
 
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
+        if state.is_stateless:  # a failover restores nothing
+            return []
         repository, has_claims = situation.schedule["spec"]["repository"], bool(state.backup and state.backup.claims)
-        return [(name, (repository, has_claims, name in situation.with_nodes)) for name in _standbys(state, situation)]
+        return [
+            (name, (repository, has_claims, situation.has_no_claims, name in situation.with_nodes))
+            for name in _standbys(state, situation)
+        ]
 
     async def run(self, state: DataState, situation: Situation) -> float:
         results, backup = self.checks.repositories, state.backup
@@ -80,10 +85,12 @@ class CheckRepository(Job):
             why = f"standby {self.cluster} has no node, so it has not tried to open the repository"
             results[self.cluster] = Problem(Reason.REPOSITORY_NOT_CHECKED, why)
             return REPOSITORY_SECONDS
-        inspection = await inspect(self, backup.origin)
+        inspection = await inspect(self, backup.origin, without_claims=situation.has_no_claims)
         if not (inspection.error or inspection.backup) and backup.origin != state.origin:
             return STANDBY_SECONDS  # the first backup of the new origin may have made it expire
         why = inspection.error or ("" if inspection.backup else "the repository has no backup")
+        if inspection.is_outdated and situation.has_no_claims:
+            why = "the release cannot restore the saved objects of a namespace without claims; upgrade it"
         results[self.cluster] = (
             Problem(Reason.STANDBY_CANNOT_RESTORE, f"in standby {self.cluster}, {why}") if why else None
         )
@@ -138,7 +145,10 @@ class UpdateStandby(Job):
             """While a failover waits for a dead node, the other nodes' claims still change."""
             if operation.spec.type == Type.MOVE:
                 return operation.spec.target != warm
-            return bool(state.stranded_claims) and operation.status.stage in (None, Stage.PLANNING, Stage.WAITING)
+            if Stage.SWITCHING in operation.status.skipped:  # it is a part of a group that stays
+                return True
+            may_wait = state.stranded_claims or (operation.spec.group and operation.spec.type == Type.FAILOVER)
+            return bool(may_wait) and operation.status.stage in (None, Stage.PLANNING, Stage.WAITING)
 
         is_free = warm and all(map(leaves_standby, situation.acting))
         return [(warm, (state.origin, situation.warm_standby))] if is_free else []

@@ -7,7 +7,7 @@ from cluster.backups.saved_objects import SavedObjects
 from cluster.machinery.objects import Object
 from federation.api.refs import ref_of
 from federation.host.protection.claims import ClaimPlan
-from federation.host.protection.objects import WEEKLY, data_of
+from federation.host.protection.objects import WEEKLY, data_of, group_of
 from federation.host.protection.plan import Plan
 from federation.host.protection.settings import COPY_SECONDS
 from federation.placement.waits import FROM_OBJECTIVE, waits_of
@@ -72,6 +72,11 @@ def _when(schedule: str) -> str:
 
 def _steps(plan: Plan) -> Iterator[str]:
     spec, data = plan.schedule["spec"], data_of(plan.policy)
+    group, before = set(plan.options.group) - {plan.options.namespace}, set(group_of(plan.stored.policy))
+    if group:
+        yield f"Drill, move and fail over together with {', '.join(sorted(group))}."
+    for name in sorted(before - group - {plan.options.namespace}):
+        yield f"Drop {name} from the group, because it is not protected together with this namespace."
     if is_converted := bool(plan.options.convert and plan.convertible):
         later = "Claims that are created later get it too; no manifest needs a change."
         yield f"Convert {', '.join(plan.convertible)} to the StorageClass {INSTANT_CLASS}. {later}"
@@ -139,7 +144,7 @@ def _conversion(claim: ClaimPlan, is_converted: bool) -> Iterator[str]:
 
 def _limits(plan: Plan) -> Iterator[str]:
     yield from (*plan.takeover.limits, *plan.limits, *plan.repository.limits)
-    if plan.is_warm and not plan.claims:
+    if plan.is_warm and not (plan.claims or plan.options.group):
         yield f"There is no claim yet. A warm standby needs a class with instant copies, such as {INSTANT_CLASS}."
     if not plan.is_warm and any(claim.downtime or claim.not_convertible for claim in plan.claims):
         yield "A warm standby and recovery points need instant copies of all claims. A failover restores a backup."

@@ -35,6 +35,18 @@ def data_of(policy: Object | None) -> Object:
     return ((policy or {}).get("spec", {}).get("failover") or {}).get("data") or {}
 
 
+def group_of(policy: Object | None) -> list[str]:
+    return list(data_of(policy).get("group") or ())
+
+
+def set_group(data: Object, namespaces: Sequence[str]) -> None:
+    """Name the group in a policy's `failover.data`. One namespace is no group."""
+    if namespaces[1:]:
+        data["group"] = list(namespaces)
+    else:
+        data.pop("group", None)
+
+
 def policy_object(
     options: Options, stored: Object | None, clusters: Sequence[str], priority: int, *, is_warm: bool, can_fence: bool
 ) -> Object:
@@ -47,6 +59,7 @@ def policy_object(
     if priority > spec.get("priority", 0):
         spec["priority"] = priority
     data = spec.setdefault("failover", {}).setdefault("data", {"backupSchedule": options.namespace})
+    set_group(data, options.group)
     if can_fence:
         data.setdefault("fencing", True)
     else:

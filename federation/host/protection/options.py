@@ -12,6 +12,8 @@ class Options:
     """An empty option keeps the value of an earlier run, or else has its default."""
 
     namespace: str
+    group: Sequence[str] = ()
+    """The namespaces that form one application with it. A plan's options have all, also its own."""
     cluster: str = ""
     standbys: Sequence[str] = ()
     bucket: Bucket | None = None

@@ -11,7 +11,7 @@ from cluster.backups.selection import Application, list_all, read_application
 from cluster.backups.workloads import pod_of
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.names import dns_label
-from cluster.machinery.objects import Object, labels_of, name_of
+from cluster.machinery.objects import Object, copy_object, labels_of, name_of
 from cluster.machinery.status_errors import Invalid
 from federation.api.refs import ref_of, ref_of_template
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
@@ -186,7 +186,7 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
     if (hosts := federation.hosts) is not None:
         limits += single_host_warnings(hosts)
         limits += await shared_fate_warnings(client, hosts, federation.clusters[primary], [repository.url])
-    limits += await service_limits(member, reachable, name, stored.schedule)
+    limits += await service_limits(member, reachable, options, stored.schedule)
     saving = await plan_saving(takeover, ready, stored.schedule, workloads)
     notifications, receivers = await plan_receivers(client, options)
     return Plan(
@@ -222,8 +222,14 @@ def _require_federated(name: str, stored: Stored) -> None:
         raise rejected(f"the federation does not propagate namespace {name}", advice)
     if namespace["metadata"].get("deletionTimestamp"):
         raise rejected(f"namespace {name} is being deleted", "Wait until it is gone.")
+    require_no_operation(name, stored)
+
+
+def require_no_operation(namespace: str, stored: Stored) -> None:
+    """Raises WrongInputError."""
     if operation := stored.data.get("operation"):
-        raise rejected(f"DataOperation {name}/{operation['name']} has not finished", "Wait until it has.")
+        title = f"DataOperation {operation.get('namespace') or namespace}/{operation['name']}"
+        raise rejected(f"{title} has not finished", "Wait until it has.")
 
 
 async def _choose_clusters(federation: Federation, options: Options, stored: Stored) -> tuple[str, Sequence[str], bool]:
@@ -320,10 +326,14 @@ def _require_attainable_limit(policy: Object, planned: Sequence[ClaimPlan]) -> N
 
 
 async def _require_accepted(client: ApiClient, policy: Object) -> None:
-    trial = {**policy, "metadata": {"generateName": "trial-", "namespace": "default"}}
+    trial = {**copy_object(policy), "metadata": {"generateName": "trial-", "namespace": "default"}}
+    if group := objects.group_of(policy):
+        objects.set_group(objects.data_of(trial), sorted({"default", *group[:2]}))
     try:
-        await client.create(PROPAGATION_POLICIES, trial, params={"dryRun": "All"})
+        accepted = await client.create(PROPAGATION_POLICIES, trial, params={"dryRun": "All"})
     except Invalid as error:
         is_old = "must select its BackupSchedule" in str(error)
         why = "the federation runs a release that cannot protect a whole namespace" if is_old else str(error)
         raise rejected(why, "Run `federate upgrade`." if is_old else "Correct the policy.") from error
+    if group and not objects.group_of(accepted):
+        raise rejected("the federation runs a release that knows no groups of namespaces", "Run `federate upgrade`.")

@@ -2,7 +2,7 @@
 
 import hashlib
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
 from cluster.backups.drills.schedule import WITHOUT_DRILLS, failure_of
@@ -28,6 +28,7 @@ _TIMEOUTS: dict[str, int] = {
     Reason.BACKUPS_EXIST: 0,
     Reason.SEVERAL_COPIES: 10,
     Reason.ON_ONLY_MASTER: 10,
+    Reason.GROUP_SPLIT: 10,
     Reason.USES_OTHER_NAMESPACE: 10,
     Reason.STANDBY_REFUSES: 30,
     Reason.STANDBY_CANNOT_START: 30,
@@ -54,17 +55,23 @@ class Progress:
     def _name(self) -> str:
         return self.plan.options.namespace
 
-    async def follow(self) -> bool:
-        """Return False if there is no application to copy yet. Raises FederateError."""
-        await self._until(self._why_nowhere)
-        if not (digest := await self._digest()):
+    async def follow(self, others: Sequence["Progress"] = ()) -> bool:
+        """Follow it with the other parts of its group. Return False if there is no application to copy yet."""
+        parts = (self, *others)
+        for part in parts:
+            await part._until(part._why_nowhere)
+        if not any(digests := [await part._digest() for part in parts]):
             return False
-        await self._until(self._why_not_copied)
-        if "drill" in self.plan.schedule["spec"]:
-            request = await self._request_drill(digest)
-            for standby in self.plan.standbys:
-                await self._drill(standby, request)
-        await self._until(self._why_not_protected)
+        for part in parts:
+            await part._until(part._why_not_copied)
+        drilled = [
+            (part, each) for part, each in zip(parts, digests, strict=True) if "drill" in part.plan.schedule["spec"]
+        ]
+        for part, request in [(part, await part._request_drill(digest)) for part, digest in drilled]:
+            for standby in part.plan.standbys:
+                await part._drill(standby, request)
+        for part in parts:
+            await part._until(part._why_not_protected)
         return True
 
     async def _until(self, obstacle: Callable[[], Awaitable[str]]) -> None:
@@ -81,7 +88,7 @@ class Progress:
                 last, since = message, monotonic()
             if message != self._told and (not message.startswith(_WAITING) or monotonic() > since + _QUIET_SECONDS):
                 self._told = message
-                self.report(f"{self.wait.elapsed:4.0f} s  {message}")
+                self.report(f"{self.wait.elapsed:4.0f} s  {f'{self._name}: ' * bool(self.plan.options.group)}{message}")
             if not await self.wait.pause():
                 raise self._unfinished(f"the time is over, and the last state was: {message}")
 
@@ -138,6 +145,7 @@ class Progress:
         own = (spec["template"] for spec in placed if spec.get("policy") == f"{self._name}/{self._name}")
         names = sorted(f"{each['kind']}/{each['name']}" for each in own if each["kind"] in _SERVERS or is_opaque(each))
         names += [f"{claim.name}/{self.plan.is_warm}" for claim in self.plan.claims]
+        names += self.plan.options.group if names else ()
         return hashlib.sha256(" ".join(names).encode()).hexdigest()[:10] if names else ""
 
     async def _request_drill(self, digest: str) -> str:

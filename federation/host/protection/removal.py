@@ -14,9 +14,9 @@ from federation.api.refs import Ref
 from federation.api.resources import PROPAGATION_POLICIES
 from federation.errors import FederateError
 from federation.host.protection.changes import put
-from federation.host.protection.objects import data_of, is_own, unprotected_spec
+from federation.host.protection.objects import data_of, group_of, is_own, unprotected_spec
 from federation.host.protection.options import rejected
-from federation.host.protection.plan import Federation, Stored
+from federation.host.protection.plan import Federation, Stored, require_no_operation
 from federation.host.protection.saving import BINDINGS, ROLES, role_name
 from federation.migration.progress import Placed, until
 from federation.migration.promote import POLICY_SECONDS
@@ -26,9 +26,10 @@ _FENCE_SECONDS, _POLL_SECONDS, _READ_SECONDS = 60, 1, 10
 
 def removal_steps(namespace: str, stored: Stored) -> list[str]:
     """Return nothing if the namespace is not protected. Raises WrongInputError."""
-    if operation := stored.data.get("operation"):
-        raise rejected(f"DataOperation {namespace}/{operation['name']} has not finished", "Wait until it has.")
+    require_no_operation(namespace, stored)
     steps = []
+    if others := [name for name in group_of(stored.policy) if name != namespace]:
+        steps.append(f"Take {namespace} out of its group with {', '.join(others)}.")
     if data_of(stored.policy):
         steps.append(f"Keep the application in {_home(stored)}, without a failover.")
         steps.append("Delete the standby's copy and its recovery points.")

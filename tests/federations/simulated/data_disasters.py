@@ -68,6 +68,7 @@ class Disasters(BucketEvents, Deletions):
         while True:
             self._properties.has_federation = self._has_federation
             self._properties.observe(self._history.status())
+            self._properties.expect(not (why := self._shape.violation(self._history)), why)
             await asyncio.sleep(1)
 
     async def _until(self, condition: Callable[[], object], seconds: int) -> bool:

@@ -1,11 +1,35 @@
-"""Applications in several namespaces: a front end in `wiki`, which uses the database of the other simulations."""
+"""
+Applications in several namespaces: a front end in `wiki`, which uses the database of the other simulations.
+
+`python -m tests.federations.simulated.data_groups SEED...` prints histories of such a group.
+"""
+
+import asyncio
+import logging
+import random
+import sys
+from dataclasses import dataclass, fields
 
 from cluster.api.resources import NAMESPACES
-from cluster.machinery.objects import copy_object
+from cluster.backups.kinds import CLAIMS, SESSION
+from cluster.backups.selection import list_all
+from cluster.client.informer import Informer
+from cluster.clock import utc_now
+from cluster.machinery.objects import Object, copy_object, labels_of
+from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
+from federation.failover.status.groups import data_summaries
+from federation.failover.status.text import status_lines
+from federation.host.protection.options import Options
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_applications import Manifest
+from tests.federations.simulated.data_disasters import run_disaster
 from tests.federations.simulated.data_history import DataHistory
-from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.federations.simulated.data_protection import ProtectedShape, protector
+from tests.federations.simulated.data_shapes import draw_shape
+from tests.federations.simulated.data_sites import FILE, NAME, NAMESPACE, Site, Volume, numbers_on
+from tests.federations.simulated.properties import BINDINGS
+from tests.federations.simulated.stack import TENANT, background
+from tests.federations.simulated.staged_application import put
 
 FRONT = "wiki"
 
@@ -23,3 +47,94 @@ async def install_in(history: DataHistory, namespace: str, objects: list[Manifes
         metadata = manifest["metadata"] | ({"namespace": namespace} if kind.namespaced else {})
         obj = {"apiVersion": kind.api_version, "kind": kind.kind, **manifest, "metadata": metadata}
         await member.apply(kind, copy_object(obj), field_manager="helm")
+
+
+def front_pods(site: Site) -> set[str]:
+    """Return the UIDs of the front end's Pods whose processes run."""
+    running = (each for machine in site.machines.values() for each in machine.processes.values() if not each.is_frozen)
+    own = (each.pod for each in running if each.pod["metadata"]["namespace"] == FRONT)
+    return {pod["metadata"]["uid"] for pod in own if SESSION not in labels_of(pod)}
+
+
+class Group:
+    """Observes both namespaces. The front end's claim `files` gets only the numbers that a test writes."""
+
+    def __init__(self, history: DataHistory) -> None:
+        self._history, self._api = history, history.stack.api
+
+    async def summaries(self) -> dict[str, Object]:
+        listed = data_summaries(await list_all(self._api, PLACEMENTS), list(self._history.clusters()), utc_now())
+        return {summary["namespace"]: summary for summary in listed}
+
+    async def status(self) -> list[str]:
+        return list(status_lines(list((await self.summaries()).values()), utc_now(), details=False))
+
+    async def operations(self) -> list[Object]:
+        return sorted(
+            await list_all(self._api, DATA_OPERATIONS), key=lambda each: each["metadata"]["creationTimestamp"]
+        )
+
+    async def runs_in(self, site: Site, state: str = "", seconds: int = 240) -> dict[str, Object]:
+        """Wait until both namespaces run in the site without an operation. They must never settle in different ones."""
+        for _ in range(seconds):
+            await asyncio.sleep(1)
+            parts = (summaries := await self.summaries()).values()
+            if not any(each["operation"] for each in parts):
+                assert len({each["cluster"] for each in parts}) == 1, await self.status()
+                is_there = all(each["cluster"] == site.name and state in ("", each["state"]) for each in parts)
+                if is_there and site.has_database and front_pods(site):
+                    return summaries
+        raise AssertionError((await self.status(), [each.get("status") for each in await self.operations()]))
+
+    def write(self, site: Site, number: int) -> None:
+        with (site.folder(site.member.get(CLAIMS, "files", FRONT)) / FILE).open("a") as file:
+            file.write(f"{number}\n")
+
+    def files(self, site: Site) -> Volume:
+        return numbers_on(site.folder(site.member.get(CLAIMS, "files", FRONT)))
+
+
+@dataclass
+class GroupShape(ProtectedShape):
+    """The generated application, with a front end in another namespace."""
+
+    front_claims: tuple[str, ...] = ()
+
+    async def start(self, history: DataHistory) -> None:
+        await super().start(history)
+        objects, api = front_end(self.front_claims), history.stack.api
+        await install_in(
+            history, FRONT, list(map(manifests.with_instant_copies, objects)) if self.copy_seconds else objects
+        )
+        await asyncio.sleep(15)
+        await (await protector(history, [])).protect(Options(namespace=FRONT, group=[NAMESPACE], drills=False), 600)
+        role = {"apiGroup": BINDINGS.group, "kind": "ClusterRole", "name": "edit"}
+        await put(api, BINDINGS, FRONT, TENANT, roleRef=role, subjects=[{"kind": "User", "name": TENANT}])
+        self._placements, self._seconds_apart = Informer(api, PLACEMENTS, last_backoff=0.5), 0
+        await history.watching.enter_async_context(background(self._placements.run()))
+
+    def violation(self, history: DataHistory) -> str:
+        """The namespaces never settle in different sites, have one operation, and the front end never runs twice."""
+        states = [each["spec"]["data"] for each in self._placements.list() if "data" in each["spec"]]
+        owners = {state["operation"]["uid"] for state in states if state.get("group") and "operation" in state}
+        is_apart = len({state["cluster"] for state in states if state.get("cluster")}) > 1 and not owners
+        self._seconds_apart = self._seconds_apart + 1 if is_apart or len(owners) > 1 else 0
+        if self._seconds_apart > 3:
+            return f"the group is in different sites, or has several operations: {states}"
+        running = [site.name for site in history.sites.values() if front_pods(site)]
+        return f"the front end runs in {running}" if self.front_claims and len(running) > 1 else ""
+
+
+def run_group(seed: int, script: tuple[str, ...] = ()) -> list[str]:
+    chance = random.Random(f"group {seed}")
+    drawn = draw_shape(chance)
+    shape = GroupShape(**{each.name: getattr(drawn, each.name) for each in fields(drawn)})
+    shape.front_claims, shape.copy_seconds = chance.choice(((), ("files",))), chance.choice((0, 5))
+    shape.fencing, shape.is_replicated, shape.has_north, shape.max_age = True, False, False, 0
+    return run_disaster(seed, script, shape)
+
+
+if __name__ == "__main__":
+    logging.disable(logging.CRITICAL)
+    for argument in sys.argv[1:]:
+        sys.stdout.write("\n".join(run_group(int(argument))) + "\n")

@@ -93,6 +93,10 @@ class Shape:
     def check_end(self, history: object) -> None:
         """Check what only this kind of shape promises, once its history is over."""
 
+    def violation(self, history: object) -> str:
+        """Return what is wrong now, by the properties that only this shape has."""
+        return ""
+
     def _workloads(self) -> list[Manifest]:
         apart, volumes = [NAME] * self.is_spread, ["data", *["log"] * self.has_log]
         if self.has_operator:

@@ -1,0 +1,33 @@
+"""Gives the namespaces of a group one state. Pure."""
+
+import datetime as dt
+from collections.abc import Iterable, Sequence
+
+from cluster.machinery.objects import Object
+from federation.failover.records.current_copies import with_current_copy
+from federation.failover.records.reasons import Reason
+from federation.failover.status.summary import AT_RISK, BLOCKED, PROTECTED, RECOVERING, data_summary
+
+_WORST_FIRST = (BLOCKED, RECOVERING, AT_RISK, PROTECTED)
+
+
+def data_summaries(placements: Iterable[Object], clusters: Sequence[Object], now: dt.datetime) -> list[Object]:
+    """Summarize each application's data. The parts of a group all have the worst of their states."""
+    own = [data_summary(with_current_copy(each, clusters), now) for each in placements if "data" in each["spec"]]
+    return [_with_state_of_group(summary, parts_of(summary, own)) for summary in own]
+
+
+def parts_of(summary: Object, summaries: Iterable[Object]) -> list[Object]:
+    """Return the summaries of the whole application."""
+    if not summary.get("group"):
+        return [summary]
+    return [each for each in summaries if each["namespace"] in summary["group"] and each["group"]]
+
+
+def _with_state_of_group(summary: Object, parts: Sequence[Object]) -> Object:
+    worst = min(parts, key=lambda each: _WORST_FIRST.index(each["state"]))
+    if worst["state"] == summary["state"]:
+        return summary
+    why = f"namespace {worst['namespace']} of the group is {worst['state']}"
+    hold = {"reason": Reason.GROUP_AT_RISK.value, "message": why, "command": "", "until": None}
+    return {**summary, "state": worst["state"], "holds": [*summary["holds"], hold]}
