@@ -112,7 +112,7 @@ _ONLY_IN_POOL = {
     "simulated-limits": _simulated(2, "protection_limits silent_members"),
     "simulated-refusals": _simulated(2, "dry_runs standby_refusals"),
     "simulated-node-losses": _simulated(2, "node_losses"),
-    "simulated-groups": _simulated(3, "groups"),
+    "simulated-groups": _simulated(4, "groups"),
     "simulated-leases": _simulated(3, "lease_faults"),
     "simulated-upgrades": _simulated(5, "released_operations"),
 }

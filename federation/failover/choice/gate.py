@@ -19,7 +19,7 @@ class Replacement(Enum):
     """A failover has not chosen a place to continue from, so the application is only probed."""
     AUTOMATIC = "Automatic"
     REQUESTED = "Requested"
-    """A person asked for it, and accepts the loss."""
+    """A person asked for it, and accepts the loss, or another part of the same group is already fenced."""
 
     @property
     def is_decided(self) -> bool:
@@ -42,6 +42,8 @@ def replacement_by(operation: Operation | None, cluster: str) -> Replacement:
         return Replacement.NONE
     is_decided = operation.status.is_decided or operation.status.stage == Stage.SWITCHING
     match operation.spec.type:
+        case Type.FAILOVER if is_decided and operation.status.is_group_fenced:
+            return Replacement.REQUESTED
         case Type.FAILOVER:
             return Replacement.AUTOMATIC if is_decided else Replacement.CONSIDERED
         case Type.RESTORE | Type.DECLARE if is_decided:

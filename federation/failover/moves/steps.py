@@ -72,9 +72,9 @@ def describe(error: Exception) -> str:
 @contextlib.asynccontextmanager
 async def open_steps(context: Context) -> AsyncIterator[Mapping[Stage, Step]]:
     moves: list[_Move] = []
-    handover = Handover(context)
-    moves += [_Move(MoveState(part), moves, handover) for part in context.parts()]
-    parts = [(part, move.steps()) for part, move in zip(context.parts(), moves, strict=True)]
+    handover, contexts = Handover(context), context.parts()
+    moves += [_Move(MoveState(part), moves, handover) for part in contexts]
+    parts = [(part, move.steps()) for part, move in zip(contexts, moves, strict=True)]
     try:
         yield {stage: partial(run_together, [(part, steps[stage]) for part, steps in parts]) for stage in parts[0][1]}
     finally:

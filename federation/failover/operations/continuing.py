@@ -181,7 +181,8 @@ class Continuation:
             return Problem(Reason.GROUP_WAITS, f"namespace {late[0]} of the group cannot switch yet")
         if is_stopped:
             return None
-        await self._context.save(is_decided=decider.may_revoke)
+        is_group_fenced = any(other.now().has_lost_lease for other in decisions.others)
+        await self._context.save(is_decided=decider.may_revoke, is_group_fenced=is_group_fenced)
         return decider.gate(switching=True)
 
     async def _save_result(

@@ -141,10 +141,14 @@ class Decider:
     @property
     def is_stopped_by_fencing(self) -> bool:
         """Whether a source with dead nodes has lost its lease, which stops the Pods that no order can."""
-        status, evidence = self.operation.status, self.situation.evidence
-        is_revoking = bool(status.dead_nodes) and status.is_decided and self.situation.has_fencing
-        is_needed = bool(why_cannot_stop(self.state, self.situation))
-        return is_revoking and is_needed and not (evidence.not_fenced or evidence.cannot_fence)
+        is_needed = bool(self.operation.status.dead_nodes and why_cannot_stop(self.state, self.situation))
+        return is_needed and self.has_lost_lease
+
+    @property
+    def has_lost_lease(self) -> bool:
+        """Whether the operation has revoked the source's lease, and that has ended."""
+        is_revoked = self.situation.has_fencing and self.operation.status.is_decided
+        return is_revoked and not (self.situation.evidence.not_fenced or self.situation.evidence.cannot_fence)
 
     def is_last_copy(self, copy: StandbyCopy) -> bool:
         """Return whether the copy was taken after all Pods that the federation can reach had stopped."""

@@ -237,9 +237,8 @@ class _Part:
     async def forget_choice(self) -> None:
         context = self.context
         await context.order(restore=None, final_backup="", stops_application=False)
-        await context.save(
-            is_source_stopped=False, dead_nodes=(), final_backup="", final_copy="", is_decided=False, skipped=()
-        )
+        await context.save(is_source_stopped=False, dead_nodes=(), final_backup="", final_copy="", is_decided=False)
+        await context.save(is_group_fenced=False, skipped=())
 
     async def record_contact(self, decider: Decider, verdict: Verdict) -> None:
         """Save when the application was last known to run in the source."""

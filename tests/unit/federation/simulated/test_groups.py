@@ -23,6 +23,7 @@ from tests.federations.simulated.data_history import MOVED
 from tests.federations.simulated.data_protection import BUCKET, lasting_pods, protector
 from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.federations.simulated.moved_database import Killed
 from tests.federations.simulated.stack import background
 
 DATABASE = manifests.stateful_set(NAME), manifests.service(NAME)
@@ -200,3 +201,22 @@ async def test_one_drill_starts_both_and_a_namespace_without_claims_keeps_its_sa
     await app.east.change(power=False)
     await group.runs_in(app.west, seconds=60)
     assert app.west.member.get(SECRETS, "session", FRONT)["data"] == {"key": "aw=="}
+
+
+@protected_scenario(manifests.stateful_set(NAME), manifests.service(NAME, 5432), drills=False)
+async def test_a_killed_move_returns_both_and_one_published_name_speaks_for_a_site_that_is_cut_off(app, before):
+    group, commands = await join(app, "files"), app.history.commands
+    group.write(app.east, 1)
+    with pytest.raises(Killed):
+        await commands.command("east", "west", objects=MOVED, seconds=60, last_line="The application is ready").move()
+    await commands.command("east", "west", objects=MOVED, seconds=60).roll_back()
+    await group.runs_in(app.east, "Protected")
+    assert (group.files(app.east), app.has_all_writes(app.east)) == ((1,), True)
+
+    await asyncio.sleep(35)
+    await app.east.change(link=False)
+    await app.until(lambda status: (status["operation"] or {}).get("stage") == "Restoring")
+    await app.history.restart()
+    await group.runs_in(app.west)
+    assert (group.files(app.west), front_pods(app.east), app.writers()) == ((1,), set(), ["west"])
+    assert await results(group) == [("Move", "RolledBack"), ("Failover", "Succeeded")]
