@@ -195,7 +195,7 @@ class Command:
             raise FederateError("nothing was moved", why="the federation is too old", next_step=advice) from error
         moves = [operation for operation in map(operation_of, listed) if operation.spec.type == Type.MOVE]
         return next(
-            (move for move in moves if move.namespace == self.request.namespace and not move.status.result), None
+            (move for move in moves if self.request.namespace in move.namespaces and not move.status.result), None
         )
 
     async def _create(
