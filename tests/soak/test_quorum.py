@@ -195,6 +195,8 @@ def test_a_restore_to_a_time_brings_back_deleted_records(guestbook: Guestbook, g
 
     given_up |= missing(guestbook, east)
     assert min(given_up, default=time.time()) >= stated_loss(guestbook) > acknowledged(east)[0]
+    restored = parse_time(guestbook.summary(NAMESPACE)["lastRestore"]["copyTime"])
+    assert mistake - restored < dt.timedelta(minutes=2), "the points from while the nodes were down are gone"
 
 
 def test_a_deletion_is_undone(guestbook: Guestbook, given_up: set[int]) -> None:

@@ -35,6 +35,18 @@ def with_point(
     return [point for point in points if point.name in kept][-MAX_POINTS:]
 
 
+def replaced_in_points(previous: StandbyCopy, current: StandbyCopy, points: Sequence[StandbyCopy]) -> list[str]:
+    """
+    Return the claims whose copy in `previous` is no longer the newest, and belongs to one of the points.
+
+    While a claim's node is down, its last copy stands for it in every point. It is replaced when the node returns.
+    """
+    needed = {(name, point.copy_of(name)) for point in points for name in point.claims}
+    return [
+        name for name in previous.claims if name not in current.earlier and (name, previous.copy_of(name)) in needed
+    ]
+
+
 def difference(point: StandbyCopy, current: StandbyCopy) -> int:
     """Estimate the bytes that a restore of the point sends: what has been written or deleted since."""
     then, now = (sum(each.files.bytes for each in copy.contents.values() if each.files) for copy in (point, current))

@@ -49,6 +49,10 @@ class FromPoint:
             points += [as_point(copy, found[-1], cluster) for copy in found]
         if (point := point_at(points, time)) is None:
             raise Refusal(why_no_point(points, time))
+        listed = point_at(state.points, time)
+        if listed is not None and listed.time > point.time:  # the person has agreed to the loss of the listed one
+            earlier = decider.command_with("--at", point.until)
+            raise Refusal(f"{describe_point(listed)} no longer exists; for {describe_point(point)}, run `{earlier}`")
         if point.cluster in silence:
             backup = point_at((each for each in points if each.source == Kind.BACKUP), time)
             other = f"; the last backup before that time is {backup.name}, from {backup.time}" if backup else ""

@@ -12,7 +12,7 @@ from cluster.backups.errors import BackupError
 from cluster.backups.instant.copies import OLD_KUBELET
 from cluster.backups.standby.provision import Wanted, provide
 from cluster.backups.standby.record import StandbyCopy
-from cluster.backups.standby.series import difference, with_point
+from cluster.backups.standby.series import difference, replaced_in_points, with_point
 from cluster.backups.standby.storage import StandbyStorage
 from cluster.backups.waiting import for_each
 from cluster.clock import utc_now
@@ -43,14 +43,13 @@ async def record_copy(
     """Complete an update, and return the recovery points. A copy becomes expendable only once it is not the newest."""
     span = _span(settings)
     wanted = with_point(series, previous, copy, span) if span else []
-    if wanted == list(series):
+    replaced = replaced_in_points(previous, copy, wanted) if previous is not None else []
+    if wanted == list(series) and not replaced:
         await storage.write(copy)
         return wanted
-    if previous is not None and settings is not None and previous in wanted:
+    if previous is not None and settings is not None and replaced:
         await storage.write(copy)
-        standby_claims = await storage.own_claims_with(
-            dict.fromkeys(previous.claims.keys() - copy.earlier.keys(), previous)
-        )
+        standby_claims = await storage.own_claims_with(dict.fromkeys(replaced, previous))
         try:
             for name, standby_claim in standby_claims.items():
                 await storage.copies.make_expendable(

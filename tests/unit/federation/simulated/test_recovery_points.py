@@ -2,6 +2,7 @@
 
 import asyncio
 import datetime as dt
+import re
 from unittest import mock
 
 import pytest
@@ -19,8 +20,8 @@ from federation.failover.standby import recovery_points
 from federation.failover.status.points import restore_plan
 from federation.host.data import chosen_point, read_state
 from tests.fakes.member.controllers import STATEFUL_SETS
-from tests.federations.simulated.data_applications import claim, deployment, protected, stateful_set
-from tests.federations.simulated.data_scenarios import scenario
+from tests.federations.simulated.data_applications import claim, deployment, protected, quorum, stateful_set
+from tests.federations.simulated.data_scenarios import protected_scenario, scenario
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE, numbers_on
 from tests.long_runs import long_run
 
@@ -257,6 +258,27 @@ async def test_without_a_standby_one_claim_goes_back_to_a_backup(app, status):
     await app.protected()
     await undo(app, operation)
     assert east.volume[: len(before[CLAIM])] == before[CLAIM]
+
+
+@protected_scenario(quorum(NAME), nodes=3, drills=False)
+async def test_the_points_from_while_a_node_was_down_stay_and_a_vanished_one_is_not_replaced(app, status):
+    node = app.east.node_of(CLAIM)
+    await app.east.change_node(node, power=False)
+    await asyncio.sleep(135)
+    at = ago(1)
+    await app.east.change_node(node, power=True)
+    await asyncio.sleep(75)
+    point = chosen_point(await read_state(app.api, Key(NAMESPACE, NAMESPACE)), at, "")
+    assert parse_time(at) - parse_time(point.time) <= dt.timedelta(seconds=61)
+
+    for copies in app.history.bucket.instant_copies.values():  # as a kubelet does that needs the space
+        copies.pop(point.name, None)
+    with pytest.raises(WrongInputError, match=f"from {point.time} no longer exists; for the copy in west") as refusal:
+        await app.operate("Restore", at=at)
+
+    earlier = re.search("--at ([^`]+)`", str(refusal.value))[1]
+    assert parse_time(at) - parse_time(earlier) <= dt.timedelta(seconds=122)
+    assert (await app.operate("Restore", at=earlier))["status"]["result"] == "Succeeded"
 
 
 @scenario(**WARM)
