@@ -101,6 +101,7 @@ class ServerPool:
         self._credentials = Credentials(config, token_source)
         self._sessions: dict[bool, aiohttp.ClientSession] = {}
         """One for requests, and one without a connection limit for streams, so that watches never delay requests."""
+        self._streams: set[aiohttp.ClientResponse] = set()
         self._watch_starts = Pacer()
         self._in_flight = 0
         self._connect_wait = CONNECT_TIMEOUT
@@ -139,6 +140,12 @@ class ServerPool:
         self.config = config
         self._credentials = Credentials(config, self._token_source)
         self._servers_file = None
+        await self._reconnect()
+
+    async def _reconnect(self) -> None:
+        """Close all connections, and fail the streams. aiohttp lets the readers of a closed session wait forever."""
+        for response in tuple(self._streams):
+            response.close()
         await self.close()
 
     @property
@@ -294,7 +301,7 @@ class ServerPool:
         """Get credentials from the exec plugin. Raises ServiceUnavailable."""
         try:
             if await self._credentials.log_in(refused=refused):
-                await self.close()
+                await self._reconnect()
         except (KubeconfigError, CredentialsError) as error:
             raise ServiceUnavailable(str(error)) from error
 
@@ -326,7 +333,7 @@ class ServerPool:
             sent["Content-Type"] = "application/json"
         sent.update(headers or {})
         timeout = aiohttp.ClientTimeout(total=None if streaming else REQUEST_TIMEOUT, sock_connect=self._connect_wait)
-        return session.request(
+        request = session.request(
             method,
             server + path,
             params=params,
@@ -338,6 +345,21 @@ class ServerPool:
             proxy=http_proxy(self.config.proxy_url),
             allow_redirects=False,
         )
+        return self._as_stream(request, session) if streaming else request
+
+    @contextlib.asynccontextmanager
+    async def _as_stream(
+        self, request: contextlib.AbstractAsyncContextManager[aiohttp.ClientResponse], session: aiohttp.ClientSession
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
+        """Keep the response where `_reconnect` finds it, because a stream has no timeout."""
+        async with request as response:
+            if session not in self._sessions.values():
+                raise aiohttp.ClientConnectionError("the connection was closed while the response began")
+            self._streams.add(response)
+            try:
+                yield response
+            finally:
+                self._streams.discard(response)
 
     def _start_session(self, *, streaming: bool) -> aiohttp.ClientSession:
         limit = 0 if streaming else self._connections

@@ -11,7 +11,7 @@ from cluster.api import resources
 from cluster.client import pacing, server_pool
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
-from cluster.machinery.status_errors import Gone
+from cluster.machinery.status_errors import Gone, ServiceUnavailable
 from tests.fakes import virtual_time
 
 
@@ -36,6 +36,27 @@ async def test_an_expired_watch_and_its_relist_share_one_connection(monkeypatch:
                 await anext(client.watch(resources.NODES))
             await client.list(resources.NODES)
     assert len(connections) == 1
+
+
+async def test_a_watch_fails_when_the_client_gets_new_credentials() -> None:
+    ended = asyncio.Event()
+
+    async def respond(request: web.BaseRequest) -> web.StreamResponse:
+        response = web.StreamResponse()
+        await response.prepare(request)
+        await response.write(b'{"type": "ADDED", "object": {}}\n')
+        await ended.wait()
+        return response
+
+    async with RawTestServer(respond) as server:
+        config = ClientConfig(servers=(f"http://127.0.0.1:{server.port}",))
+        async with ApiClient(config) as client:
+            await anext(watch := client.watch(resources.NODES))
+            waiting = asyncio.ensure_future(anext(watch))
+            await client.use(config)
+            with pytest.raises(ServiceUnavailable):
+                await waiting
+        ended.set()
 
 
 async def test_queued_requests_are_logged_once(
