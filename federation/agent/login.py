@@ -22,7 +22,7 @@ from cluster import text_file
 from cluster.client.certificate_requests import DeniedError
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
-from cluster.clock import utc_now
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.authority import PkiError
 from cluster.pki.issue import KeyPair
@@ -75,10 +75,12 @@ class Login:
     """The URL in its own network of each server behind NAT. `follow` keeps it current."""
     _identity: str = ""
     _refused: asyncio.Event = field(default_factory=asyncio.Event)
+    _refused_at: float = 0.0
     _credentials: Credentials | None = None
 
     def refused(self) -> None:
         """Record that the federation rejected the credentials."""
+        self._refused_at = monotonic()
         self._refused.set()
 
     async def get(self, identity: str) -> None:
@@ -103,7 +105,7 @@ class Login:
             try:
                 async with asyncio.timeout(max(0.0, wait)):
                     await self._refused.wait()
-                await self._reauthenticate(credentials)
+                await self._reauthenticate(credentials, is_needed=self._is_still_refused)
                 # If a new certificate is rejected too, requesting one every two seconds would not help.
                 await asyncio.sleep(REFUSED_PAUSE)
                 self._refused.clear()
@@ -139,10 +141,14 @@ class Login:
             )
             await asyncio.sleep(RENEW_PAUSE * (1 + random.random()))  # noqa: S311 - jitter
 
-    async def _reauthenticate(self, lost: Credentials | None) -> None:
-        """Obtain new credentials, retrying indefinitely."""
+    def _is_still_refused(self) -> bool:
+        """Return False once the rejections have ended, as those of new hosts do when they get the store."""
+        return monotonic() - self._refused_at < LAST_PAUSE
+
+    async def _reauthenticate(self, lost: Credentials | None, is_needed: Callable[[], bool] = lambda: True) -> None:
+        """Obtain new credentials, retrying for as long as they are needed."""
         pause = FIRST_PAUSE
-        while True:
+        while is_needed():
             ways: list[Callable[[], Awaitable[None]]] = [self._bootstrap_with_token]
             if lost is not None and lost.ends <= self.now() and self._is_pinned(lost):
                 ways.insert(0, functools.partial(self._renew_expired_certificate, lost))

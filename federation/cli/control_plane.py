@@ -28,6 +28,7 @@ from federation.host.host_problems import HostReason
 from federation.host.hosts import HostOptions
 from federation.host.lifecycle import boot
 from federation.host.lifecycle.choose import deployment_of
+from federation.host.lifecycle.moving import steps as moving
 from federation.host.services import context_name, url
 
 LOCAL_ONLY_OPTIONS = (
@@ -73,9 +74,11 @@ LOCAL_ONLY_OPTIONS = (
     default=None,
     help="Start the services after a reboot, with systemd (default).",
 )
+@click.option("--move", is_flag=True, help="Move a federation that runs on this host to the dedicated hosts.")
 @JSON
 def init(
     name: str,
+    move: bool,
     as_json: bool,
     data_dir: Path | None,
     dns_key_file: Path | None,
@@ -91,7 +94,8 @@ def init(
     """
     Create a federation control plane, or restart failed services.
 
-    The control plane runs on this host or on dedicated hosts. The command is safe to repeat.
+    The control plane runs on this host or on dedicated hosts. The command is safe to repeat, and repeating it resumes
+    an interrupted --move.
 
     --dns-secondary='' removes all secondaries. A --dns-transfer-key-file that does not exist is generated.
     """
@@ -114,9 +118,9 @@ def init(
         with home.lock():
             if home.read() is None and not settings["dns_zone"] and hosts_of_its_own.has_hosts(home):
                 hosts_of_its_own.attach(home, progress_printer(as_json), options)
-            present = home.read()
-            if options.given or (present is not None and present.on_hosts):
-                _init_hosts(home, {**settings, "data_dir": data_dir}, options, files, as_json)
+            present = home.require() if move else home.read()
+            if move or options.given or (present is not None and present.on_hosts):
+                _init_hosts(home, {**settings, "data_dir": data_dir}, options, files, as_json, move=move)
                 return
             at_boot = settings.pop("start_at_boot")
             wanted = _desired_config(home, {**settings, "data_dir": str(data_dir.absolute()) if data_dir else None})
@@ -165,7 +169,7 @@ def _dns_options(settings: dict[str, Any]) -> dict[str, str | None]:
 
 
 def _init_hosts(
-    home: Home, settings: dict[str, Any], options: "HostOptions", files: "ProviderFiles", as_json: bool
+    home: Home, settings: dict[str, Any], options: "HostOptions", files: "ProviderFiles", as_json: bool, *, move: bool
 ) -> None:
 
     local_flags = [f"--{key.replace('_', '-')}" for key in LOCAL_ONLY_OPTIONS if settings.pop(key) not in (None, ())]
@@ -175,10 +179,18 @@ def _init_hosts(
             why="a federation on dedicated hosts uses the default ports, directories and timeouts",
             next_step="Remove one of the options.",
         )
-    if options.inventory and not options.provider and (present := home.read()):  # it may list only settings
+    report, present = progress_printer(as_json), home.read()
+    if move and present is not None and not present.on_hosts:
+        moving.hand_over(home, _desired_config(home, settings), options, report, files)
+        present = home.require()
+    if is_moving := moving.is_unfinished(home):
+        moving.deliver_store(home, options, report)
+    if options.inventory and not options.provider and present:  # it may list only settings
         options = dataclasses.replace(options, provider=present.provider)
     wanted = _desired_config(home, settings, provider=options.chosen_provider)
-    config, changes, warnings = hosts_of_its_own.init(home, wanted, options, progress_printer(as_json), files)
+    config, changes, warnings = hosts_of_its_own.init(home, wanted, options, report, files)
+    if is_moving:
+        warnings = [*warnings, *moving.complete(home, report)]
     key = home.transfer_key(config)
     if as_json:
         result = {"federation": home.name, "server": config.server, "kubeconfig": str(home.kubeconfig)}
@@ -186,7 +198,8 @@ def _init_hosts(
         print_json({**result, "changes": changes, "warnings": list(warnings), **keys})
         return
     _warn(warnings)
-    click.echo(f"Federation {home.name} is running on its hosts." if changes else "Everything is up to date.")
+    is_changed = changes or is_moving
+    click.echo(f"Federation {home.name} is running on its hosts." if is_changed else "Everything is up to date.")
     click.echo(f"The API is available at {config.server}, context {context_name(home.name)}:")
     click.echo(f"  {export_command('KUBECONFIG', home.kubeconfig)}")
     _print_transfer_key(config, key)

@@ -21,7 +21,8 @@ def renewed_kubeconfig(home: Home) -> Path:
     """Return the administrator's kubeconfig, with the current hosts and credentials. A failure is only a warning."""
     original = state_folder() / FEDERATION_HOSTS / home.name / "kubeconfig"
     try:
-        if original.exists() and home.kubeconfig.exists():
+        # During a move, the hosts exist before they have the federation.
+        if original.exists() and home.kubeconfig.exists() and home.require().on_hosts:
             if _is_due(original):
                 provision(["status", home.name], log.warning)  # like every command, it renews the original
             if (current := original.read_bytes()) != home.kubeconfig.read_bytes():

@@ -187,11 +187,20 @@ def is_up_to_date(home: Home) -> bool:
     return all(processes(home).runs_installed_code(name) for name in expected(home.require()))
 
 
-def stop(home: Home) -> list[str]:
-    """Stop all services and return the names of those that were running."""
+def stop(home: Home, *, keep: str = "") -> list[str]:
+    """Stop all services except `keep`, and return the names of those that were running."""
     running = processes(home)
     running.stop(SUPERVISOR)
-    return [name for name in SERVICES if running.stop(name)]
+    return [name for name in SERVICES if name != keep and running.stop(name)]
+
+
+def run_alone(home: Home, service: Service) -> None:
+    """Start and supervise one service, and stop the others. Raises FederateError."""
+    running = processes(home)
+    stop(home, keep=service.name)
+    is_started = _start(running, service)
+    _start(running, supervisor_of(running))
+    asyncio.run(check_alive(running, [service.name] if is_started else []))
 
 
 def destroy(home: Home) -> None:

@@ -49,7 +49,10 @@ class HostOptions:
         flags += self.cloud
         flags += [f"--skip-check={check}" for check in self.skipped_checks]
         flags += ["--accept-new-host-keys"] if self.accept_new_host_keys else []
-        return flags + (["--ask-become-pass"] if self.ask_become_pass else [])
+        return flags + self.password_arguments()
+
+    def password_arguments(self) -> list[str]:
+        return ["--ask-become-pass"] if self.ask_become_pass else []
 
 
 class InstallResult(NamedTuple):
@@ -79,8 +82,8 @@ def init(
     if present is not None and not present.on_hosts:
         raise WrongInputError(
             f"federation {home.name} runs on this host",
-            why="it cannot be moved to other hosts",
-            next_step=f"Omit these options, or run `federate destroy {home.name}` first.",
+            why="options for hosts were given",
+            next_step="Add --move to move it to these hosts, or omit the options.",
         )
     if present is None:
         home.write(wanted)  # first, so that `destroy` can remove anything created later

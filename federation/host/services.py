@@ -23,6 +23,7 @@ USERS = dict.fromkeys((ADMIN, CONTROLLER_MANAGER, DNS_SERVER), "system:masters")
 APISERVER = "apiserver"
 SERVICES = (DNS_SERVICE := "dns-server", "controller-manager", APISERVER)
 """Services in shutdown order."""
+_PYTHON = (sys.executable, "-P", "-m")
 _SERVICE_ADDRESS = "10.96.0.1"
 """Included in the certificate but unused, because a federation has no Service network."""
 AUTHENTICATION = "authentication.json"
@@ -80,13 +81,13 @@ def _kubeconfigs(home: Home) -> dict[str, Path]:
 
 def services(home: Home, description: FederationConfig, identity: Identity) -> list[Service]:
     """Return the configured services that are installed."""
-    python, files = (sys.executable, "-P", "-m"), _kubeconfigs(home)
+    files = _kubeconfigs(home)
     store = quote(str(Path(description.data_dir) / "store.db"))
     name_servers = f"--dns-name-servers={','.join(_name_servers(description))}"
     version = f"--emulated-version={description.kubernetes_version}"
     all_services = [
         Service(APISERVER, (
-            *python, "federation.apiserver", f"--federation-name={description.name}",
+            *_PYTHON, "federation.apiserver", f"--federation-name={description.name}",
             f"--etcd-servers=embedded://{store}",
             f"--bind-address={description.bind_address}", f"--secure-port={description.secure_port}",
             f"--cert-dir={home.path / 'pki'}", f"--tls-cert-file={identity.certificate}",
@@ -99,7 +100,7 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
             *([f"--member-response-timeout={timeout}"] if (timeout := description.member_response_timeout) else []),
         )),
         Service("controller-manager", (
-            *python, "federation.controller_manager", f"--kubeconfig={files[CONTROLLER_MANAGER]}",
+            *_PYTHON, "federation.controller_manager", f"--kubeconfig={files[CONTROLLER_MANAGER]}",
             "--leader-elect=false", f"--federation-name={description.name}", f"--dns-zone={description.dns_zone}",
             f"--cluster-signing-cert-file={identity.ca}",
             f"--cluster-signing-key-file={identity.ca_key}",
@@ -108,18 +109,23 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
             *(f"--dns-zone-server={server}" for server in _zone_servers(description)),
             *provider_flags(home, description), name_servers, version, f"--move-directory={home.path / 'moves'}",
         )),
-        Service(DNS_SERVICE, (
-            *python, "federation.dns_server", f"--kubeconfig={files[DNS_SERVER]}", f"--zone={description.dns_zone}",
-            f"--bind-address={description.bind_address}", f"--port={description.dns_port}",
-            f"--state-dir={home.dns_state}",
-            *(f"--secondary={secondary}" for secondary in description.dns_secondaries.split(",") if secondary),
-            *([f"--transfer-key-file={key}"] if (key := home.transfer_key(description)) else []),
-            *_metrics_flags(description.dns_metrics_port, identity),
-        )),
+        name_server(home, description, files[DNS_SERVER], *_metrics_flags(description.dns_metrics_port, identity)),
     ]  # fmt: skip
     return [
         service for service in all_services if service.name in expected(description) and _is_installed(service.argv[3])
     ]
+
+
+def name_server(home: Home, description: FederationConfig, kubeconfig: Path, *flags: str) -> Service:
+    """Return the name server on this machine, which reads the records with the kubeconfig."""
+    return Service(DNS_SERVICE, (
+        *_PYTHON, "federation.dns_server", f"--kubeconfig={kubeconfig}", f"--zone={description.dns_zone}",
+        f"--bind-address={description.bind_address}", f"--port={description.dns_port}",
+        f"--state-dir={home.dns_state}",
+        *(f"--secondary={secondary}" for secondary in description.dns_secondaries.split(",") if secondary),
+        *([f"--transfer-key-file={key}"] if (key := home.transfer_key(description)) else []),
+        *flags,
+    ))  # fmt: skip
 
 
 def _name_servers(description: FederationConfig) -> list[str]:

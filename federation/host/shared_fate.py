@@ -23,7 +23,10 @@ THIS_MACHINE = "this machine"
 def single_host_warnings(hosts: Mapping[str, str]) -> list[str]:
     """`hosts` has the address of each dedicated host, and is empty for a federation on this machine. Pure."""
     if not hosts:
-        return [f"The federation runs only on {THIS_MACHINE}, so nothing fails over while that is off or asleep."]
+        return [
+            f"The federation runs only on {THIS_MACHINE}, so nothing fails over while that is off or asleep. "
+            "`federate init --move` moves it to hosts."
+        ]
     if len(hosts) == 1:
         return [f"The federation has one host, {min(hosts)}, so nothing fails over while that is down."]
     return []

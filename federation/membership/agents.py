@@ -8,6 +8,7 @@ useless when that Cluster leaves, even if another cluster takes its name.
 from collections.abc import Sequence
 from typing import Any
 
+from cluster.earlier_releases import for_releases_until
 from federation.api.kinds import GROUP as API_GROUP, SYSTEM_NAMESPACE
 
 SIGNER = f"{API_GROUP}/member-agent"
@@ -62,6 +63,8 @@ def is_pull(cluster: Any) -> bool:
 
 HEARTBEAT = f"{API_GROUP}/heartbeat"
 """Label on heartbeat Leases. Its value is the cluster name."""
+FOLLOWS_SERVERS = for_releases_until("0.4.0")(f"{API_GROUP}/follows-servers")
+"""Label on the heartbeat of an agent whose watches continue after the federation's servers have changed."""
 
 
 def is_heartbeat(lease: Any) -> bool:
@@ -70,9 +73,10 @@ def is_heartbeat(lease: Any) -> bool:
 
 def lease_of(cluster: str, now: str) -> Any:
     """Build the heartbeat Lease. `now` is a MicroTime."""
+    labels = {HEARTBEAT: cluster, FOLLOWS_SERVERS: "true"}
     return {
         "apiVersion": "coordination.k8s.io/v1",
         "kind": "Lease",
-        "metadata": {"name": lease_name(cluster), "namespace": SYSTEM_NAMESPACE, "labels": {HEARTBEAT: cluster}},
+        "metadata": {"name": lease_name(cluster), "namespace": SYSTEM_NAMESPACE, "labels": labels},
         "spec": {"holderIdentity": user_of(cluster), "leaseDurationSeconds": 10, "renewTime": now},
     }

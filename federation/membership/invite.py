@@ -92,7 +92,7 @@ async def invite(
         if mark is not None or claim.take_over:
             mark = Mark(await federation_id(federation), claim.name)
         pins = pins_of(authority_of(federation.config))
-        await _publish(federation)
+        await publish_servers(federation, federation.config)
         cluster, is_new = await _cluster(federation, name, spec, labels or {})
     except (ApiError, OSError, PkiError) as error:
         raise JoinError(f"cannot register cluster {name}: {error}") from error
@@ -138,13 +138,13 @@ async def _cluster(federation: ApiClient, name: str, spec: Object, labels: dict[
     return await federation.patch(CLUSTERS, name, change, patch_type="merge"), False
 
 
-async def _publish(federation: ApiClient) -> None:
+async def publish_servers(federation: ApiClient, config: ClientConfig) -> None:
     """Publish the federation's CA and servers for anonymous clients, which verify the CA by its pin."""
-    servers = federation.config.servers
+    servers = config.servers
     cluster: Object = {
         "server": servers[0],
-        "certificate-authority-data": base64.b64encode(authority_of(federation.config)).decode(),
-        "extensions": [servers_extension(servers, federation.config.private_servers)],
+        "certificate-authority-data": base64.b64encode(authority_of(config)).decode(),
+        "extensions": [servers_extension(servers, config.private_servers)],
     }
     kubeconfig = {"apiVersion": "v1", "kind": "Config", "clusters": [{"name": "", "cluster": cluster}]}
     metadata: Object = {"name": INFO, "namespace": PUBLIC}

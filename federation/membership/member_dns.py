@@ -102,6 +102,12 @@ async def _change(member: ApiClient, names: MemberDnsSettings) -> tuple[str, Obj
     return CUSTOM, config_map, {**present, "data": with_server(present.get("data") or {}, bare, names)}
 
 
+async def is_configured(member: ApiClient, federation: str) -> bool:
+    """Return whether the member has anything that `configure` adds for this federation. Raises ApiError."""
+    config_maps = [await _config_map(member, name) for name in (COREDNS, KUBE_DNS, CUSTOM)]
+    return any(_without(config_map, federation) != config_map for config_map in config_maps if config_map)
+
+
 async def unconfigure(member: ApiClient, federation: str) -> None:
     """Remove everything that `configure` added for this federation. Raises ApiError."""
     for name in (COREDNS, KUBE_DNS, CUSTOM):

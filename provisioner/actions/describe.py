@@ -97,6 +97,8 @@ class ClusterOptions:
     """Whether Prometheus monitors the cluster."""
     zone_keys: Mapping[str, Path] = field(default_factory=dict)
     """Key name from `phases.zone_keys` -> the operator's file. If `served` is set, this is the complete set of keys."""
+    ca_directory: Path | None = None
+    """Has the CA of a federation that moves to these hosts."""
 
 
 class DescribedCluster(NamedTuple):

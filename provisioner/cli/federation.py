@@ -14,6 +14,7 @@ from provisioner.actions.describe import ClusterOptions
 from provisioner.actions.etcd.delay import timeouts_for_delay
 from provisioner.actions.etcd.federation_store import back_up_store, restore_store
 from provisioner.actions.etcd.snapshot import prune_local_snapshots, take_snapshot
+from provisioner.actions.nodes.import_store import import_store
 from provisioner.cli import lifecycle
 from provisioner.cli.certs import certs
 from provisioner.cli.cloud_options import read_cloud_options
@@ -45,6 +46,7 @@ from provisioner.cli.snapshots import KEEP
 from provisioner.cli.state import state
 from provisioner.cli.status.command import status
 from provisioner.cli.upgrade import upgrade
+from provisioner.operation_record import Restore, read_operation
 from provisioner.phases import zone_keys
 from provisioner.progress import Progress
 from provisioner.state import ClusterHome
@@ -75,6 +77,11 @@ federation.add_command(
 @federation.command()
 @NAME
 @federation_init_options(click.STRING, _FILE, unset="")
+@click.option(
+    "--ca-directory",
+    type=click.Path(path_type=Path, exists=True, file_okay=False),
+    help="Directory with ca.crt and ca.key of a federation that moves to these hosts.",
+)
 @DRY_RUN_PLAN
 @JSON
 def init(
@@ -85,6 +92,7 @@ def init(
     inventory: Path | None,
     hosts: str,
     region: str,
+    ca_directory: Path | None,
     dry_run: bool,
     digest: str,
     as_json: bool,
@@ -112,6 +120,7 @@ def init(
             dns_zone=dns_zone,
             served=served,
             zone_keys=keys,
+            ca_directory=ca_directory,
         )
         changes = lifecycle.reconcile(
             home, options, progress, connection, digest=digest, dry_run=dry_run, as_json=as_json
@@ -208,6 +217,23 @@ def restore(context: click.Context, name: str, snapshot: Path, sure: bool, as_js
         work.confirm(f"Everything written to federation {name} after {snapshot.name} is lost.", sure=sure)
         work.finish(run, restore_store(run, snapshot))
         work.print_result(f"Federation {name} was restored from {snapshot.name}.", snapshot=str(snapshot))
+
+
+@federation.command("import-store", hidden=True)
+@NAME
+@click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@JSON
+@ASK_BECOME_PASS
+def import_local_store(name: str, file: Path, as_json: bool) -> None:
+    """Give new hosts the store file of a federation that ran on this machine. A restored store is never replaced."""
+    with working_on(name, as_json, changes=False) as work:
+        begun = read_operation(work.home, Restore)
+        resumed = begun.resume_command(work.home) if begun else ""
+    with working_on(name, as_json, command=resumed) as work:
+        run = work.run()
+        is_imported = work.finish(run, import_store(run, file))
+        text = f"Federation {name} has the store {file}." if is_imported else "Nothing to do: the hosts have a store."
+        work.print_result(text, imported=is_imported)
 
 
 @federation.command()

@@ -40,6 +40,7 @@ from provisioner.execution.actions import ActionPlan
 from provisioner.journal import Journal
 from provisioner.phase_titles import display_title
 from provisioner.phases.operator_files import read_operator_files
+from provisioner.phases.settings.own_ca import keep_moved_ca
 from provisioner.phases.zone_keys import read_zone_keys
 from provisioner.preflight.checks import run_offline_checks
 from provisioner.preflight.results import warnings_of
@@ -104,6 +105,8 @@ def reconcile(
         if is_shared(home) or home.read_record() != known:  # a colleague or the autoscaler may have changed it
             described = describe_options(home, options)
         try:
+            if options.ca_directory is not None:
+                keep_moved_ca(home, options.ca_directory)
             changes = run_to_end(plan_and_execute(described))
         except BaseException:
             if not existed and _created_nothing(home):

@@ -97,7 +97,7 @@ _ON_HOSTS = {
     "pools": _machines(15, "8_verify_provider", "8_pools"),
     "federated-features": _machines(15, "6_federated_*"),
     "federated-members": _machines(20, "6_federation"),
-    "federation-hosts": _machines(10, "8_federation_hosts"),
+    "federation-hosts": _machines(13, "8_federation_hosts"),
 }
 """The machine tests that have both a quick and a long form."""
 _CLOUDS = _machines(15, "8_clouds")
@@ -114,6 +114,7 @@ _ONLY_IN_POOL = {
     "simulated-node-losses": _simulated(2, "node_losses"),
     "simulated-groups": _simulated(4, "groups"),
     "simulated-leases": _simulated(3, "lease_faults"),
+    "simulated-move-to-hosts": _simulated(1, "move_to_hosts"),
     "simulated-upgrades": _simulated(5, "released_operations"),
 }
 """Simulations whose quick tests, if they have any, are too slow for `make test`."""
@@ -283,6 +284,7 @@ POOL = {
     "drill-names": _soak(6, "drill_names", on_hosts=True),
     "sites-lose-link": _soak(8, "sites_lose_link", on_hosts=True),
     "sites-lose-power": _soak(10, "sites_lose_power", on_hosts=True),
+    "move-to-hosts": _soak(12, "move_to_hosts", on_hosts=True),
     "tutorial-services": _soak(1, "tutorial_services"),
     "fleet-upgrade-histories": _soak(2, "upgrade_histories"),
     "site-loss": _soak(15, "site_loss", on_hosts=True),

@@ -5,14 +5,22 @@ Uses one machine, and three in long runs.
 """
 
 import json
+import os
+import subprocess
 from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests.machines.conftest import NAME, Operator, long_run, run
+from cluster.api.resources import CONFIG_MAPS, SECRETS
+from cluster.snapshots import store_file
+from tests.integration.federation import operated
+from tests.integration.federation.members import config_map
+from tests.integration.federation.recovery import secret
+from tests.machines.conftest import BIN, NAME, Operator, long_run, run
 from tests.machines.hosted_federation import Federation, made, staying_available
 from tests.machines.other_releases import other_release
 from tests.machines.short_lived import expire_kubeconfigs, overdue, put
+from tests.ports import free_ports
 from tests.waiting import eventually
 
 
@@ -139,3 +147,46 @@ def test_three_hosts_are_restored_from_a_snapshot(three: Federation) -> None:
 @long_run
 def test_three_hosts_are_restored_from_a_backup(three: Federation) -> None:
     back_up_and_restore(three)
+
+
+def kill_move(federation: Federation) -> None:
+    """Kill the command once the host owns the federation, before its store is there."""
+    config = federation.operator.home / "federations" / federation.name / "federation.json"
+    argv = [str(BIN / "federate"), "init", federation.name, "--move", "--nodes=1"]
+    with subprocess.Popen(argv, env={**os.environ, **federation.operator.env}) as command:
+        try:
+            eventually(
+                lambda: command.poll() is not None or json.loads(config.read_text())["provider"],
+                "the move takes effect",
+                timeout=600,
+            )
+            assert command.poll() is None
+        finally:
+            command.kill()
+
+
+@long_run
+def test_a_local_federation_moves_to_a_host_although_it_is_killed(operator: Operator) -> None:
+    """tests/soak/test_move_to_hosts.py has members, and hosts with etcd."""
+    moved = Federation(operator, f"{NAME}-move")
+    local, (port, dns_port) = operated.Operator(operator.home, moved.name), free_ports(2)
+    try:
+        ports = (f"--secure-port={port}", f"--dns-port={dns_port}")
+        moved.federate("init", "--dns-zone=fed.example.com", *ports, "--no-start-at-boot")
+        local.api.create(secret("first"))
+        before = local.api.get(SECRETS, "password")
+
+        kill_move(moved)
+        assert [file.stem for file in (local.folder / "run").glob("*.pid")] == ["dns-server"]
+        moved.federate("init", "--move", "--nodes=1")
+
+        after = local.api.get(SECRETS, "password")
+        assert (after["metadata"]["uid"], after["data"]) == (before["metadata"]["uid"], before["data"])
+        assert int(after["metadata"]["resourceVersion"]) > store_file.BUMP
+        assert len(moved.hosts()) == 1
+        local.api.create(config_map("later"))
+        again = operator.provision("federation", "import-store", moved.name, str(local.folder / "data/store.db.moved"))
+        assert ("Nothing to do" in again.out, bool(local.api.get(CONFIG_MAPS, "later"))) == (True, True)
+    finally:
+        moved.federate("destroy", "--yes")
+        operator.provision("federation", "destroy", moved.name, "--yes")  # if the move has not taken effect

@@ -104,6 +104,7 @@ class ThreeSites:
     area: WideArea
     folder: pathlib.Path
     webhook: Listener
+    without_cluster: tuple[str, ...] = ()
     reader: Reader = dataclasses.field(init=False)
     notes: list[str] = dataclasses.field(default_factory=list)
     """What has been written and backed up."""
@@ -248,19 +249,24 @@ class ThreeSites:
         done = self.operator.provision("cluster", name, inventory, "--ingress", "--accept-new-host-keys", "--no-merge")
         assert done.code == 0, done.err + done.out
 
-    def create_federation(self) -> None:
+    def hosts_inventory(self) -> str:
+        """Open the ports of the federation's hosts, and return the option that names them."""
         hosts = []
         for site in self.area.sites.values():
             hosts.append(host := self._host(site, FEDERATION_MACHINE))
-            host["shares_machine"] = shares_machine = len(site.spec.hosts) == 1
+            host["shares_machine"] = shares_machine = (
+                len(site.spec.hosts) == 1 and site.name not in self.without_cluster
+            )
             if site.is_behind_nat:
                 own = SHARED_MACHINE_PORTS if shares_machine else PublicPorts()
                 host |= {"public_address": site.router_address, "public_ports": {"api": FEDERATION_API_PORT}}
                 site.forward(FEDERATION_API_PORT, FEDERATION_MACHINE, to=own.api)
                 for port in (53, own.etcd_client, own.etcd_peer):
                     site.forward(port, FEDERATION_MACHINE)
-        inventory = self._inventory(self.name, hosts, control_plane={"load_balancer": API_NAME})
-        self.federate("init", self.name, f"--dns-zone={ZONE}", inventory, "--accept-new-host-keys")
+        return self._inventory(self.name, hosts, control_plane={"load_balancer": API_NAME})
+
+    def create_federation(self) -> None:
+        self.federate("init", self.name, f"--dns-zone={ZONE}", self.hosts_inventory(), "--accept-new-host-keys")
 
     def join(self, site: RemoteSite) -> None:
         options = (f"--kubeconfig={self.cluster(site.name).kubeconfig}", f"--federation={self.name}")
@@ -290,8 +296,8 @@ class ThreeSites:
 
 
 @contextlib.contextmanager
-def three_sites(operator: Operator, name: str, folder: pathlib.Path, machines: int) -> Iterator[ThreeSites]:
-    """The application runs in east, and a client reads it five times a second. Each site has 1 or 2 `machines`."""
+def empty_sites(operator: Operator, name: str, folder: pathlib.Path, machines: int) -> Iterator[ThreeSites]:
+    """Yield the sites with nothing installed. Each has 1 or 2 `machines`."""
 
     def forget() -> None:
         """The machines are deleted, so only the operator's state remains."""
@@ -308,9 +314,17 @@ def three_sites(operator: Operator, name: str, folder: pathlib.Path, machines: i
             wide_area(operator, name, behind_nat=["home"], with_release=True, image=WITH_NSPAWN, **sizes)
         )
         webhook = stack.enter_context(listening(area.outside))
-        bed, sites = ThreeSites(name, operator, area, folder, webhook), list(area.sites.values())
+        bed = ThreeSites(name, operator, area, folder, webhook)
         bed.write_programs()
         stack.push(bed.describe_failure)
+        yield bed
+
+
+@contextlib.contextmanager
+def three_sites(operator: Operator, name: str, folder: pathlib.Path, machines: int) -> Iterator[ThreeSites]:
+    """The application runs in east, and a client reads it five times a second."""
+    with empty_sites(operator, name, folder, machines) as bed, contextlib.ExitStack() as stack:
+        area, sites = bed.area, list(bed.area.sites.values())
         name_servers = [(site.public_address(FEDERATION_MACHINE), 53) for site in sites]
         services = stack.enter_context(tutorial_services(folder, f"{name_servers[0][0]}:53", area.outside))
         with concurrent.futures.ThreadPoolExecutor() as pool:

@@ -7,9 +7,11 @@ from pathlib import Path
 
 from cluster.client.kubeconfig import ClientConfig
 from federation.errors import WrongInputError
+from federation.host import control_plane
 from federation.host.home import FederationConfig
 from federation.host.host_problems import ControlPlaneState, state_of_hosts
 from federation.host.hosts import has_hosts
+from federation.host.lifecycle import boot
 from federation.host.lifecycle.deployment import Deployment, Upgraded, UpgradeOptions
 from federation.host.lifecycle.sequences import hold_writes
 from federation.host.member_kubeconfig import reachable_from_hosts
@@ -33,7 +35,12 @@ class HostedDeployment(Deployment):
         return await reachable_from_hosts(member, config)
 
     def stop(self) -> list[str]:
-        return list(self._provision("stop")["stopped"])
+        return [*self._provision("stop")["stopped"], *self._stop_local_services()]
+
+    def _stop_local_services(self) -> list[str]:
+        """Stop what a move to hosts has left on this machine, which is the name server."""
+        boot.disable(self.home)
+        return control_plane.stop(self.home)
 
     def destroy(self) -> None:
         try:
@@ -42,6 +49,7 @@ class HostedDeployment(Deployment):
             if has_hosts(self.home):  # a password or cloud credentials are missing
                 raise
             self.report("the federation was never installed on a host")
+        self._stop_local_services()
         self.home.forget()
 
     def start_at_boot(self) -> str:

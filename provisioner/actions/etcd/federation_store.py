@@ -44,13 +44,18 @@ async def back_up_store(run: Run) -> Snapshot:
     with tempfile.TemporaryDirectory(dir=run.home.path) as scratch:
         copy = Path(scratch, "store.db")
         revision = await download_store(run.transport(host), copy)
-        taken = utc_now()
-        label = SnapshotLabel(run.spec.name, revision, 0, taken.isoformat(timespec="seconds"))
-        partial, target = Path(scratch, "sealed"), run.home.snapshots / file_name(run.spec.name, taken, revision)
-        await asyncio.to_thread(_write, partial, sealed(file_chunks(copy), ensure_keys(run.home.pki), label))
-        await asyncio.to_thread(run.home.checkpoint)  # colleagues need a new key to open the snapshot
-        run.home.snapshots.mkdir(mode=0o700, exist_ok=True)
-        await asyncio.to_thread(partial.replace, target)
+        return await write_snapshot(run, copy, revision)
+
+
+async def write_snapshot(run: Run, copy: Path, revision: int) -> Snapshot:
+    """Encrypt a copy that is in a scratch directory of the state, and keep it with the snapshots."""
+    taken = utc_now()
+    label = SnapshotLabel(run.spec.name, revision, 0, taken.isoformat(timespec="seconds"))
+    partial, target = copy.with_name("sealed"), run.home.snapshots / file_name(run.spec.name, taken, revision)
+    await asyncio.to_thread(_write, partial, sealed(file_chunks(copy), ensure_keys(run.home.pki), label))
+    await asyncio.to_thread(run.home.checkpoint)  # colleagues need a new key to open the snapshot
+    run.home.snapshots.mkdir(mode=0o700, exist_ok=True)
+    await asyncio.to_thread(partial.replace, target)
     return Snapshot(target, run.spec.name, taken, revision)
 
 
@@ -69,7 +74,7 @@ async def restore_store(run: Run, snapshot: Path) -> None:
                 revision = highest_revision(run.home)
             copy = Path(scratch, "store.db")
             await asyncio.to_thread(_write, copy, opened(snapshot, private_key(run.home.pki)))
-            await _seal(copy, above=revision)
+            await seal(copy, above=revision)
             _check(
                 transport, await transport.stream_in(["sh", "-c", _UPLOAD, "sh", STORE], file_chunks(copy)), "upload"
             )
@@ -90,10 +95,10 @@ async def download_store(transport: Transport, copy: Path) -> int:
             await fetch_file(transport, _COPY + suffix, Path(f"{copy}{suffix}"), int(size))
     finally:
         await transport.run(["rm", "-f", *(_COPY + suffix for suffix in suffixes)])
-    return await _seal(copy)
+    return await seal(copy)
 
 
-async def _seal(copy: Path, above: int | None = None) -> int:
+async def seal(copy: Path, above: int | None = None) -> int:
     try:
         return await asyncio.to_thread(store_file.seal_copy, copy, above=above)
     except OSError as error:

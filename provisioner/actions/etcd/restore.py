@@ -18,6 +18,7 @@ from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.seal import opened
 from cluster.wording import pluralize
 from inventory.model import ClusterSpec, HostSpec, Role
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.describe import describe_record
 from provisioner.actions.etcd.restore_release import Releasing
 from provisioner.actions.execute import execute
@@ -34,6 +35,7 @@ from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, FEDERATION_LATE_UN
 from provisioner.operation_record import OpenRun, Restore, RunKind, end_operation, read_operation, record_operation
 from provisioner.operations import etcd, etcd_guard
 from provisioner.operations.units import kill_unit, start_units, stop_units
+from provisioner.phases.apply_addons import apply_addons
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.phases.encryption_keys import read_keys, retired_names, with_retired, write_keys
 from provisioner.phases.gather_facts import gather_facts
@@ -51,7 +53,7 @@ BUMP = 1_000_000_000
 """Revisions added on restore; more than a cluster produces between two snapshots."""
 ON_HOST = "/var/lib/hanse/snapshots/restoring.db"
 DATA = "/var/lib/etcd"
-_MARK = "member/.hanse-restored"
+MARK = "member/.hanse-restored"
 """Marker file under DATA with the ID of the restore that produced the data, so that no run repeats it."""
 _SWAP = r"""
 set -eu
@@ -124,7 +126,9 @@ def highest_revision_file(home: ClusterHome) -> Path:
     return home.path / "highest-revision"
 
 
-async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bundle | None = None) -> None:
+async def restore_etcd(
+    run: Run, snapshot: Path, restore: Restore, release: Bundle | None = None, *, lacks_addons: bool = False
+) -> None:
     """
     Restore the snapshot. The caller holds the cluster lock. The same command resumes an interrupted run.
 
@@ -133,12 +137,13 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
         snapshot: The snapshot file.
         restore: From `resume_or_start_restore`.
         release: A release to install at the same time, if any.
+        lacks_addons: Whether the snapshot is of a store that these hosts' services have never used.
     """
     await asyncio.to_thread(check_snapshot, run.home, snapshot)
     hosts = [host for host in run.spec.hosts if release or host.has(Role.ETCD) or host.serves_api]
     await connect_hosts(run, hosts, booting=False)
     restore = await _with_live_revision_floor(run, restore)
-    builder = Restoration(run, snapshot, restore).plan(release)
+    builder = Restoration(run, snapshot, restore, lacks_addons=lacks_addons).plan(release)
     async with locked_hosts(run, hosts):
         record_operation(run.home, restore)
         await execute(run, builder, f"restore {snapshot.name}", phase="Restore etcd")
@@ -159,8 +164,9 @@ async def _with_live_revision_floor(run: Run, restore: Restore) -> Restore:
 class Restoration:
     """The restore of one snapshot. The run's spec omits the excluded hosts (`without_hosts`)."""
 
-    def __init__(self, run: Run, snapshot: Path, restore: Restore) -> None:
+    def __init__(self, run: Run, snapshot: Path, restore: Restore, *, lacks_addons: bool = False) -> None:
         self._run = run
+        self._lacks_addons = lacks_addons
         self._snapshot = snapshot
         self._operation = restore
         self._id = restore.id
@@ -269,7 +275,7 @@ class Restoration:
         )
 
     async def _is_restored(self, host: HostSpec) -> bool:
-        mark = await self._run.transport(host).run(["cat", f"{DATA}/{_MARK}"])
+        mark = await self._run.transport(host).run(["cat", f"{DATA}/{MARK}"])
         return mark.exit_code == 0 and mark.stdout == self._id
 
     async def _add_retired_keys(self) -> None:
@@ -326,6 +332,9 @@ class Restoration:
     async def _start_masters(self) -> None:
         await gather_facts(self._run, self._masters)
         await start_control_plane(self._run)
+        if self._lacks_addons:  # they have the roles of the name servers and of the virtual IP's holders
+            async with admin_client(self._run) as client:
+                await apply_addons(client, self._run.spec)
         for host in self._masters:  # a guard may have held the name server
             if idle := units_to_start(host, self._run.facts_of(host), FEDERATION_LATE_UNITS):
                 await start_units(self._run.transport(host), idle)

@@ -103,24 +103,29 @@ async def _copy_store(run: Run, host: HostSpec) -> None:
     await stop_units(transport, FEDERATION_UNITS[::-1])
     with tempfile.TemporaryDirectory(dir=run.home.path) as scratch:
         revision = await download_store(transport, Path(scratch, "store.db"))
-        keys, leases = await asyncio.to_thread(current_keys, Path(scratch, "store.db"))
+        next_step = "Correct the cause, then run the command again. The federation still uses its file."
+        await fill_member(run, host, Path(scratch, "store.db"), str(settings.ETCD_DATA_DIR), revision + BUMP, next_step)
+    finish = ["sh", "-c", 'chown -R hanse-etcd: "$1" && sync -f "$1"', "sh", str(settings.ETCD_DATA_DIR)]
+    await etcd.run_checked(transport, finish, "store the data")
+    write_atomically(highest_revision_file(run.home), str(revision + BUMP).encode(), mode=0o600)
+
+
+async def fill_member(run: Run, host: HostSpec, store: Path, data: str, revision: int, next_step: str) -> None:
+    """Write the keys of a store file into the etcd data directory `data` on the host, above the revision."""
+    keys, leases = await asyncio.to_thread(current_keys, store)
     job = {
         "programs": str(settings.CURRENT_RELEASE / "bin"),
-        "data": str(settings.ETCD_DATA_DIR),
+        "data": data,
         "name": host.name,
         "peer_url": host.etcd_peer_url,
         "token": f"hanse-{run.spec.name}",
-        "bump": revision + BUMP,
+        "bump": revision,
         "quota": run.spec.etcd.quota_bytes,
         "keys": len(keys),
     }
     argv = ["python3", "-I", "-c", inspect.getsource(fill_etcd), json.dumps(job)]
-    result = await transport.stream_in(argv, requests_for(keys, leases))
-    next_step = "Correct the cause, then run the command again. The federation still uses its file."
+    result = await run.transport(host).stream_in(argv, requests_for(keys, leases))
     result.checked("cannot copy the store into etcd", next_step, host.name, HostUnfitError)
-    finish = ["sh", "-c", 'chown -R hanse-etcd: "$1" && sync -f "$1"', "sh", str(settings.ETCD_DATA_DIR)]
-    await etcd.run_checked(transport, finish, "store the data")
-    write_atomically(highest_revision_file(run.home), str(revision + BUMP).encode(), mode=0o600)
 
 
 def requests_for(keys: Sequence[Key], leases: Mapping[int, int]) -> Iterator[bytes]:

@@ -1,5 +1,7 @@
 """Create a cluster with the operator's own CA instead of a generated one."""
 
+from pathlib import Path
+
 from cryptography import x509
 
 from cluster.clock import utc_now
@@ -9,6 +11,7 @@ from inventory.settings.host_file import stored_name
 from provisioner.errors import InventoryError
 from provisioner.phases.settings.files import local_path, read_file, unusable
 from provisioner.run import Run
+from provisioner.state import ClusterHome
 
 
 def check_own_ca(run: Run) -> Authority | None:
@@ -45,6 +48,27 @@ def check_own_ca(run: Run) -> Authority | None:
 def install_own_ca(run: Run) -> None:
     """Store the operator's CA as the cluster's. A chain above it is left out, so that it grants no access."""
     if authority := check_own_ca(run):
-        run.home.pki.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_atomically(run.home.pki / "ca.key", authority.key_pem, mode=0o600)
-        write_atomically(run.home.pki / "ca.crt", authority.certificate_pem, mode=0o644)
+        _write(run.home, authority)
+
+
+def keep_moved_ca(home: ClusterHome, directory: Path) -> None:
+    """Store the CA of a federation that moves to hosts, because its agents trust no other. Raises InventoryError."""
+    certificate, current = read_file(directory / "ca.crt"), home.pki / "ca.crt"
+    try:
+        authority = load_authority(certificate, read_file(directory / "ca.key"))
+    except PkiError as error:
+        raise unusable(directory / "ca.crt", str(error), "Restore the federation's directory") from error
+    if not current.exists():
+        _write(home, authority)
+    elif current.read_bytes() != authority.certificate_pem:
+        raise InventoryError(
+            f"another federation {home.name} has hosts",
+            why=f"{current} is not the CA of the federation that is to move",
+            next_step=f"If it is no longer needed, run `provision federation destroy {home.name}`.",
+        )
+
+
+def _write(home: ClusterHome, authority: Authority) -> None:
+    home.pki.mkdir(mode=0o700, parents=True, exist_ok=True)
+    write_atomically(home.pki / "ca.key", authority.key_pem, mode=0o600)
+    write_atomically(home.pki / "ca.crt", authority.certificate_pem, mode=0o644)

@@ -1,0 +1,60 @@
+"""Rejects a move to hosts that would lose a member, interrupt an operation on data or pause an application."""
+
+from cluster.api.resources import LEASES
+from cluster.backups.selection import list_all
+from cluster.client.rest import ApiClient, get_or_none
+from cluster.earlier_releases import for_releases_until
+from cluster.machinery.objects import labels_of, name_of
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
+from federation.errors import WrongInputError
+from federation.failover.records.reasons import Reason
+from federation.host.fleet import fleet
+from federation.host.home import Home
+from federation.host.member_kubeconfig import reachable_from_hosts
+from federation.membership.agents import FOLLOWS_SERVERS, is_pull, lease_name
+from federation.placement.members import member_of
+
+_NEEDS_FEDERATION = (Reason.FENCING_AT_RISK, Reason.CANNOT_FENCE)
+"""The holds with which the nodes may be unable to renew a lease in the bucket."""
+
+
+def rejected(home: Home, why: str, next_step: str) -> WrongInputError:
+    return WrongInputError(f"federation {home.name} was not moved", why=why, next_step=next_step)
+
+
+async def require_movable(home: Home) -> None:
+    """Check the members and the applications. Raises FederateError or ApiError."""
+    async with fleet(home) as found:
+        await require_safe_outage(home, found.federation)
+        for name, member in found.members.items():
+            if not is_pull(found.clusters[name]):
+                try:
+                    await reachable_from_hosts(name, member.config)
+                except WrongInputError as error:
+                    why = f"the hosts could not reach {name}, because {error.why}"
+                    raise rejected(home, why, f"Join {name} again with an address that they can reach.") from error
+            elif member_of(found.clusters[name]).reachable:
+                await _require_current_agent(home, found.federation, name)
+
+
+@for_releases_until("0.4.0")
+async def _require_current_agent(home: Home, api: ApiClient, name: str) -> None:
+    heartbeat = await get_or_none(api, LEASES, lease_name(name), SYSTEM_NAMESPACE)
+    if heartbeat is not None and FOLLOWS_SERVERS not in labels_of(heartbeat):
+        why = f"the agent of {name} is of Hanse 0.4.0 or earlier, and would stop applying changes"
+        raise rejected(home, why, "Upgrade that agent, and run the same command again.")
+
+
+async def require_safe_outage(home: Home, api: ApiClient) -> None:
+    """Raise WrongInputError if the data depends on the federation now. An operation may have files on this machine."""
+    for operation in await list_all(api, DATA_OPERATIONS):
+        if "result" not in (operation.get("status") or {}):
+            why = f"DataOperation {operation['metadata']['namespace']}/{name_of(operation)} has not finished"
+            raise rejected(home, why, "Wait until it has, and run the same command again.")
+    for spec in (placement["spec"] for placement in await list_all(api, PLACEMENTS)):
+        for hold in (spec.get("data") or {}).get("holds") or ():
+            if hold["reason"] in _NEEDS_FEDERATION:
+                name = f"{spec['template']['namespace']}/{spec['template']['name']}"
+                why = f"{name} could be paused while the federation is down: {hold['message']}"
+                raise rejected(home, why, "Correct that, and run the same command again.")
