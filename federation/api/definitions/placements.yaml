@@ -435,7 +435,7 @@ spec:
                       replicaTime: {type: string, format: date-time, description: When the promoted replica was last fresh.}
                       copyTime: {type: string, format: date-time, description: Set if the data began with the warm standby's copy.}
                       lostClaims: {type: array, items: {type: string}, description: Set if only these claims lack writes.}
-                      isStateless: {type: boolean, description: Whether the namespace had no claims.}
+                      hasNoClaims: {type: boolean, description: Whether the namespace had no claims.}
                       isInPlace: {type: boolean, description: Whether the application stayed in its cluster.}
                       replacedCopy: {type: string, description: "The standby's last copy of the earlier data, if updates may replace it."}
                       requestedTime: {type: string, format: date-time, description: The time that a restore was asked to go back to.}

@@ -174,7 +174,7 @@ def _standby(state: DataState) -> Standby | None:
 def _in_cluster(cluster: str, state: DataState, situation: Situation, findings: Findings | None) -> Iterator[Place]:
     """Of equally recent places, the earlier one is taken."""
     if state.is_stateless:
-        yield Place(Kind.SOURCE, cluster, is_stateless=True)
+        yield Place(Kind.SOURCE, cluster, has_no_claims=True)
         return
     backup, time = _newest_backup(state, situation, findings)
     if replica := next((each for each in state.replicas if each.cluster == cluster and each.fresh_time), None):
@@ -190,6 +190,7 @@ def _in_cluster(cluster: str, state: DataState, situation: Situation, findings: 
         time = min(time, copy.time)
     name, earlier = (backup.name, backup.earlier) if backup else ("", {})
     restored = Place(Kind.BACKUP, cluster, time, name, earlier, _lacks(backup, situation, state.claims))
+    restored = replace(restored, has_no_claims=situation.has_no_claims)
     yield from filter(None, (copy, restored) if is_copy_newer else (restored, copy))
     if findings is not None and state.backup is not None and state.backup.name in findings.skip:
         damaged = Problem(Reason.BACKUP_DAMAGED, f"backup {state.backup.name} is damaged")

@@ -216,7 +216,8 @@ def _switched(state: DataState, operation: Operation, switch: Switch, situation:
     if restored is not None:
         time = min(restored.lost_since, restored.backup_time) if restored.copy_time else restored.lost_since
         state = replace(state, backup=switch.backup, backup_time=time or restored.backup_time)
-        return _with_unmerged(state, () if restored.lossless else left, restored.lost_since if before.cluster else "")
+        has_left_writes = not (restored.lossless or restored.has_no_claims)
+        return _with_unmerged(state, left if has_left_writes else (), restored.lost_since if before.cluster else "")
     is_copy = operation.spec.type == Type.MOVE and not move.get("leaveData")
     if is_copy and not move.get("resumes"):
         return replace(state, replaces=before.replaces)

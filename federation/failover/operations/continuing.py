@@ -123,7 +123,7 @@ class Continuation:
         await context.save(target=place.cluster, is_decided=status.is_decided or decider.operation.spec.force)
         if place.cluster != decider.state.cluster:
             await self._end_preview(place.cluster)
-        if place.is_stateless and (backup := decider.state.backup):
+        if decider.state.is_stateless and (backup := decider.state.backup):
             return await self._save_result(decider, without_claims(decider, backup), backup, 0)
         if point := decider.operation.copy:
             return await self._promote_point(decider, point, place.cluster)

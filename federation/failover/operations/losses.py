@@ -91,10 +91,11 @@ def loss_of(
         requested_time=decider.operation.spec.at,
         undo=decider.undoing_command("--backup", status.final_backup) if status.final_backup and not is_last else "",
         is_in_place=bool(state.cluster) and status.target == state.cluster,
+        has_no_claims=situation.has_no_claims,
     )
 
 
 def without_claims(decider: Decider, backup: ReportedBackup) -> Restored:
     """Return the record of a namespace that has nothing to restore."""
     restored = loss_of(decider, backup, backup.time, {}, (), is_last=False)
-    return replace(restored, lossless=True, lost_since="", is_stateless=True)
+    return replace(restored, lossless=True, lost_since="")

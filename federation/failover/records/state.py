@@ -34,8 +34,8 @@ class Place(Stored, frozen=True):
     """The source hands over through the warm standby, because that has newer files of a lost claim than any backup."""
     spare: tuple[str, ...] = ()
     """The claims of `earlier` that the application has run without since then, so that their age loses nothing."""
-    is_stateless: bool = False
-    """The namespace has no claims, so it only starts there."""
+    has_no_claims: bool = False
+    """A backup then has only the namespace's saved objects. Without those, the source is Source."""
 
     @property
     def since(self) -> str:
@@ -188,8 +188,7 @@ class Restored(Stored, frozen=True):
     """The standby's last copy of the earlier data, if all its writes are kept, so that updates may replace it."""
     undo: str = ""
     """The command that brings back the data that a restore to an earlier time has replaced."""
-    is_stateless: bool = False
-    """The namespace had no claims."""
+    has_no_claims: bool = False
 
 
 class Standby(Stored, frozen=True):

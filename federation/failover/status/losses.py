@@ -8,8 +8,9 @@ from federation.failover.records.state import Kind, Place, Restored, Unmerged
 
 def describe_prospect(place: Place) -> str:
     """Completes "a failover"."""
-    if place.is_stateless:
-        return f"starts in {place.cluster}, and has no claims to lose"
+    if place.has_no_claims:
+        saved = f"; its saved objects come from {describe_place(place)}" if place.source == Kind.BACKUP else ""
+        return f"starts in {place.cluster}, and has no claims to lose{saved}"
     where = "" if place.source in (Kind.COPY, Kind.REPLICA) else f" in {place.cluster}"
     text = f"continues from {describe_place(place)}{where}"
     if place.source == Kind.SOURCE and not place.earlier:
@@ -24,10 +25,17 @@ def _describe_promotion(restored: Restored) -> str:
     return text + (f"; the other claims are from backup {restored.backup}" if restored.lost_since else "")
 
 
+def _describe_start(restored: Restored) -> str:
+    """Describe the restore of a namespace without claims."""
+    what = "started again" if restored.is_in_place else f"failed over from {restored.previous_cluster}"
+    text = f"{what} at {restored.time}; it has no claims"
+    text += "" if restored.lossless else f", and its saved objects are from {restored.backup_time}"
+    return text + (f"; to undo this, run `{restored.undo}`" if restored.undo else "")
+
+
 def describe_restore(restored: Restored) -> str:
-    if restored.is_stateless:
-        what = "started again" if restored.is_in_place else f"failed over from {restored.previous_cluster}"
-        return f"{what} at {restored.time}; it has no claims"
+    if restored.has_no_claims:
+        return _describe_start(restored)
     if restored.replica_time:
         return _describe_promotion(restored)
     source = "" if restored.is_in_place else restored.previous_cluster

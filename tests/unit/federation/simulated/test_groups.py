@@ -199,7 +199,9 @@ async def test_one_drill_starts_both_and_a_namespace_without_claims_keeps_its_sa
     ] * 2
 
     await app.east.change(power=False)
-    await group.runs_in(app.west, seconds=60)
+    after = (await group.runs_in(app.west, seconds=60))[FRONT]
+    assert "it has no claims, and its saved objects are from" in after["lastRestore"]["message"]
+    assert after["unmergedWrites"] == []
     assert app.west.member.get(SECRETS, "session", FRONT)["data"] == {"key": "aw=="}
 
 
