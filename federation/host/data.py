@@ -14,7 +14,7 @@ from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PLACEMENTS, plac
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.failover.choice.points import all_points, point_at, why_no_point
 from federation.failover.records.current_copies import with_current_copy
-from federation.failover.records.operation import Operation, Result, Type, operation_of
+from federation.failover.records.operation import Operation, Result, Stage, Type, operation_of
 from federation.failover.records.state import DataState, Part, Point
 from federation.failover.status.points import restore_plan
 from federation.failover.status.text import describe_hold
@@ -140,5 +140,8 @@ def _progress(operation: Operation) -> str:
     for part in operation.parts():
         holds = (describe_hold(msgspec.structs.asdict(hold)) for hold in part.status.holds)
         label = f"namespace {part.namespace}: " * bool(operation.spec.group)
-        details += [label + text for text in (part.status.message, *holds) if text]
+        message = part.status.message
+        is_joint = operation.status.stage == Stage.STARTING  # the message of the switch names each namespace
+        details += [message if is_joint else label + message] if message else []
+        details += [label + hold for hold in holds]
     return f"{operation.status.stage or 'Pending'}{': ' * bool(details)}{'; '.join(details)}"

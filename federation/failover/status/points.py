@@ -41,7 +41,10 @@ def list_notes(state: DataState) -> Iterator[str]:
 def restore_plan(state: DataState, point: Point | None, backup: str, claims: Sequence[str]) -> Iterator[str]:
     """`point` is None for a backup that is not listed."""
     what = f"{describe_point(point)}, in about {point.seconds} s" if point else f"backup {backup}"
-    yield f"The application stops, and {', '.join(claims) or 'all its claims'} will get the files of {what}."
+    if state.backup is not None and not (claims or state.claims or state.claim_nodes or state.backup.claims):
+        yield f"The application stops. It has no claims, and gets the saved objects of {what}."
+    else:
+        yield f"The application stops, and {', '.join(claims) or 'all its claims'} will get the files of {what}."
     if aside := [name for name in sorted(state.claim_nodes) if name in claims or not claims]:
         yield f"Set aside in {state.cluster} as NAME-before-ID, with the later writes: {', '.join(aside)}."
     if claims:
