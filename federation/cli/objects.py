@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
+from click.core import ParameterSource
 
 from federation.apiserver.views.member_request import RESPONSE_TIMEOUT
 from federation.cli.frame import FEDERATION, JSON, format_columns, print_json, report_errors
@@ -51,7 +52,7 @@ def get(kind: str, name: str, clusters: tuple[str, ...], federation: str | None,
 
 @click.group()
 def migrate() -> None:
-    """Promote objects to the federation, or move or copy them between clusters."""
+    """Promote objects to the federation, or move them between clusters."""
 
 
 OBJECTS = click.argument("objects", nargs=-1, required=True, metavar="KIND/NAME...")
@@ -105,6 +106,7 @@ def promote(objects: tuple[str, ...], cluster: str, federation: str | None, as_j
 )
 @click.option("--image", default="", help="Image with restic and a shell, for the Pods that copy the files.")
 @click.option("--privileged", is_flag=True, help="Also move cluster-scoped and privileged objects of a namespace.")
+@click.option("--copy", "copies", is_flag=True, help="Only copy a priorityclass, runtimeclass or crd to the target.")
 @click.option("--rollback", is_flag=True, help="Undo an unfinished move.")
 @NAMESPACE
 @DRY_RUN
@@ -129,8 +131,13 @@ def move(objects: tuple[str, ...], federation: str | None, as_json: bool, **opti
     namespace need not be federated. --dry-run reports what blocks such a move.
 
     The federation runs the move, also if this command is interrupted. Repeat the command to follow it again.
+
+    --copy gives a standby or the target of a move what it lacks, and changes no object that it already has.
     """
 
+    if options.pop("copies"):
+        _copy(objects, options["source"], options["target"], federation, as_json=as_json)
+        return
     with report_errors(as_json):
         home = homes.select_home(federation)
         done = asyncio.run(migrations.move(home, objects, migrations.MoveOptions(**options), _printer(as_json)))
@@ -143,20 +150,12 @@ def move(objects: tuple[str, ...], federation: str | None, as_json: bool, **opti
             raise click.exceptions.Exit(1)
 
 
-@migrate.command()
-@OBJECTS
-@click.option("--from", "source", required=True, help="Cluster that has the objects.")
-@click.option("--to", "target", required=True, help="Cluster that lacks them.")
-@FEDERATION
-@JSON
-def copy(objects: tuple[str, ...], source: str, target: str, federation: str | None, as_json: bool) -> None:
-    """
-    Copy PriorityClasses, RuntimeClasses or CRDs to a standby, or to the target of a move.
-
-    Name them as priorityclass/NAME, runtimeclass/NAME or crd/NAME. The copies belong to the target, and an object that
-    it already has is not changed. Neither a CRD's operator nor a RuntimeClass's handler is installed.
-    """
-
+def _copy(objects: tuple[str, ...], source: str, target: str, federation: str | None, *, as_json: bool) -> None:
+    context = click.get_current_context()
+    for option in context.command.params:
+        is_typed = context.get_parameter_source(str(option.name)) is ParameterSource.COMMANDLINE
+        if is_typed and option.name not in ("objects", "copies", "source", "target", "federation", "as_json"):
+            raise click.UsageError(f"--copy cannot be combined with {option.opts[-1]}")
     with report_errors(as_json):
         done = asyncio.run(prerequisites.copy(homes.select_home(federation), objects, source, target))
         for title in done.created:

@@ -1,4 +1,4 @@
-"""`federate migrate copy`, which gives a member the classes and CRDs that an application needs there."""
+"""`federate migrate move --copy`, which gives a member the classes and CRDs that an application needs there."""
 
 from collections.abc import Sequence
 

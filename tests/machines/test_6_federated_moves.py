@@ -90,7 +90,7 @@ def test_a_class_is_copied_to_another_member(trial: Trial) -> None:
     east.kubectl("create", "priorityclass", name, "--value=1000")
 
     assert f"Copied PriorityClass {name} to west." in federate(
-        trial, "migrate", "copy", f"priorityclass/{name}", *THERE
+        trial, "migrate", "move", f"priorityclass/{name}", "--copy", *THERE
     )
 
     assert west.kubectl("get", "priorityclass", name, "-o", "jsonpath={.value}") == "1000"

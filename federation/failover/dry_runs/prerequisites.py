@@ -22,7 +22,7 @@ def copy_command(refusal: Refusal, source: str, target: str) -> str:
     if missing is None or (kind := _NAMES.get(missing.kind.lower())) is None:
         return ""
     name = "crd" if kind is DEFINITIONS else missing.kind.lower()
-    return f"federate migrate copy {name}/{missing.name} --from {source} --to {target}"
+    return f"federate migrate move {name}/{missing.name} --copy --from {source} --to {target}"
 
 
 async def copy_prerequisites(source: ApiClient, target: ApiClient, names: Sequence[str]) -> Created:

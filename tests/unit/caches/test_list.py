@@ -16,6 +16,7 @@ BOUNDED_OTHERWISE = {
         Remote._tls Health._results _Series.totals WebhookClient._sessions MetricsSum._families Informer._indexes _seen
         ServerPool._sessions _open Context._recorders ControllerCredentials._clients ControllerCredentials._tokens
         CertificateManager._warned_at QosCgroups._applied NodeApi._next_report _LOGINS Channel._blocks
+        Admission._forbidden
     """,
     "it lives for one request, computation or Pod, or is emptied in each round": """
         SchemaTypes._named PodReferences.by_resource Ports._tried Tally.awaiting Budgets._used Rules.elements
@@ -27,6 +28,7 @@ BOUNDED_OTHERWISE = {
         PoolSizes._with_new_node TemplatePlanner._kinds TemplatePlanner._placed PolicyCompiler._types
         Volumes.passes LocalData._reaching _Move._locked _Move._mounted _Move._ends
         InventoryReader._lineages Relay._sent_of _Writer._changes _Search._failed _Search._kinds _Steps._began
+        _Target._planned
     """,
     "it describes objects that exist, and is rebuilt with them": """
         Discovery._documents OpenApi._documents IngressController._targets HaproxyManager._endpoints NodeApi._images

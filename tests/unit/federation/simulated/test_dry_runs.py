@@ -288,7 +288,7 @@ async def test_priority_class_of_an_override_is_a_hold_and_blocks_a_move_until_i
 
     [hold] = await refused()
     assert 'pods "db-0" is forbidden: no PriorityClass with name important was found' in hold.message
-    assert hold.command == "federate migrate copy priorityclass/important --from east --to west"
+    assert hold.command == "federate migrate move priorityclass/important --copy --from east --to west"
     with pytest.raises(Refused, match=f"no PriorityClass with name important was found; run `{hold.command}`"):
         await sites.command("east", "west", writes=1, **what).move()
 
