@@ -321,7 +321,7 @@ SETS = {
     "before-release": (
         *QUICK,
         *("data-histories", "site-loss", "data-mishaps", "fencing", "operator-histories", "federation-histories"),
-        *("instant-copies", "simulated-data", "upgrade-with-data"),
+        *("instant-copies", "simulated-data", "upgrade-with-data", "upgrade-of-protection"),
         *("released-upgrade", "upgrade-in-use", "installation", "release"),
     ),
     "node": ("node-comparison", "node-services"),
