@@ -254,3 +254,21 @@ async def test_the_standby_also_survives_if_the_deletion_has_no_generation(app, 
         earlier_release.setattr(DeletionController, "deleted_generation", lambda *_: 0)
         await app.history.restart()
         await assert_standby_survives_the_undo(app, before)
+
+
+@long_run
+@protected(*WITH_BOTH, schedule="@daily", warmStandby={})
+async def test_a_restore_keeps_a_reinstalled_claim_and_the_undo_has_every_write_of_the_deleted_one(app, before):
+    await asyncio.sleep(60)
+    deleted = app.east.numbers("files")
+    await delete(app, (DEPLOYMENTS, "web"), (CLAIMS, "files"))
+    await reinstall(app)
+    await asyncio.sleep(40)
+    new = app.east.numbers("files")
+
+    await app.operate("Restore")
+    await undo(app)
+
+    assert new[0] > deleted[-1]
+    assert app.east.numbers("files")[: len(new)] == new
+    assert deleted in [numbers[: len(deleted)] for name, numbers in app.east.claims().items() if "-before-" in name]

@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from cluster.api.resources import DEPLOYMENTS, NAMESPACES, PODS, SECRETS
+from cluster.api.resources import NAMESPACES, PODS, SECRETS
 from cluster.backups.errors import BackupError
 from cluster.backups.instant.copies import InstantCopies
 from cluster.backups.kinds import CLAIMS, RESTORES, SCHEDULES
@@ -236,21 +236,14 @@ async def test_the_only_copy_of_a_claim_outlasts_the_claim_and_its_site(app, bef
 
 @long_run
 @pytest.mark.parametrize("lost", [CLAIM, "files"])
-def test_a_restore_takes_a_claim_that_was_created_again_from_the_newer_copy(tmp_path, lost):
+def test_a_restore_takes_a_lost_claim_from_the_newer_copy(tmp_path, lost):
     @warm(stateful_set("db"), claim("files"), deployment("web", claims=["files"]), schedule="@daily")
     async def live(app, before):
         await asyncio.sleep(120)
         await updated(app)
-        rows, uid = {name: copied(app, name) for name in (CLAIM, "files")}, app.east.claim(lost)["metadata"]["uid"]
-        if lost == CLAIM:
-            app.east.destroy_volume(lost)
-        else:  # as `helm uninstall` and `helm install` do
-            for kind, name in ((DEPLOYMENTS, "web"), (CLAIMS, lost)):
-                await app.tenant.delete(kind, name, namespace=NAMESPACE)
-            await asyncio.sleep(30)
-            await app.history.apply_manifests()
-        await app.until(lambda _: lost in app.east.claims() and app.east.claim(lost)["metadata"]["uid"] != uid)
-        await asyncio.sleep(30)
+        rows = {name: copied(app, name) for name in (CLAIM, "files")}
+        app.east.destroy_volume(lost)
+        await asyncio.sleep(40)  # a StatefulSet creates its claim again, and the federation does not
 
         await app.operate("Restore")
 
