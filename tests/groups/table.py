@@ -260,7 +260,7 @@ POOL = {
     "federation-histories": replace(_soak(5, "platform_histories"), options=("-n2",)),
     "data-histories": replace(_soak(5, "data_histories"), options=("-n2",)),
     "data-disasters": replace(_soak(10, "data_disasters"), options=("-n2",)),
-    "protected-histories": replace(_soak(1, "protected_histories"), options=("-n2",)),
+    "protected-histories": replace(_soak(6, "protected_histories"), options=("-n2",)),
     "twin-histories": replace(_soak(8, "twin_histories"), options=("-n2",)),
     "data-operations": _soak(8, "data_operations", "replicas_and_objectives", "gitops_and_operators"),
     "data-mishaps": _soak(10, "data_mishaps", on_hosts=True),

@@ -5,7 +5,7 @@ import copy
 
 from cluster.backups.kinds import RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
 from tests.federations.simulated.data_faults import Faults
-from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.federations.simulated.data_sites import NAMESPACE
 
 
 class BucketEvents(Faults):
@@ -14,13 +14,14 @@ class BucketEvents(Faults):
     def _backups(self) -> dict[str, str]:
         """Return the origin of each backup."""
         records = (dict(tag.partition("=")[::2] for tag in each.tags) for each in self._bucket.snapshots())
-        return {tags["name"]: tags["origin"] for tags in records if "record" in tags}
+        own = f"{self._history.schedule}-"  # the bucket also has those of a group's other namespaces
+        return {tags["name"]: tags["origin"] for tags in records if "record" in tags and tags["name"].startswith(own)}
 
     async def limit_history(self) -> None:
         """Keep one backup, and move the application. Of earlier origins, only the last files of a claim may stay."""
         properties = self._properties
         patch = {"metadata": {"annotations": {RETENTION_SCOPE: WHOLE_HISTORY}}, "spec": {"retention": {"last": 1}}}
-        editing = self._stack.tenant.patch(SCHEDULES, NAME, patch, namespace=NAMESPACE)
+        editing = self._stack.tenant.patch(SCHEDULES, self._history.schedule, patch, namespace=NAMESPACE)
         await self._run("kubectl patch backupschedule: keep the last backup of the whole history", editing)
         await asyncio.sleep(5)
         origins, claims = set(self._backups().values()), len(self._owner.claims())

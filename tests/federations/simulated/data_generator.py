@@ -191,7 +191,7 @@ class Generator(Faults):
 
         async def command() -> None:
             patch = {"metadata": {"annotations": {DATA_IN: None}}}
-            await self._stack.tenant.patch(SCHEDULES, NAME, patch, namespace=NAMESPACE)
+            await self._stack.tenant.patch(SCHEDULES, self._history.schedule, patch, namespace=NAMESPACE)
             await asyncio.sleep(1)
             await self._history.apply_manifests()
 
@@ -226,13 +226,18 @@ class Generator(Faults):
         await self._set_drill({"schedule": "@every 1m", "request": str(len(self._properties.story))})
 
     async def _set_drill(self, drill: dict[str, str] | None) -> None:
-        patch = self._stack.tenant.patch(SCHEDULES, NAME, {"spec": {"drill": drill}}, namespace=NAMESPACE)
+        patch = self._stack.tenant.patch(
+            SCHEDULES, self._history.schedule, {"spec": {"drill": drill}}, namespace=NAMESPACE
+        )
         await self._run(f"kubectl patch backupschedule, drill: {drill}", patch)
 
     async def restore(self, name: str = "") -> None:
         value = f"{name or self._chance.choice(NAMES)}/{len(self._properties.story)}"
         patch = {"metadata": {"annotations": {RESTORE_IN: value}}}
-        self._run(f"kubectl annotate {value}", self._stack.tenant.patch(SCHEDULES, NAME, patch, namespace=NAMESPACE))
+        self._run(
+            f"kubectl annotate {value}",
+            self._stack.tenant.patch(SCHEDULES, self._history.schedule, patch, namespace=NAMESPACE),
+        )
 
     async def move(self, name: str = "", writes: str = "") -> tuple[str, str]:
         """Return the route. In half of the moves, the command and the controller are killed after some writes."""
