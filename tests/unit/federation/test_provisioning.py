@@ -114,7 +114,9 @@ def test_a_federation_whose_hosts_cannot_be_removed_yet_is_not_forgotten(
     assert home.path.exists()
 
 
-def test_options_for_hosts_alone_do_not_move_a_local_federation(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_options_for_hosts_alone_do_not_move_a_local_federation(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("HANSE_HOME", str(tmp_path))
     home = Home("prod")
     home.write(FederationConfig("prod", "fed.example.com"))
