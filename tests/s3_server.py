@@ -123,8 +123,9 @@ def delete_all(endpoint: str, keys: Mapping[str, str], name: str) -> None:
 
 def _program(name: str, package: str, folder: Path) -> str:
     if (program := shutil.which(name)) is None:
-        CondaForge((package,), with_dependencies=False, keep=("bin",)).install(folder / "root")
-        program = str(folder / "root" / CONDA_PREFIX.lstrip("/") / "bin" / name)
+        root = folder / package / "root"  # a server and its client share the folder
+        CondaForge((package,), with_dependencies=False, keep=("bin",)).install(root)
+        program = str(root / CONDA_PREFIX.lstrip("/") / "bin" / name)
     return program
 
 
