@@ -19,7 +19,8 @@ def parse(command: click.Command, *arguments: str) -> dict[str, Any]:
 
 
 def test_only_the_provisioner_has_dry_run_and_nothing_else_is_missing() -> None:
-    assert flags(federation.init) - flags(control_plane.init) == {"--dry-run", "--plan"}
+    """`federate init --move` supplies the CA directory itself."""
+    assert flags(federation.init) - flags(control_plane.init) == {"--dry-run", "--plan", "--ca-directory"}
 
 
 def test_forwarded_options_reach_the_provisioner_unchanged() -> None:

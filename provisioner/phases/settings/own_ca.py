@@ -64,7 +64,7 @@ def keep_moved_ca(home: ClusterHome, directory: Path) -> None:
         raise InventoryError(
             f"another federation {home.name} has hosts",
             why=f"{current} is not the CA of the federation that is to move",
-            next_step=f"If it is no longer needed, run `provision federation destroy {home.name}`.",
+            next_step=f"If it is no longer needed, run `provision destroy --federation {home.name}`.",
         )
 
 
