@@ -23,6 +23,8 @@ USER = 65532
 _CODE = frozenset({".py", ".pyc", ".so"})
 _TMPDIR = "TMPDIR=/dev/shm"
 """For the lists of backups that it reads. The root is read-only, and `kubectl drain` refuses a Pod with an emptyDir."""
+_CA_FILE = "etc/ssl/certs/ca-certificates.crt"
+"""In another distribution, the agent checks whether the bucket protects its versions."""
 _WHEEL_LIBRARIES = [name for name in LOADED_LIBRARIES if not name.startswith(("libnftables", "libnss"))]
 
 
@@ -41,13 +43,20 @@ def agent_image(root: DebianRoot, site_packages: Sequence[Path]) -> Image:
             *(ImageFile(f"lib/{root.architecture.triplet}/{name}", data, 0o755) for name, data in libraries.items()),
             ImageFile(root.architecture.loader.lstrip("/"), root.loader(), 0o755),
             *package_files(site_packages),
+            ImageFile(_CA_FILE, root.ca_certificates()),
             ImageFile("etc/passwd", f"agent:x:{USER}:{USER}:agent:/:/sbin/nologin\n".encode()),
             ImageFile("etc/group", f"agent:x:{USER}:\n".encode()),
             ImageFile("etc/nsswitch.conf", b"hosts: files dns\n"),
         ),
         directories=(("tmp", 0o1777),),
         entrypoint=("/usr/bin/python3", "-m", "federation.agent"),
-        environment=("PATH=/usr/bin", "PYTHONPATH=/opt/agent", "PYTHONDONTWRITEBYTECODE=1", _TMPDIR),
+        environment=(
+            "PATH=/usr/bin",
+            "PYTHONPATH=/opt/agent",
+            "PYTHONDONTWRITEBYTECODE=1",
+            f"SSL_CERT_FILE=/{_CA_FILE}",
+            _TMPDIR,
+        ),
         architecture=root.architecture,
     )
 

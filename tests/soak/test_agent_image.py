@@ -45,3 +45,5 @@ def test_exported_image_has_both_architectures_and_starts(tmp_path):
         assert digest in output_of(*ctr, "images", "list", f"name=={FEDERATION_AGENT_IMAGE}")
         python = *ctr, "run", "--rm", "--read-only", FEDERATION_AGENT_IMAGE, f"agent-{os.getpid()}", "python3"
         assert "--federation-server" in output_of(*python, "-m", "federation.agent", "--help")
+        count_authorities = "import ssl; print(len(ssl.create_default_context().get_ca_certs()))"
+        assert int(output_of(*python, "-c", count_authorities)) > 0
