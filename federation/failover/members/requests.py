@@ -46,7 +46,7 @@ async def why_running(
         with contextlib.suppress(NotFound):
             live = await member.get(resource, name, namespace=namespace)
             if not is_stopped(live, paths):
-                return f"{resource.kind} {name} was not stopped"
+                return f"{resource.kind} {name} has not stopped yet"
     used = await used_claims(member, namespace, dead_nodes)
     return next(
         (f"Pod {pod} uses claim {name}" for name, pod in used.items() if not claims or matches(name, claims)), ""

@@ -58,7 +58,10 @@ def describe_restore(restored: Restored) -> str:
     text += f"; these claims began empty: {', '.join(restored.empty_claims)}" if restored.empty_claims else ""
     if restored.deleted_claims:
         text += f"; these claims have the files from before their deletion: {', '.join(restored.deleted_claims)}"
-    text += f"; to undo this, run `{restored.undo}`" if restored.undo else ""
+    if restored.undo:
+        text += f"; to undo this, run `{restored.undo}`"
+    elif restored.requested_time and restored.is_in_place and not restored.previous_data:
+        text += "; no last copy was taken, so no command undoes this: `federate retained list` has the replaced claims"
     return text + (f"; the replaced files are in backup {restored.previous_data}" if restored.previous_data else "")
 
 

@@ -14,6 +14,8 @@ from federation.failover.choice.points import (
 )
 from federation.failover.records.state import DataState, Kind, Point
 
+_ESTIMATE_LIMITS = "plus the time that the Pods need to stop, and several times as long on busy machines"
+
 
 def point_fields(point: Point) -> Object:
     return {
@@ -41,14 +43,16 @@ def list_notes(state: DataState) -> Iterator[str]:
 
 def restore_plan(state: DataState, point: Point | None, backup: str, claims: Sequence[str]) -> Iterator[str]:
     """`point` is None for a backup that is not listed."""
-    what = f"{describe_point(point)}, in about {point.seconds} s" if point else f"backup {backup}"
+    what = describe_point(point) if point else f"backup {backup}"
     if state.backup is not None and not (claims or state.claims or state.claim_nodes or state.backup.claims):
         yield f"The application stops. It has no claims, and gets the saved objects of {what}."
     else:
         yield f"The application stops, and {', '.join(claims) or 'all its claims'} will get the files of {what}."
+    if point is not None:
+        yield f"That takes about {point.seconds} s, {_ESTIMATE_LIMITS}."
     if point is not None and not point.name and (earlier := point_at(state.points, point.until)):
         yield (
-            "That is the standby's current copy. If an update replaces it before the restore begins, "
+            "The point is the standby's current copy. If an update replaces it before the restore begins, "
             f"the restore goes back further, at most to {describe_point(earlier)}."
         )
     if aside := [name for name in sorted(state.claim_nodes) if name in claims or not claims]:

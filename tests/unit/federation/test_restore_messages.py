@@ -1,20 +1,22 @@
-"""What `federate data restore` prints before a restore."""
+"""What a restore to a time tells the user, before and afterwards."""
 
-from federation.failover.records.state import DataState, Kind, Point, Standby
-from federation.host.data import restore_lines
+from msgspec.structs import replace
 
-EARLIER, LATER = "2027-01-15T08:00:00Z", "2027-01-15T08:04:00Z"
+from federation.failover.records.state import DataState, Kind, Point, Restored
+from federation.failover.status.losses import describe_restore
+from federation.failover.status.points import restore_plan
+
+TIME = "2026-12-30T14:03:52Z"
 
 
-def test_the_plan_names_the_point_that_is_left_if_the_current_copy_is_replaced():
-    state = DataState(
-        cluster="east",
-        claims=("data",),
-        standby=Standby(cluster="west", origin="east-1", time=LATER, until=LATER),
-        points=(Point(Kind.COPY, "kept", EARLIER, EARLIER, cluster="west"),),
-    )
+def test_the_estimate_says_what_it_leaves_out():
+    point = Point(Kind.COPY, "copy", TIME, TIME, cluster="west", seconds=20)
+    [estimate] = [line for line in restore_plan(DataState(), point, "", ()) if "about 20 s" in line]
+    assert "need to stop" in estimate
+    assert "busy machines" in estimate
 
-    current, kept = (" ".join(restore_lines(state, at, "", ())[1]) for at in (LATER, EARLIER))
 
-    assert f"at most to the copy in west from {EARLIER}" in current
-    assert "at most" not in kept
+def test_a_restore_without_a_last_copy_says_where_the_later_writes_are():
+    restored = Restored("backup", TIME, 0, "east", TIME, copy_time=TIME, requested_time=TIME, is_in_place=True)
+    assert "`federate retained list`" in describe_restore(restored)
+    assert describe_restore(replace(restored, undo="restore --at 1m")).endswith("to undo this, run `restore --at 1m`")
