@@ -1,6 +1,7 @@
 """Assembles the controller of DataOperations with the steps of each type."""
 
 import asyncio
+from collections.abc import Callable, Coroutine
 from functools import partial
 from pathlib import Path
 
@@ -35,8 +36,9 @@ async def run_operations(
     data: ApplicationData,
     operations: Informer,
     directory: Path | None,
+    *more: Callable[[ApplicationData, Members], Coroutine[None, None, None]],
 ) -> None:
-    """Run until cancelled. The caller runs the informers."""
+    """Run until cancelled. The caller runs the informers. `more` are controllers that share the members' clients."""
     access = Members(client.config, members.clusters, members.secrets)
     environment = Environment(
         federation=client,
@@ -64,6 +66,8 @@ async def run_operations(
             tasks.create_task(standbys.run(), name="former warm standbys")
             tasks.create_task(confirmations.run(), name="current copies")
             tasks.create_task(deletions.run(), name="deletions")
+            for run in more:
+                tasks.create_task(run(data, access))
             while True:
                 await asyncio.sleep(CLOSE_SECONDS)
                 await access.close_unused()

@@ -221,6 +221,13 @@ def loss_of_master(inventory: Inventory, declared: Declared, master: str) -> Dea
     return next((node for node in losses.dead if node.claims), None)
 
 
+def needs_one_node(inventory: Inventory, declared: Declared) -> bool:
+    """Return whether the application is down while some node is, because it needs the volumes on that node."""
+    serving, nodes = _serving(inventory, declared), {claim.node for claim in inventory.claims.values() if claim.node}
+    losses = (node_losses(replace(inventory, dead_nodes={node: True}), serving, declared) for node in nodes)
+    return any(node.claims for loss in losses for node in loss.dead)
+
+
 def has_lost_data(claim: Object | None, backup: ReportedBackup, schedule: Object) -> bool:
     """Return whether a claim of the backup is certainly gone. That a volume was emptied is only an inference."""
     if claim is None or is_lost(claim):
