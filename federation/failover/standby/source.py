@@ -30,6 +30,10 @@ class SourceClaims:
         return {name: contents_of(claim).id for name, claim in self.intact.items()}
 
 
+def describe_missing_backup(state: DataState) -> str:
+    return f"{state.cluster} has not reported a backup of the current data"
+
+
 def sort_claims(
     inventory: Inventory, state: DataState, situation: Situation, copied: Mapping[str, StandbyCopy]
 ) -> SourceClaims:
@@ -39,7 +43,7 @@ def sort_claims(
     Raises BackupError if the cluster's data is not known to be the current one.
     """
     if (backup := state.backup) is None:
-        raise BackupError(f"{state.cluster} has not reported a backup of the current data")
+        raise BackupError(describe_missing_backup(state))
     for kind in ("Current", *(() if "lastBackup" in situation.status else ("Continuous",))):
         if (condition := situation.condition(kind)).get("status") == "False":
             raise BackupError(f"in {state.cluster}, {condition.get('message')}")

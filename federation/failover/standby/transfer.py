@@ -30,7 +30,13 @@ from federation.failover.choice.situation import Situation
 from federation.failover.records.state import DataState, ReportedBackup
 from federation.failover.standby.leftovers import dispose_of_leftovers, retire
 from federation.failover.standby.recovery_points import record_copy, reduce_to_points
-from federation.failover.standby.source import SourceClaims, joining_pods, pods_to_place, sort_claims
+from federation.failover.standby.source import (
+    SourceClaims,
+    describe_missing_backup,
+    joining_pods,
+    pods_to_place,
+    sort_claims,
+)
 from federation.membership.retention.unmerged import is_unmerged
 
 log = logging.getLogger(__name__)
@@ -231,7 +237,7 @@ class Transfer:
     @property
     def _backup(self) -> ReportedBackup:
         if self.state.backup is None:
-            raise BackupError(f"{self.state.cluster} has not reported a backup of the current data")
+            raise BackupError(describe_missing_backup(self.state))
         return self.state.backup
 
     def _record_emptied(self, wanted: Wanted, parts: Mapping[str, StandbyCopy], taken: Taken) -> list[str]:

@@ -37,7 +37,7 @@ from federation.failover.records.state import DataState, Standby
 from federation.failover.standby.confirmations import Confirmations
 from federation.failover.standby.leftovers import retire
 from federation.failover.standby.recovery_points import as_point, reduce_to_points, until_of
-from federation.failover.standby.source import sort_claims
+from federation.failover.standby.source import describe_missing_backup, sort_claims
 from federation.failover.standby.transfer import Transfer
 from federation.placement.policies import WarmStandby
 
@@ -159,7 +159,10 @@ class WarmStandbys:
             series = await storage.series()
             self._report_points(key, cluster, series, last)
         self._series[key] = last.name if last else "", series
-        if known is None or known.cluster != cluster or (last and self._fitness.get(key, ("",))[0] != last.name):
+        # Other failures are shown until an update succeeds. But this one is known to be over, and a first copy is slow.
+        has_got_backup = known and state.backup and known.message == describe_missing_backup(state)
+        is_unexamined = last and self._fitness.get(key, ("",))[0] != last.name
+        if known is None or known.cluster != cluster or is_unexamined or has_got_backup:
             await self._report_fitness(key, cluster, state)
         self._require_writable(state.cluster, cluster)
         _, fitness, since = self._fitness.get(key, ("", Fitness(), 0.0))

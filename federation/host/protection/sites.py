@@ -19,6 +19,8 @@ from federation.placement.members import member_of
 from federation.placement.policies import DEFAULT_POLICY
 from federation.placement.tenancy.allowed_clusters import restricted
 
+_REPEAT_WHEN_READY = "`federate status` says why. Repeat the command when the member is Ready."
+
 
 @dataclass(frozen=True, slots=True)
 class Presence:
@@ -113,10 +115,12 @@ def choose_standbys(
         is_near = clusters[name]["spec"].get("region") == clusters[primary]["spec"].get("region")
         return presence[name].has_data, not is_warm, member.capacity.nodes == 0, is_near, name
 
-    if problem := next(filter(None, map(obstacle, options.standbys)), ""):
-        raise rejected(f"a standby cannot be used: {problem}", "Choose another one with --standby.")
+    if unusable := next(filter(obstacle, options.standbys), ""):
+        advice = "Choose another one with --standby." if unusable in (primary, *presence) else _REPEAT_WHEN_READY
+        raise rejected(f"a standby cannot be used: {obstacle(unusable)}", advice)
     others = [name_of(cluster) for cluster in clusters.values() if name_of(cluster) != primary]
     if not (usable := [name for name in others if not obstacle(name)]):
         why = "; ".join(map(obstacle, others)) or f"{primary} is the only member"
-        raise rejected(f"no member can be the standby: {why}", "Add one with `federate join`.")
+        advice = "Add one with `federate join`." if presence.keys() >= set(others) else _REPEAT_WHEN_READY
+        raise rejected(f"no member can be the standby: {why}", advice)
     return list(dict.fromkeys(options.standbys)) or [min(usable, key=rank)]

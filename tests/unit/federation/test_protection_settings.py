@@ -2,10 +2,12 @@
 
 import pytest
 
+from federation.errors import WrongInputError
 from federation.host.protection.claims import ClaimPlan
 from federation.host.protection.objects import policy_object, schedule_object, unprotected_spec
 from federation.host.protection.options import Options
 from federation.host.protection.settings import BASIS
+from federation.host.protection.sites import Presence, choose_standbys
 from federation.host.protection.snapshots import snapshot_limits
 
 GIVEN = pytest.mark.parametrize("given", [{}, {"loss_seconds": 120}, {"recovery_seconds": 200}])
@@ -93,3 +95,11 @@ def test_the_plan_states_what_snapshots_cost(schedule, size, expected):
     claims = [ClaimPlan(name="data", storage_class="disks", snapshot_bytes=size * 2**30)]
     lines = snapshot_limits({"schedule": schedule}, claims, "east", ["west"])
     assert all(part in line for part, line in zip(expected, lines, strict=True))
+
+
+@pytest.mark.parametrize("standbys", [(), ("west",)])
+def test_the_advice_for_a_standby_that_is_not_ready_is_to_wait_for_it(standbys):
+    clusters = {name: {"metadata": {"name": name}} for name in ("east", "west")}
+    with pytest.raises(WrongInputError) as raised:
+        choose_standbys(Options(namespace="shop", standbys=standbys), "east", clusters, {"east": Presence()}, {})
+    assert "when the member is Ready" in raised.value.next_step

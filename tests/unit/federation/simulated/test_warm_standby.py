@@ -53,6 +53,20 @@ async def taken_over_by(history, name):
     await until_true(lambda: history.owner is site and site.has_database, f"{name} takes over: {status_of(history)}")
 
 
+async def test_a_long_first_copy_is_not_reported_as_a_missing_backup(tmp_path, monkeypatch):
+    has_begun = asyncio.Event()
+
+    async def endless(*_):
+        has_begun.set()
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(Relay, "send", endless)
+    async with running_application(tmp_path, warm=True, pulls=False) as history:
+        await until_true(has_begun.is_set, "the first copy begins")
+        await asyncio.sleep(10)
+        assert status_of(history)["standby"]["message"] == "the first copy is not complete"
+
+
 async def test_a_failover_starts_from_the_copy_and_the_way_back_sends_only_the_difference(tmp_path):
     async with running_application(tmp_path, warm=True, fencing=True, pulls=False) as history:
         east, west = history.sites["east"], history.sites["west"]
