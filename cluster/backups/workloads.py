@@ -63,6 +63,12 @@ def mounted_claims(pod: Object) -> dict[str, str]:
     return {volume["name"]: volume["persistentVolumeClaim"]["claimName"] for volume in volumes}
 
 
+def writable_claims(pod: Object) -> list[str]:
+    """Return the claims of the Pod's volumes that are not read-only."""
+    sources = (volume.get("persistentVolumeClaim") for volume in pod["spec"].get("volumes") or ())
+    return [source["claimName"] for source in sources if source and not source.get("readOnly")]
+
+
 def replica_claims(obj: Object, claims: Collection[str]) -> list[dict[str, str]]:
     """Return, for each distinct Pod of a workload, those of these claims that it mounts, by volume name."""
     if (pod := pod_of(obj)) is None:

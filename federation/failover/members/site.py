@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 
 from cluster.api.quota import is_terminal
@@ -17,7 +17,9 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, is_ready, key_of, name_of
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import Ref, ref_of
+from federation.failover.choice.stopping import is_stopped
 from federation.failover.members.workloads import Workloads
+from federation.placement.kind_rules import KindPaths
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +36,9 @@ class Site:
     async def claims(self) -> dict[str, Object]:
         return {name_of(claim): claim for claim in await list_all(self.client, CLAIMS, self.namespace)}
 
+    async def pods(self) -> list[Object]:
+        return await list_all(self.client, PODS, self.namespace)
+
     async def workloads(self, silent_nodes: Collection[str] = ()) -> Workloads:
         """Read the workloads and Pods. `silent_nodes` count as dead, although the cluster may not know that yet."""
         pods, *lists = await asyncio.gather(
@@ -46,14 +51,22 @@ class Site:
         dead = set() if is_well else await dead_nodes(self.client)
         return Workloads((workload for listed in lists for workload in listed), pods, {*dead, *silent_nodes})
 
+    async def why_not_stopped(self, workloads: Iterable[tuple[Resource, str, KindPaths]]) -> str:
+        """Name a workload or a custom resource that may still create Pods."""
+        for resource, name, paths in workloads:
+            with contextlib.suppress(NotFound):
+                if not is_stopped(await self.client.get(resource, name, namespace=self.namespace), paths):
+                    return f"{resource.kind} {name} has not stopped yet"
+        return ""
+
     async def delete_stuck_pods(self, running: Workloads, stopped: Collection[Ref]) -> None:
         """Delete the Pods that a stopped StatefulSet leaves running, because it waits for one on a dead node."""
         for pod in running.stuck(stopped):
             await self.delete(pod)
 
-    async def delete_spawned_pods(self, claims: Collection[str]) -> None:
+    async def delete_spawned_pods(self, running: Workloads, claims: Collection[str]) -> None:
         """Delete the Pods that a program has created on the claims, because they have no workload to stop."""
-        for pod in Workloads((), await list_all(self.client, PODS, self.namespace)).spawned(claims):
+        for pod in running.spawned(claims):
             await self.delete(pod)
 
     async def served(self) -> dict[tuple[str, str], Resource]:

@@ -5,18 +5,21 @@ from collections.abc import Collection, Iterable
 from cluster.api.quota import is_terminal
 from cluster.backups.dead_nodes import node_of
 from cluster.backups.kinds import SESSION
-from cluster.backups.workloads import is_switched, is_using, mounted_claims, stop_switch
+from cluster.backups.workloads import is_switched, is_using, mounted_claims, stop_switch, writable_claims
 from cluster.backups.writers import is_spawned
-from cluster.machinery.objects import Object, labels_of
+from cluster.machinery.objects import Object, labels_of, name_of
 from federation.api.refs import Ref, ref_of
 from federation.failover.choice.stopping import is_stopped
+from federation.failover.inventory.patterns import matches
 
 
 class Workloads:
     def __init__(self, workloads: Iterable[Object], pods: Iterable[Object], dead_nodes: Collection[str] = ()) -> None:
         self.by_ref = {ref_of(workload): workload for workload in workloads}
         self._by_uid = {workload["metadata"]["uid"]: workload for workload in self.by_ref.values()}
-        self._pods = [pod for pod in pods if SESSION not in labels_of(pod)]
+        self.listed = list(pods)
+        """All Pods, with those of backups and restores."""
+        self._pods = [pod for pod in self.listed if SESSION not in labels_of(pod)]
         self.active = [pod for pod in self._pods if not is_terminal(pod)]
         self._dead_nodes = dead_nodes
 
@@ -81,6 +84,15 @@ class Workloads:
             if not set(mounted_claims(pod).values()).isdisjoint(claims)
             for status in _container_statuses(pod)
         )
+
+
+def why_written(pods: Iterable[Object], patterns: Collection[str], dead_nodes: Collection[str] = ()) -> str:
+    """Name a Pod on a living node that can write to a matching claim. Without patterns, every claim matches."""
+    for pod in (pod for pod in pods if not is_terminal(pod) and node_of(pod) not in dead_nodes):
+        for claim in writable_claims(pod):
+            if not patterns or matches(claim, patterns):
+                return f"Pod {name_of(pod)} still uses claim {claim}"
+    return ""
 
 
 def is_ready(workload: Object) -> bool:

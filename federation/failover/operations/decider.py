@@ -53,6 +53,8 @@ class Decider:
     """The only cluster that a part of a group may continue in."""
     is_group_down: bool = False
     """Another part of the group needs the failover."""
+    is_group_stranded: bool = False
+    """Another part of the group has a claim on a node that is not ready."""
 
     def alone(self) -> "Decider":
         """Return the decider that may choose any cluster."""
@@ -128,8 +130,21 @@ class Decider:
 
     @property
     def may_give_up_writes(self) -> bool:
-        """Whether the operation continues if the source fails to save its last writes."""
-        return self.operation.spec.force or (self.is_automatic and bool(self.operation.status.dead_nodes))
+        """
+        Whether the operation continues if the source fails to save its last writes.
+
+        A failover from a dead node does, in every part of a group: the application is down, and that node may have been
+        the only one that could run a copy Pod. A namespace without claims can lose only changes of its saved objects,
+        so it also continues in any other failover, and in a requested restore of such a group.
+        """
+        status = self.operation.status
+        if self.operation.spec.force or (self.is_automatic and status.dead_nodes):
+            return True
+        if not status.is_source_stopped:
+            return False
+        if self.situation.has_no_claims:
+            return self.is_automatic or self.is_group_stranded
+        return self.is_automatic and self.is_group_stranded
 
     @property
     def has_last_writes(self) -> bool:

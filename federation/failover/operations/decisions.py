@@ -45,9 +45,13 @@ class Decisions:
         decider, status = self._alone(), self.context.operation.status
         if not self.others:
             return decider
-        is_group_down = not all(other._alone().is_fine for other in self.others)
-        target = "" if status.stage in (Stage.PLANNING, Stage.WAITING) else status.target
-        return dataclasses.replace(decider, group_target=target, is_group_down=is_group_down)
+        others = [other._alone() for other in self.others]
+        return dataclasses.replace(
+            decider,
+            group_target="" if status.stage in (Stage.PLANNING, Stage.WAITING) else status.target,
+            is_group_down=not all(other.is_fine for other in others),
+            is_group_stranded=any(other.state.stranded_claims for other in others),
+        )
 
     def _alone(self) -> Decider:
         state, situation = self.data.state_of(self.key), self.data.situation(self.key)

@@ -16,8 +16,8 @@ from federation.api.refs import Ref
 from federation.failover.choice.availability import describe_node
 from federation.failover.choice.points import undoing_cluster
 from federation.failover.members.access import FAILURES, describe_failure
-from federation.failover.members.requests import why_running
 from federation.failover.members.site import Site
+from federation.failover.members.workloads import Workloads, why_written
 from federation.failover.operations.decider import Decider
 from federation.failover.operations.decisions import Decisions
 from federation.failover.operations.table import DONE, Event, Outcome
@@ -31,7 +31,7 @@ STOP_SECONDS = 300.0
 UNDO_COPY_SECONDS = 60.0
 """Seconds for a last copy that only serves to undo a restore."""
 OBJECTS_SECONDS = 20.0
-"""Seconds for which a failover waits for the last backup of a namespace without claims."""
+"""Seconds for the last backup of a namespace without claims, if the operation may continue without it."""
 RETRY_SECONDS = 10.0
 """A last copy is tried again for this long, which is enough to notice that a cluster has stopped responding."""
 
@@ -66,12 +66,12 @@ class LastWrites:
         site, workloads = Site(state.cluster, namespace, self._context.member), self._data.stoppable(self._key)
         dead_nodes = state.unready_nodes if decider.operation.status.dead_nodes else ()
         try:
-            if dead_nodes:
-                refs = [Ref(resource.group, resource.kind, namespace, name) for resource, name, _ in workloads]
-                await site.delete_stuck_pods(await site.workloads(dead_nodes), refs)
-            await site.delete_spawned_pods(state.claim_nodes)
-            claims = state.claims or tuple(state.claim_nodes)
-            return await why_running(site.client, namespace, workloads, claims, dead_nodes)
+            unstopped = await site.why_not_stopped(workloads)  # first, so that no Pod is created after the listing
+            running = await site.workloads(dead_nodes) if dead_nodes else Workloads((), await site.pods())
+            refs = [Ref(resource.group, resource.kind, namespace, name) for resource, name, _ in workloads]
+            await site.delete_stuck_pods(running, refs)
+            await site.delete_spawned_pods(running, state.claim_nodes)
+            return unstopped or why_written(running.listed, state.claims or state.claim_nodes, dead_nodes)
         except (ApiError, MemberError):  # its agent may have no tunnel
             return self._data.why_not_reported_stopped(self._key, state.cluster)
 
@@ -89,8 +89,6 @@ class LastWrites:
             return await self._hand_over_copy(choice.cluster)
         if source is not None and source.why_no_last_backup:
             return DONE
-        if decider.is_automatic and decider.situation.has_no_claims:
-            return await self._save_objects()
         if isinstance(backup := await self._take_last_backup(), Outcome):
             return backup
         unread = backup.earlier.keys() - (choice.earlier if choice else ())
@@ -112,29 +110,13 @@ class LastWrites:
         await self._context.save(final_copy=copy.name)
         return DONE
 
-    async def _save_objects(self) -> Outcome:
-        """
-        Try to take a last backup of a namespace without claims, and otherwise continue with its previous one.
-
-        The dead node that has stopped the rest of its group may have been the only one that could run the copy Pod.
-        """
-        try:
-            async with asyncio.timeout(OBJECTS_SECONDS):
-                backup = await self._take_last_backup()
-        except TimeoutError:
-            backup = Outcome(Event.FAILED, "it takes too long")
-        if isinstance(backup, Outcome):
-            log.warning("%s has no last backup of %s: %s", self._context.operation.title, self._key, backup.message)
-            return _without_source(self._decisions.now()) or DONE
-        await self._context.save(final_backup=backup.name)
-        return DONE
-
     async def _take_last_backup(self) -> ReportedBackup | Outcome:
         context, order = self._context, self._context.operation.status.order
         token = order.final_backup or f"{context.operation.uid[:8]}-{utc_now():%Y%m%d%H%M%S}"
         # A result that was there before is about an earlier spec, unless this step is being repeated.
         before = {} if order.final_backup else self._decisions.now().situation.condition("Ready")
         await context.order(final_backup=token)
+        deadline = monotonic() + OBJECTS_SECONDS
         while not (outcome := _without_source(decider := self._decisions.now())):
             situation, cluster = decider.situation, decider.state.cluster
             if (backup := situation.reported("lastBackup")) is not None and backup.request == token:
@@ -144,6 +126,8 @@ class LastWrites:
             ready = situation.condition("Ready")
             if ready.get("status") == "False" and ready.get("observedGeneration") != before.get("observedGeneration"):
                 return _failure(decider, f"the last backup in {cluster} has failed: {ready.get('message')}")
+            if situation.has_no_claims and decider.may_give_up_writes and monotonic() > deadline:
+                return _failure(decider, f"the last backup in {cluster} has not ended within {OBJECTS_SECONDS:.0f} s")
             await self._show_and_pause(None, f"{cluster} is taking a last backup")
         return outcome
 

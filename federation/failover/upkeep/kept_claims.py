@@ -17,6 +17,7 @@ from federation.failover.inventory.patterns import matches
 from federation.failover.members.access import READ_TIMEOUT
 from federation.failover.members.restores import MemberRestores
 from federation.failover.members.site import Site
+from federation.failover.members.workloads import Workloads
 from federation.failover.records.state import DataState
 from federation.failover.upkeep.drills import delete_drill
 from federation.failover.upkeep.job import CLAIMS_SECONDS, STANDBY_SECONDS, TICK, Job
@@ -52,7 +53,8 @@ class MarkKeptClaims(Job):
                 if self._is_only_standby():
                     await self._delete_pods_of_dead_nodes(inventory)
                     if is_open:  # a later Pod may be a tool with which a person reads the old claims
-                        await Site(self.cluster, self.key.namespace, lambda _: self.member).delete_spawned_pods(marked)
+                        site = Site(self.cluster, self.key.namespace, lambda _: self.member)
+                        await site.delete_spawned_pods(Workloads((), inventory.pods), marked)
             if self._is_only_standby():  # a restored store has forgotten the restores that it ordered
                 schedule = Ref(SCHEDULES.group, SCHEDULES.kind, *self.key)
                 await MemberRestores(self.member).end(schedule, is_abandoned=True)

@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 from collections.abc import Iterable
 
-from cluster.api.resources import CONFIG_MAPS
+from cluster.api.resources import CONFIG_MAPS, PODS
 from cluster.backups.claims import set_aside
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import CLAIMS
@@ -20,7 +20,7 @@ from cluster.machinery.status_errors import NotFound
 from federation.failover.choice.situation import Checks, ReplicaReading, Situation
 from federation.failover.inventory.patterns import matches
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_failure
-from federation.failover.members.requests import used_claims
+from federation.failover.members.workloads import why_written
 from federation.failover.records.state import DataState, Replica
 from federation.failover.standby.fitness import read_replica
 from federation.failover.upkeep.job import CLAIMS_SECONDS, RETRY, TICK, Job
@@ -68,9 +68,8 @@ async def prepare_replica(member: ApiClient, replica: Replica, state: DataState,
         return "the claims with unmerged writes are not marked yet"
     if await _has_fence(member, key):
         return "the cluster still has the application's fence"
-    for name, pod in (await used_claims(member, key.namespace)).items():
-        if matches(name, state.replicated):
-            return f"Pod {pod} still uses claim {name}"
+    if state.replicated and (why := why_written(await list_all(member, PODS, key.namespace), state.replicated)):
+        return why
     for claim in await list_all(member, CLAIMS, key.namespace):
         is_kept = replica.keeps_claims and not is_unmerged(claim)
         if matches(name_of(claim), state.replicated) and claim["spec"].get("volumeName") and not is_kept:

@@ -1,11 +1,13 @@
 """Applications that span namespaces, in a whole simulated federation."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 
 from cluster.api.resources import NAMESPACES, PODS, SECRETS
 from cluster.backups.drills.isolation import namespace_name
+from cluster.backups.errors import BackupError
 from cluster.backups.kinds import DRILLS, SCHEDULES
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key, labels_of
@@ -14,6 +16,7 @@ from cluster.machinery.timestamps import format_time
 from federation.api.resources import DATA_OPERATIONS, PROPAGATION_POLICIES
 from federation.errors import FederateError, WrongInputError
 from federation.failover.inventory.services import OPTIONAL_SERVICES
+from federation.failover.standby.updates import WarmStandbys
 from federation.host.data import operate
 from federation.host.deletions import find_deletion, restore
 from federation.host.protection.options import Options
@@ -234,3 +237,37 @@ async def test_a_front_end_follows_although_no_node_is_left_for_its_last_backup(
 
     after = await group.runs_in(app.west, seconds=100)
     assert (await results(group), after[FRONT]["lastRestore"]["lossless"]) == ([("Failover", "Succeeded")], False)
+
+
+@protected_scenario(*DATABASE, nodes=2, drills=False)
+async def test_a_requested_restore_needs_no_force_for_that_front_end(app, before):
+    group = await join(app)
+    for node in app.east.machines:
+        app.east.nodes.cordon(node)
+    await app.east.change_node(app.east.node_of(), power=False)
+    await app.until(lambda status: status["deadNodes"])
+
+    await operate(app.api, Key(NAMESPACE, NAMESPACE), {"type": "Restore"}, lambda _: None)
+
+    await group.runs_in(app.west)
+    assert ("Failover", "Succeeded") not in await results(group)
+
+
+@protected_scenario(*DATABASE, nodes=2, drills=False)
+async def test_a_front_end_with_claims_follows_although_its_last_copy_fails(app, before):
+    group, update = await join(app, "files"), WarmStandbys.update
+    group.write(app.east, 1)
+    await asyncio.sleep(15)
+
+    async def fails_when_stopped(standbys, key, cluster, state, situation):
+        if key.namespace == FRONT and state.stopped:
+            raise BackupError("the disk is full")
+        return await update(standbys, key, cluster, state, situation)
+
+    with mock.patch.object(WarmStandbys, "update", fails_when_stopped):
+        await app.east.change_node(app.east.node_of(), power=False)
+        front = (await group.runs_in(app.west, seconds=100))[FRONT]
+
+    assert await results(group) == [("Failover", "Succeeded")]
+    assert (group.files(app.west), front["lastRestore"]["lossless"]) == ((1,), False)
+    assert [each["cluster"] for each in front["unmergedWrites"]] == ["east"]
