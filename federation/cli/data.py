@@ -28,7 +28,7 @@ from federation.failover.records.state import DataState, Point
 from federation.failover.status.points import list_notes, point_fields
 from federation.host import home as homes
 from federation.host.control_plane import client
-from federation.host.data import group_lines, operate, read_others, read_state, restore_lines
+from federation.host.data import group_lines, operate, pod_warnings, read_others, read_state, restore_lines
 
 NAMESPACE = click.option("-n", "--namespace", default="default", help="Namespace of the BackupSchedule.")
 _PREVIEW = dt.timedelta(minutes=1), dt.timedelta(days=7)
@@ -166,8 +166,8 @@ def _run(
             state, point, plan = await read_state(api, schedule), None, list[str]()
             if spec["type"] == "Restore" and (spec["at"] or spec["backup"]):
                 point, plan = restore_lines(state, spec["at"], spec["backup"], spec["claims"])
-            if not (alone or spec.get("claims")):
-                plan += group_lines(await read_others(api, state), spec)
+            others = {} if alone or spec.get("claims") else await read_others(api, state)
+            plan += [*group_lines(others, spec), *pod_warnings({schedule: state, **others}, spec)]
             if plan:
                 report("\n".join(plan))
             if dry_run:

@@ -102,6 +102,17 @@ def restore_lines(state: DataState, at: str, backup: str, claims: Sequence[str])
     return (point := chosen_point(state, at, backup)), list(restore_plan(state, point, backup, claims))
 
 
+def pod_warnings(states: Mapping[Key, DataState], spec: Object) -> list[str]:
+    """Name the Pods that an operation deletes when it stops these applications, because they have no workload."""
+    return [
+        f"Warning: stopping the application deletes these Pods of namespace {key.namespace}, which have no workload, "
+        f"so their program has to create them again: {', '.join(state.spawned_pods)}."
+        for key, state in states.items()
+        if state.spawned_pods
+        if spec["type"] == Type.RESTORE or (spec["type"] == Type.DECLARE and spec["to"] != state.cluster)
+    ]
+
+
 def group_lines(others: Mapping[Key, DataState], spec: Object) -> list[str]:
     """Say what an operation does in the other namespaces of the group. Raises WrongInputError."""
     lines = []

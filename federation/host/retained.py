@@ -21,8 +21,8 @@ from federation.host.fleet import Fleet
 from federation.host.kinds import find_kind, served
 from federation.membership.retention.kept_objects import KEPT_FOR
 from federation.membership.retention.kept_volumes import RECLAIM_POLICY, STAYS, release_patch
-from federation.membership.retention.marks import CLAIM, MANAGED, REASON, RETAINABLE_KINDS, RETAINED, SINCE
-from federation.membership.retention.unmerged import UNMERGED
+from federation.membership.retention.marks import CLAIM, MANAGED, REASON, RETAINABLE_KINDS, RETAINED, SINCE, is_retained
+from federation.membership.retention.unmerged import UNMERGED, is_unmerged
 from federation.migration.promote import Refused
 
 SECONDS = 20.0
@@ -123,9 +123,12 @@ async def _read(cluster: str, member: ApiClient, namespace: str) -> list[Retaine
         kind = (resource.group, resource.kind)
         if kind not in RETAINABLE_KINDS or (namespace and not resource.namespaced):
             continue
-        selector = f"{RETAINED}=true,!{MANAGED}"
+        # A claim is labeled when its workload is removed. One without a workload has only the mark of its writes.
+        selector = f"!{MANAGED}" if kind == CLAIM else f"{RETAINED}=true,!{MANAGED}"
         page = await member.list(resource, namespace=namespace, label_selector=selector, metadata_only=True)
-        for metadata in (item["metadata"] for item in page.get("items") or ()):
+        for metadata in (
+            item["metadata"] for item in page.get("items") or () if is_retained(item) or is_unmerged(item)
+        ):
             if kind == CLAIM and metadata["namespace"] not in users:
                 users[metadata["namespace"]] = await _claim_users(member, metadata["namespace"])
             used_by = users[metadata["namespace"]].get(metadata["name"], "") if kind == CLAIM else ""

@@ -280,6 +280,8 @@ spec:
                     items: {type: string}
                     description: The application's claims. Those of a StatefulSet end in -*.
                   foundClaims: {type: array, items: {type: string}, description: The claims that no federated object names.}
+                  spawnedClaims: {type: array, items: {type: string}, description: The claims that a program has added.}
+                  spawnedPods: {type: array, items: {type: string}, description: The Pods without an owner that a restore deletes.}
                   unusedClaims: {type: array, items: {type: string}, description: The claims that have never had a volume.}
                   hasOnlyOwnClaims: {type: boolean, description: Whether the namespace has no other claims in the cluster.}
                   isStateless: {type: boolean, description: Whether a failover has nothing to restore.}

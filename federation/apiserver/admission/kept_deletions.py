@@ -154,7 +154,8 @@ class KeptDeletions(Plugin):
         claims = sorted(set(data.get("claimNodes") or ()).difference(data.get("unusedClaims") or ()))
         standby = (data.get("standby") or {}).get("cluster", "")
         cluster, origin, generation = data["cluster"], data["origin"], data.get("generation", 0)
-        return Application(name, seconds, secret, cluster, origin, standby, tuple(claims), generation)
+        spawned = tuple(data.get("spawnedClaims") or ())
+        return Application(name, seconds, secret, cluster, origin, standby, tuple(claims), generation, spawned)
 
     def _missing(self, earlier: Sequence[Entry]) -> tuple[str, ...]:
         kinds = {kind.kind: kind for kind in (SECRETS, SCHEDULES, PROPAGATION_POLICIES, CLUSTER_PROPAGATION_POLICIES)}

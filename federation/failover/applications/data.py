@@ -54,6 +54,7 @@ from federation.failover.inventory.patterns import (
     may_have_data,
     owner_of,
     replicated_claims,
+    with_standalone_claims,
 )
 from federation.failover.inventory.source import has_no_claims, is_named
 from federation.failover.records.current_copies import current_copies
@@ -147,6 +148,7 @@ class ApplicationData:
     deleted_claims: Callable[[Key], Mapping[str, Sequence[str]]] = lambda _: {}
     """By origin. It is empty unless a deletion in the application can be undone."""
     deleted_generation: Callable[[Key], int] = lambda _: 0
+    spawned_at_deletion: Callable[[Key], tuple[str, ...]] = lambda _: ()
     started: asyncio.Event = field(default_factory=asyncio.Event)
     _checks: dict[Key, Checks] = field(default_factory=dict)
     """Has an entry for each BackupSchedule whose Placement has `spec.data`."""
@@ -403,7 +405,12 @@ class ApplicationData:
         }
         with_nodes = {member.name: self._status(member.name).get("nodes", {}).get("ready") or 0 for member in members}
         serving = list(filter(is_service_workload, followers))
-        claims = application_claims(followers, schedule, excluded, state.found_claims)
+        claims = application_claims(followers, schedule, excluded, (*state.found_claims, *state.spawned_claims))
+        declared = replace(
+            declared_by(followers, excluded, state.unused_claims),
+            is_whole_namespace=any(each.is_any_kind and not (each.name or each.labels) for each in policy.selectors),
+        )
+        scheduled = state.claim_nodes.keys() & (schedule["spec"].get("claims") or ())
         failover = (
             _without_copies(policy.failover) if (is_claimless := has_no_claims(state, claims)) else policy.failover
         )
@@ -442,10 +449,9 @@ class ApplicationData:
             },
             claims=claims,
             has_no_claims=is_claimless,
-            is_whole_namespace=any(each.is_any_kind and not (each.name or each.labels) for each in policy.selectors),
             group=group,
             peers=peers,
-            declared=declared_by(followers, excluded, state.unused_claims),
+            declared=with_standalone_claims(declared, scheduled, state.spawned_claims),
             workloads=[
                 reported.readiness(template, state.cluster)
                 for template, reported in zip(serving, self._reported(serving), strict=True)
@@ -467,6 +473,7 @@ class ApplicationData:
             objectives=failover.objectives,
             deleted_claims=self.deleted_claims(key).get(state.origin, ()),
             deleted_generation=self.deleted_generation(key),
+            spawned_at_deletion=self.spawned_at_deletion(key),
             ownership=ownership_of(
                 self.templates, self.store, key.namespace, followers, state, self.checks_of(key).source
             ),

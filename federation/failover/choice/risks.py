@@ -141,7 +141,7 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
         )
         claims = " ".join(f"{situation.key.namespace}/{claim}" for claim in master.claims)
         yield Problem(Reason.ON_ONLY_MASTER, why, f"provision nodes move-volume {cluster} {claims} --to WORKER")
-    if source is not None and source.unmanaged and situation.is_whole_namespace:
+    if source is not None and source.unmanaged and situation.declared.is_whole_namespace:
         why = (
             f"claim {', '.join(source.unmanaged)} is used in {cluster} by Pods that would not fail over; apply their "
             f"workload at the federation, label the claim {EXCLUDE}=true, or take the workload over"
@@ -208,11 +208,7 @@ def _backup_risks(state: DataState, situation: Situation) -> Iterator[Problem]:
         )
         return
     source = situation.source(state)
-    unsaved = [
-        name
-        for name in (source.unsaved(state.backup) if source else ())
-        if situation.declared.uses(name) or name in state.found_claims
-    ]
+    unsaved = [name for name in (source.unsaved(state.backup) if source else ()) if situation.declared.uses(name)]
     saved = set(state.backup.claims) - state.deleted_in_backup
     if missing := {*missing_claims(situation.required | situation.replicas, saved), *unsaved}:
         yield Problem(Reason.CLAIMS_NOT_BACKED_UP, f"the last backup lacks these claims: {', '.join(sorted(missing))}")

@@ -176,6 +176,8 @@ class Situation:
     """Patterns of the claims whose deletion can be undone."""
     deleted_generation: int = 0
     """The highest one that the application had at a deletion that can be undone."""
+    spawned_at_deletion: tuple[str, ...] = ()
+    """The claims that its programs had added by then."""
     ownership: Ownership = field(default_factory=Ownership)
     keep_deleted_command: str = ""
     """Set if the policy does not say whether deletions are kept."""
@@ -208,8 +210,6 @@ class Situation:
     """The clusters that have, or may still have, one of the application's workloads."""
     claims: tuple[str, ...] = ()
     has_no_claims: bool = False
-    is_whole_namespace: bool = False
-    """The policy selects every object, as that of `federate protect` does."""
     group: Group | None = None
     """Set if the policy names a group."""
     peers: Sequence[Peer] = ()

@@ -44,6 +44,7 @@ def next_state(before: DataState | None, situation: Situation) -> DataState:
     state = with_restore_as_request(state, situation.schedule)
     if state.is_new:  # the repository still has the backups of a deleted application
         state = replace(state, generation=max(state.generation, situation.deleted_generation))
+        state = replace(state, spawned_claims=situation.spawned_at_deletion)
     state = replace(without_acceptance(state), claims=situation.claims, max_age_seconds=situation.max_age_seconds)
     state = replace(state, is_stateless=situation.is_stateless)
     state = _with_order(_with_kept_claims(_with_backup(state, situation), situation), situation)

@@ -25,6 +25,7 @@ from federation.failover.deletions.endings import with_entries, write_ending
 from federation.failover.deletions.record import (
     DELETED_FROM,
     TOGETHER,
+    Application,
     Deletion,
     Ending,
     Entry,
@@ -89,8 +90,15 @@ class DeletionController:
 
     def deleted_generation(self, schedule: Key) -> int:
         """Return the highest generation that an application had at a deletion."""
+        return max((each.generation for each in self._at_deletions(schedule)), default=0)
+
+    def spawned_at_deletion(self, schedule: Key) -> tuple[str, ...]:
+        """Return the claims that an application's programs had added when it was deleted."""
+        return tuple(sorted({name for each in self._at_deletions(schedule) for name in each.spawned_claims}))
+
+    def _at_deletions(self, schedule: Key) -> list[Application]:
         applications = (each for deletion in self._deletions_of(schedule.namespace) for each in deletion.applications)
-        return max((each.generation for each in applications if each.schedule == schedule.name), default=0)
+        return [each for each in applications if each.schedule == schedule.name]
 
     def _changed(self, secret: Object) -> None:
         if namespace := labels_of(secret).get(DELETED_FROM):

@@ -57,6 +57,8 @@ class Application(Stored, frozen=True):
     standby: str = ""
     claims: tuple[str, ...] = ()
     generation: int = 0
+    spawned_claims: tuple[str, ...] = ()
+    """Those that its programs have added. No object that a restore creates names them."""
 
 
 class Entry(Stored, frozen=True):

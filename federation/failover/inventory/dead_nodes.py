@@ -51,7 +51,7 @@ def node_losses(inventory: Inventory, serving: Sequence[Workload], declared: Dec
             elif not has_enough(workload, list(filter(is_ready, living))):
                 down.add(str(workload.owner))
         unused = claims - _claims_of([pod for each in affected for pod in each.pods])
-        # A claim that only Jobs use takes down nothing that serves.
+        # A claim that only Jobs or Pods without an owner use takes down nothing that serves.
         is_needed = any(matches(name, declared.served) for name in unused) or (bool(unused) and not serving)
         if broken or is_needed:
             dead.append(DeadNode(node, claims=tuple(sorted(claims)), workloads=tuple(sorted(broken | down))))
@@ -81,7 +81,7 @@ def _stranded_claims(node: str, inventory: Inventory, serving: Sequence[Workload
         name
         for name, claim in inventory.claims.items()
         if name in attached or (claim.node == node and (exists or not is_lost(claim.manifest)))
-        if declared.needs(name) or (claim.pods and declared.may_be_operated(name))
+        if declared.needs(name) or name in declared.standalone or (claim.pods and declared.may_be_operated(name))
     }
 
 

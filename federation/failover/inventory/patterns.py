@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cluster.backups.inventory import Owner
 from cluster.backups.kinds import CLAIMS, EXCLUDE
@@ -42,6 +42,10 @@ class Declared:
     """Patterns of the claims of the workloads that the application needs all the time."""
     needed_replicas: frozenset[tuple[Owner, int | None]] = frozenset()
     """The value of each annotation NEEDED_REPLICAS, which is None if it is invalid."""
+    standalone: frozenset[str] = frozenset()
+    """The claims that belong to it without a workload: a program has added them, or the schedule names them."""
+    is_whole_namespace: bool = False
+    """Its policy selects every object, as that of `federate protect` does."""
 
     def replicas_needed(self, workload: str) -> int | None:
         """Return the valid annotation NEEDED_REPLICAS of the workload with this title, such as `StatefulSet db`."""
@@ -55,7 +59,7 @@ class Declared:
 
     def uses(self, claim: str) -> bool:
         """Return False for a claim of the application that a StatefulSet has left behind."""
-        return self.needs(claim) or claim in self.claims or self.may_be_operated(claim)
+        return self.needs(claim) or claim in self.claims or claim in self.standalone or self.may_be_operated(claim)
 
     def may_be_operated(self, claim: str) -> bool:
         return bool(self.operated or not self.claims) and not self.has(claim)
@@ -73,6 +77,12 @@ def declared_by(templates: Collection[Object], excluded: Collection[str], unused
             (owner_of(each), needed_replicas_of(each)) for each in templates if NEEDED_REPLICAS in annotations_of(each)
         ),
     )
+
+
+def with_standalone_claims(declared: Declared, named: Iterable[str], spawned: Iterable[str]) -> Declared:
+    """Add the claims of programs, and those `named` by the schedule that are neither a workload's nor an operator's."""
+    names = {*spawned, *(() if declared.operated else named)}
+    return replace(declared, standalone=frozenset(name for name in names if not declared.has(name)))
 
 
 def _is_needed(template: Object) -> bool:

@@ -11,7 +11,7 @@ from cluster.backups.inventory import Inventory, Owner, Workload, is_ordinary, w
 from cluster.backups.kinds import RESTORED, RESTORING
 from cluster.backups.standby.images import Pull, pull_for
 from cluster.backups.standby.record import STANDBY
-from cluster.backups.workloads import mounted_claims
+from cluster.backups.workloads import mounted_claims, writable_claims
 from cluster.backups.writers import is_spawned
 from cluster.earlier_releases import for_releases_until
 from cluster.fencing.fences import owners_of
@@ -55,7 +55,10 @@ class Source:
     nodes: dict[str, str] = field(default_factory=dict)
     """The application's claims, each with the node of its volume."""
     found: tuple[str, ...] = ()
-    """Those that no federated object names."""
+    """Those of operators, which no federated object names."""
+    spawned: tuple[str, ...] = ()
+    """The claims that programs have added, for Pods without an owner."""
+    spawned_pods: tuple[str, ...] = ()
     lost: tuple[str, ...] = ()
     """The claims that the application needs, and that no longer have the contents of the last backup or copy."""
     intact: tuple[str, ...] = ()
@@ -151,6 +154,8 @@ def assess(
     lost = tuple(sorted({*filter(is_needed, gone), *(restoring if is_abandoned else ())}))
     others = [claim for claim in inventory.other_claims if is_ordinary(claim) and not _is_deleted(claim)]
     unowned = tuple(name_of(claim) for claim in others if state.claims and not matches(name_of(claim), taken))
+    spawned = _spawned_claims(inventory, state, declared, unowned)
+    unowned = tuple(name for name in unowned if name not in spawned)
     operated, serving = list(_operated_pods(inventory, declared)), _serving(inventory, declared)
     losses = node_losses(inventory, serving, declared)
     bound = [claim for claim in (*claims.values(), *inventory.other_claims) if claim["spec"].get("volumeName")]
@@ -172,7 +177,11 @@ def assess(
             if each.is_wanted and each.name in present and present[each.name].has(each.contents, 0)
         ),
         nodes={name: claim.node for name, claim in inventory.claims.items()},
-        found=tuple(sorted(name for name in {*claims, *lost} if declared.operated and not declared.has(name))),
+        found=tuple(
+            sorted(name for name in {*claims, *lost} - spawned if declared.operated and not declared.has(name))
+        ),
+        spawned=tuple(sorted(spawned)),
+        spawned_pods=tuple(sorted(_spawned_pods(inventory))),
         lost=lost,
         intact=tuple(name for name in intact if name not in lost),
         contents=tuple(contents_of(claims[name]) for name in intact if name not in lost),
@@ -281,25 +290,28 @@ def _serving(inventory: Inventory, declared: Declared) -> list[Workload]:
     return serving
 
 
-def with_spawned_claims(source: Source, inventory: Inventory, state: DataState, declared: Declared) -> Source:
+def _spawned_claims(inventory: Inventory, state: DataState, declared: Declared, unowned: Collection[str]) -> set[str]:
     """
-    Add the claims that the application's own programs create, for an application that is a whole namespace.
+    Return the claims that the application's own programs have added, if it is a whole namespace.
 
-    A claim joins when such a program's Pod mounts it, and stays after that Pod has ended.
+    An `unowned` claim joins when such a program's Pod mounts it, and stays until it is deleted. A restore that replaces
+    the claims removes each name for a moment, which is no deletion.
     """
-    new = inventory.spawned_claims.intersection(source.others)
-    known = (name for name in state.found_claims if name in inventory.claims and not declared.has(name))
-    others, unmanaged = (
-        tuple(name for name in names if name not in new) for names in (source.others, source.unmanaged)
-    )
-    return replace(source, found=tuple(sorted({*source.found, *new, *known})), others=others, unmanaged=unmanaged)
+    if not declared.is_whole_namespace:
+        return set()
+    known = {name for name in state.spawned_claims if not declared.has(name)}
+    staying = known if state.is_incomplete else known & {*inventory.claims, *unowned}
+    return staying | inventory.spawned_claims.intersection(unowned)
+
+
+def _spawned_pods(inventory: Inventory) -> Iterator[str]:
+    return (name_of(pod) for pod in inventory.pods if is_spawned(pod) and not _is_deleted(pod))
 
 
 def _foreign_writers(inventory: Inventory) -> Iterator[str]:
     for workload in (each for each in inventory.workloads if each.owner is None and not each.is_batch):
         pods = (pod for pod in workload.pods if not (is_spawned(pod) or _is_deleted(pod)))
-        mounts = (volume.get("persistentVolumeClaim") for pod in pods for volume in pod["spec"].get("volumes") or ())
-        if any(mount and mount["claimName"] in inventory.claims and not mount.get("readOnly") for mount in mounts):
+        if any(name in inventory.claims for pod in pods for name in writable_claims(pod)):
             yield str(workload.id)
 
 

@@ -2,12 +2,13 @@
 
 import base64
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from cluster.api.resources import NAMESPACES
 from cluster.backups.claim_groups import claim_groups
 from cluster.backups.history.contents import ClaimSet
+from cluster.backups.inventory import is_ordinary
 from cluster.backups.kinds import CLAIMS, STOPPED
 from cluster.backups.objects import runs_pods
 from cluster.backups.operated_claims import stale_claims
@@ -189,13 +190,27 @@ def _plan_claims(
 
 
 def change_since_plan(
-    record: MoveRecord, objects: MemberObjects, running: Workloads, claims: Mapping[str, Object]
+    record: MoveRecord,
+    objects: MemberObjects,
+    running: Workloads,
+    claims: Mapping[str, Object],
+    spawned: Collection[str],
 ) -> str:
-    """Return why the stopped source differs from the plan in a way that would lose data, or an empty string."""
+    """
+    Return why the stopped source differs from the plan in a way that would lose data, or an empty string.
+
+    `spawned` are the claims that have joined a protected application because its programs have created them.
+    """
     for obj in objects.namespaced:
         if runs_pods(obj) and ref_of(obj) not in record.workloads:
             return f"{ref_of(obj)} was created during the move"
+    if record.request.with_data and record.templates.schedules:
+        for name in sorted(claims.keys() - record.claims.moved):
+            is_joining = name not in record.claims.staying and is_ordinary(claims[name]) and running.spawned([name])
+            if (name in spawned or is_joining) and not record.request.excludes(ref_of(claims[name])):
+                return f"a program has added claim {name} during the move; repeat the move to take it along"
     needed = _claims_of([*record.workloads, *map(ref_of, objects.namespaced)], running, claims)
+    needed |= claims.keys() & record.claims.moved
     for name in sorted(needed - {*record.claims.copied, *record.claims.staying}):
         if record.request.with_data and has_volume(claims[name]):
             return f"claim {name} got its volume during the move"

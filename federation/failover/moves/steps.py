@@ -347,7 +347,10 @@ class _Move:
             await self._require_readable(source)
             await self._watched(copier.copy_last(self._state.report), source, self._target)
         objects = await self._read_objects()
-        if change := change_since_plan(self._record, objects, await source.workloads(), await source.claims()):
+        running, present = await source.workloads(), await source.claims()
+        states = map(self._state.context.data, self._record.templates.schedules)
+        spawned = [name for state in states if state for name in state.spawned_claims]
+        if change := change_since_plan(self._record, objects, running, present, spawned):
             raise Refused(f"in {source.name}, {change}")
         await lock.cancel_resume()  # it fails if another operation has had the lock meanwhile
         self._objects = objects
@@ -366,8 +369,8 @@ class _Move:
 
         async def obstacle() -> str:
             running, claims = await self._observe(site), self._record.claims.copied
-            for pod in running.spawned(claims) if self._record.templates.schedules else ():
-                await site.delete(pod)
+            if self._record.templates.schedules:
+                await site.delete_spawned_pods(running, claims)
             return running.why_used(claims)
 
         await wait_until(obstacle, self._seconds)

@@ -395,7 +395,11 @@ class DataState(Stored, frozen=True):
     claims: tuple[str, ...] = ()
     """The application's claims. Those of a StatefulSet end in `-*`. Empty if they are not known."""
     found_claims: tuple[str, ...] = ()
-    """The claims that the inventory has found, and that no federated object names."""
+    """The claims of the application's operators, which no federated object names."""
+    spawned_claims: tuple[str, ...] = ()
+    """The claims that have joined because a program has created a Pod without an owner on them."""
+    spawned_pods: tuple[str, ...] = ()
+    """Such Pods on any of the application's claims. Stopping the application deletes them."""
     unused_claims: tuple[str, ...] = ()
     """Those that have never had a volume or a Pod, so no backup needs to have them."""
     has_only_own_claims: bool = False

@@ -18,7 +18,7 @@ from cluster.machinery.timestamps import parse_time
 from cluster.settings import CONTROL_PLANE_LABEL
 from federation.failover.choice.situation import Checks, Inspection, Situation
 from federation.failover.inventory.patterns import matches
-from federation.failover.inventory.source import Source, assess, loss_of_master, why_outdated, with_spawned_claims
+from federation.failover.inventory.source import Source, assess, loss_of_master, why_outdated
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_failure
 from federation.failover.members.requests import inspect_repository
 from federation.failover.records.state import DataState, DeadNode
@@ -104,8 +104,6 @@ class ReadSource(Job):
             if is_unmerged(claim) and is_current:
                 await unmark(member, claim)
         source = assess(inventory, state, situation.declared, schedule, self.data.claims_in(self.key.namespace))
-        if situation.is_whole_namespace:
-            source = with_spawned_claims(source, inventory, state, situation.declared)
         return replace(source, only_master=await self._read_only_master(inventory, situation))
 
     async def _read_only_master(self, inventory: Inventory, situation: Situation) -> DeadNode | None:

@@ -4,12 +4,15 @@ import asyncio
 
 import pytest
 
-from cluster.api.resources import PODS
+from cluster.api.resources import NAMESPACES, PODS
 from cluster.backups.kinds import CLAIMS
 from cluster.clock import utc_now
-from cluster.machinery.objects import name_of
+from cluster.machinery.objects import Key, name_of
 from cluster.machinery.timestamps import format_time
 from federation.errors import FederateError
+from federation.host.data import pod_warnings, read_state
+from federation.host.deletions import find_deletion, restore
+from federation.host.retained import choose_all
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import MOVED
 from tests.federations.simulated.data_protection import lasting_pods
@@ -19,12 +22,17 @@ from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
 HOME, NOTEBOOK = "home-ada", "notebook-ada"
 
 
-async def spawn(app, site):
-    """Create the user's Pod, and its claim if that is missing. Return when a failover would keep its first writes."""
+async def create_notebook(app, site):
+    """Create the user's Pod, and its claim if that is missing."""
     site.writes_every_claim, member = True, app.history.commands.members[site.name]
     claims = [] if site.claim(HOME) else [manifests.with_instant_copies(manifests.claim(HOME))]
     for kind, manifest in (*claims, manifests.bare_pod(NOTEBOOK, [HOME])):
         await member.create(kind, manifests.in_namespace(kind, manifest), params={"fieldManager": "hub"})
+
+
+async def spawn(app, site):
+    """Create the notebook, and return when a failover would keep its first writes."""
+    await create_notebook(app, site)
     await asyncio.sleep(30)
     await app.protected()
 
@@ -41,11 +49,16 @@ async def test_a_users_claim_follows_the_application_and_its_pod_never_runs_in_a
     await east.change(power=True)
     await spawn(app, west)
     assert (east.started, east.member.get(PODS, NOTEBOOK, NAMESPACE)) == ([], None)
+    left = [each for each in await app.retained(east) if each.metadata["name"] == HOME]
+    assert (len(left), choose_all(left)) == (1, [])
 
     await app.history.commands.command("west", "east", objects=MOVED).move()
     assert east.numbers(HOME) == west.numbers(HOME)
 
     await spawn(app, east)
+    states = {(key := Key(NAMESPACE, NAMESPACE)): await read_state(app.api, key)}
+    assert pod_warnings(states, {"type": "Restore"})[0].endswith(f"create them again: {NOTEBOOK}.")
+    assert pod_warnings(states, {"type": "Preview"}) == pod_warnings(states, {"type": "Declare", "to": "east"}) == []
     await app.operate("Restore", to="west")
     assert west.numbers(HOME) == east.numbers(HOME)
 
@@ -68,3 +81,54 @@ async def test_a_persons_pod_is_kept_and_ends_a_restore_before_anything_stops(ap
             await app.operate("Restore", **request)
 
     assert lasting_pods(app.history) == pods
+
+
+@protected_scenario(manifests.stateful_set(NAME), drills=False)
+async def test_a_claim_that_appears_during_a_move_is_not_left_behind(app, first):
+    commands = app.history.commands
+    commands.at_line["Stopping the application"] = lambda: create_notebook(app, app.east)
+
+    with pytest.raises(FederateError, match=f"a program has added claim {HOME} during the move"):
+        await commands.command("east", "west", objects=MOVED).move()
+
+    await asyncio.sleep(30)
+    assert (await app.protected())["cluster"] == "east"
+    await commands.command("east", "west", objects=MOVED).move()
+    assert app.west.numbers(HOME) == app.east.numbers(HOME) != ()
+
+
+@protected_scenario(manifests.stateful_set(NAME), drills=False)
+async def test_a_claim_without_a_pod_stays_protected_after_a_restore_and_an_undone_deletion(app, first):
+    async def delete_and_undo(cluster):
+        await app.api.delete(NAMESPACES, NAMESPACE)
+        await asyncio.sleep(30)
+        async with asyncio.timeout(400):
+            await restore(app.api, await find_deletion(app.api, NAMESPACE), lambda _: None, cluster=cluster)
+        await asyncio.sleep(30)
+        assert HOME in [claim["name"] for claim in (await app.protected())["claims"]]
+
+    await spawn(app, app.east)
+    await asyncio.sleep(60)
+    await app.operate("Restore", at=format_time(utc_now()))
+    await app.protected()
+
+    await delete_and_undo("")
+    await delete_and_undo("west")
+
+    assert app.west.numbers(HOME) == app.east.numbers(HOME) != ()
+
+
+@protected_scenario(manifests.stateful_set(NAME), nodes=2, drills=False)
+async def test_a_dead_node_with_only_a_users_claim_is_reported_and_the_standby_keeps_its_files(app, first):
+    east = app.east
+    east.nodes.cordon(east.node_of())
+    await spawn(app, east)
+    east.nodes.cordon(east.node_of(), on=False)
+
+    await east.change_node(east.node_of(HOME), power=False)
+
+    assert f"which has claim {HOME}" in (await app.held_by("NodeMissing"))["message"]
+    await app.keeps_running(east, 150)
+    await app.operate("Restore", to="west")
+    assert app.west.numbers(CLAIM)[: len(east.volume)] == east.volume
+    assert len(app.west.numbers(HOME)) >= len(east.numbers(HOME)) - 10 > 0
