@@ -51,6 +51,8 @@ class Findings(NamedTuple):
     problems: Sequence[Problem]
     is_complete: bool = True
     """If not, a problem that is missing may still exist."""
+    checked_reasons: Collection[str] = ()
+    """The reasons for which the list is complete in any case."""
 
 
 def most_urgent_first(problems: Iterable[Problem]) -> list[Problem]:

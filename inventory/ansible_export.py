@@ -7,7 +7,7 @@ The roles read these variables:
   (dual-stack only), dns_address, api_servers (URLs), etcd (list of {name, address, client_url, peer_url}),
   waits_for_all_members and service_account_issuer. For a federation also has_forwarded_ports, api_name (or ""),
   api_name_addresses, dns_zone (or ""), zone_served (provider, servers, zone_id, private, secondaries) and name_servers
-  (the addresses of its own name servers).
+  (the addresses of its own name servers). With a maintenance window also hosts_without_node (their names).
 - hanse_cluster.monitoring (empty if disabled): url of Prometheus, retention_days, retention_gigabytes,
   memory_megabytes, alertmanagers (a list), remote_write (list of {url, username, password}, the last two optional).
 - hanse_host: name, address, roles, labels, taints, interface, snapshot_times (systemd OnCalendar= values), monitors
@@ -109,7 +109,9 @@ def as_literal(value: Any) -> Any:
 
 
 def cluster_variables(spec: ClusterSpec) -> dict[str, Any]:
+    without_node = [host.name for host in spec.hosts if not host.has(Role.NODE)]
     return {
+        **({"hosts_without_node": without_node} if spec.settings.maintenance_window else {}),
         **({"cloud": asdict(spec.cloud)} if spec.cloud else {}),
         **({"anonymous_readyz": True} if spec.provider.is_cloud and spec.control_plane.load_balancer else {}),
         "name": spec.name,

@@ -212,6 +212,29 @@ class AutoscalerSettings:
     external: Annotated[bool, setting("Install no service, because you run `provision pools autoscale`.")] = False
 
 
+_TIME_OF_DAY = {"pattern": r"([01][0-9]|2[0-3]):[0-5][0-9]", "pattern_help": 'a time in quotes, such as "02:30"'}
+_DAYS = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MaintenanceWindow:
+    days: Annotated[tuple[str, ...], setting("The days on which it opens. Defaults to every day.", choices=_DAYS)] = (
+        _DAYS
+    )
+    start: Annotated[str, setting("When it opens.", **_TIME_OF_DAY)]
+    end: Annotated[str, setting("When it closes; on the next day, unless that is after `start`.", **_TIME_OF_DAY)]
+    time_zone: Annotated[str, setting("The time zone of these times, such as Europe/Berlin.")] = "UTC"
+    updates: Annotated[str, setting("Which updates the hosts install.", choices=("security", "all"))] = "security"
+    reboot_seconds: Annotated[
+        int,
+        setting(
+            "How long a reboot stops a host's Pods. A federation compares it with an application's allowed downtime.",
+            minimum=1,
+            maximum=1800,
+        ),
+    ] = 300
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClusterSettings:
     """The settings that are the same for all hosts."""
@@ -233,6 +256,10 @@ class ClusterSettings:
     image_archives: Annotated[
         tuple[str, ...], setting("Image archives (`docker save` or OCI) that every node keeps.")
     ] = ()
+    maintenance_window: Annotated[
+        MaintenanceWindow | None,
+        setting("When the hosts update their packages and reboot by themselves.", variable="maintenance_window"),
+    ] = None
     oidc: Annotated[Oidc | None, setting("Accept ID tokens of an OpenID Connect provider.", within=PLANE)] = None
     service_accounts: Annotated[ServiceAccounts, setting("ServiceAccount tokens.", within=PLANE)] = field(
         default_factory=ServiceAccounts

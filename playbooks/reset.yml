@@ -10,6 +10,7 @@
       hanse_files:
         state: absent
         roles:
+          - role: maintenance
           - role: federation
           - role: monitoring
           - role: log_shipper

@@ -17,6 +17,7 @@
     - control_plane
     - node
     - log_shipper
+    - maintenance
     - federation
   tasks:
     - name: Install the roles' files
@@ -33,6 +34,7 @@
           - "{{ control_plane_declaration if 'control_plane' in hanse_host.roles else omit }}"
           - "{{ node_declaration if 'node' in hanse_host.roles else omit }}"
           - "{{ log_shipper_declaration if 'node' in hanse_host.roles else omit }}"
+          - "{{ maintenance_declaration if not hanse_cluster.dns_zone else omit }}"
           - "{{ federation_declaration if 'federation' in hanse_host.roles else omit }}"
         # Overrides users, owners and modes, and confines the units; see inventory/hardening.
         hardening: "{{ hanse_settings.hardening }}"

@@ -31,6 +31,7 @@ from cluster.controller_manager.jobs.cron_job import CronJobController
 from cluster.controller_manager.jobs.job import JobController
 from cluster.controller_manager.jobs.ttl_after_finished import TtlAfterFinishedController
 from cluster.controller_manager.nodes.bootstrap_tokens import BootstrapSigner, TokenCleaner
+from cluster.controller_manager.nodes.maintenance_window import MaintenanceWindowController
 from cluster.controller_manager.nodes.node_ipam import NodeIpamController
 from cluster.controller_manager.nodes.node_lifecycle import NodeLifecycleController
 from cluster.controller_manager.nodes.node_ttl import NodeTtlController
@@ -105,6 +106,7 @@ CONTROLLERS: Mapping[str, ControllerFactory] = {
     "volume-snapshot-controller": SnapshotController,
     "backup-controller": BackupController,
     "notification-controller": AlertNotifier,
+    "maintenance-window-controller": MaintenanceWindowController,
     "persistentvolumeclaim-protection-controller": ClaimProtectionController,
     "persistentvolume-protection-controller": VolumeProtectionController,
     "volumeattributesclass-protection-controller": AttributesClassProtectionController,

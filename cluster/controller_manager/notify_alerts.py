@@ -1,4 +1,4 @@
-"""Sends the firing alerts of the cluster's Prometheus to the receivers."""
+"""Sends the firing alerts of the cluster's Prometheus, and the problems of its maintenance window, to the receivers."""
 
 import asyncio
 
@@ -6,8 +6,10 @@ import orjson
 
 from cluster.api.resources import SECRETS
 from cluster.controller_manager.context import Context
+from cluster.controller_manager.nodes.maintenance_window import WINDOW_KEY, window_informer
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
+from cluster.maintenance.records import INCOMPLETE_REASON, STOPPED_REASON, problems_in
 from cluster.notifications.notifier import Notifier
 from cluster.notifications.receivers import NAME
 from cluster.problems import Findings, Problem, Severity
@@ -32,8 +34,13 @@ def problem_of(alert: Object) -> Problem:
 class AlertNotifier(Notifier):
     def __init__(self, context: Context) -> None:
         secrets = context.informers.of(SECRETS, namespace=NAMESPACE, field_selector=f"metadata.name={NAME}")
-        self._name = context.settings.cluster_name
-        super().__init__(context.client, secrets, NAMESPACE, f"cluster/{self._name}", self._firing_alerts)
+        self._name, self._windows = context.settings.cluster_name, window_informer(context)
+        super().__init__(context.client, secrets, NAMESPACE, f"cluster/{self._name}", self._problems)
+
+    async def _problems(self) -> Findings:
+        alerts, window = await self._firing_alerts(), self._windows.get(WINDOW_KEY)
+        problems = [*alerts.problems, *(problems_in(window, self._name) if window else ())]
+        return Findings(problems, alerts.is_complete, checked_reasons=(STOPPED_REASON, INCOMPLETE_REASON))
 
     async def _firing_alerts(self) -> Findings:
         try:

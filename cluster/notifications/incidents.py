@@ -72,7 +72,7 @@ def advance(
             following += [incident] if is_owed and now - (incident.absent_since or 0) < RETRY_SECONDS else []
         elif (problem := present.pop(incident.problem.key, None)) is not None:
             following.append(_continued(incident, problem, now))
-        elif not findings.is_complete:
+        elif not findings.is_complete and incident.problem.reason not in findings.checked_reasons:
             following.append(incident)
         elif incident.is_open:
             absent_since = now if incident.absent_since is None else incident.absent_since

@@ -3,6 +3,7 @@
 import re
 from itertools import permutations
 from pathlib import PurePosixPath
+from zoneinfo import available_timezones
 
 from inventory.errors import Problems
 from inventory.model import ClusterSpec, HostSpec, PodNetwork, Role
@@ -43,12 +44,22 @@ def validate_settings(spec: ClusterSpec) -> Problems:
     """An error that several hosts share is reported for the first of them."""
     yield from _control_plane(spec)
     yield from _network(spec)
+    yield from _maintenance_window(spec)
     seen = set()
     for number, host in enumerate(spec.hosts):
         for path, why in (*_kubelet(spec, host), *_host(host)):
             if (path, why) not in seen:
                 seen.add((path, why))
                 yield ("hosts", number, *path), why
+
+
+def _maintenance_window(spec: ClusterSpec) -> Problems:
+    if (window := spec.settings.maintenance_window) is None:
+        return
+    if not window.days:
+        yield ("maintenance_window", "days"), "must have at least one day"
+    if window.time_zone not in available_timezones() - {"localtime"}:
+        yield ("maintenance_window", "time_zone"), "must be the name of a time zone, such as Europe/Berlin"
 
 
 def _control_plane(spec: ClusterSpec) -> Problems:

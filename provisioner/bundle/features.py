@@ -60,6 +60,7 @@ class ReleaseFeature(StrEnum):
 
     An older release could run with them, but its cluster must not restart or change before it is upgraded.
     """
+    MAINTENANCE_WINDOW = "maintenance-window"
 
 
 def features_missing_from(declared: Collection[str] | None, versions: ReleaseVersions) -> frozenset[ReleaseFeature]:

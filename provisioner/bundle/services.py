@@ -33,6 +33,7 @@ LAUNCHERS = {
     "etcd-defragment": "cluster.snapshots.defragment",
     "etcd-guard": "cluster.snapshots.guard",
     "lease-guard": "cluster.kubelet.lease_guard",
+    "host-maintenance": "cluster.host_maintenance",
     "try-bucket": "cluster.fencing.trial",
     "api-address": "cluster.kube_proxy.hold_address",
     "renew-certificates": "cluster.pki.renew_on_host",

@@ -2,6 +2,7 @@
 
 import click
 
+from cluster.maintenance.drain import DRAIN_SECONDS
 from provisioner.actions.os_update.apply import UpdateOptions, update_os
 from provisioner.cli.frame import ASK_BECOME_PASS, JSON, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, approval
@@ -20,7 +21,7 @@ from provisioner.cli.plans import DRY_RUN_PLAN, approval
 @click.option(
     "--drain-timeout",
     type=click.FloatRange(1),
-    default=300.0,
+    default=DRAIN_SECONDS,
     show_default=True,
     help="Seconds to wait for Pods to be evicted.",
 )

@@ -19,6 +19,7 @@ from cluster.waiting import Wait
 from provisioner.errors import ProvisionError
 
 _CGROUPS = Path("/sys/fs/cgroup")
+_RESTARTER = "hanse-machine"
 
 _STOP_TIMEOUT = 10.0  # seconds for a killed machine to disappear; usually less than one
 
@@ -82,8 +83,11 @@ def _escaped(path: Path) -> str:
 
 
 def _enter(cgroups: list[Path]) -> list[str]:
-    script = 'for group in $1; do echo $$ > "$group/cgroup.procs"; done; shift; exec "$@"'
-    return ["/bin/sh", "-ec", script, "sh", " ".join(str(group) for group in cgroups)]
+    """With --keep-unit, systemd-nspawn exits with 133 when the machine reboots, and expects to be started again."""
+    script = (
+        'for group in $1; do echo $$ > "$group/cgroup.procs"; done; shift; until "$@"; do [ $? = 133 ] || exit; done'
+    )
+    return ["/bin/sh", "-ec", script, _RESTARTER, " ".join(str(group) for group in cgroups)]
 
 
 def has_cgroup_v1() -> bool:
@@ -142,7 +146,7 @@ def _remove_cgroup(group: Path, wait: Wait) -> None:
 
 
 def supervisors() -> dict[str, list[int]]:
-    """Return the process IDs of systemd-nspawn, by machine name."""
+    """Return the process IDs of systemd-nspawn and of the shell that restarts it, by machine name."""
     pids: dict[str, list[int]] = {}
     for process in psutil.pids():
         try:
@@ -150,7 +154,7 @@ def supervisors() -> dict[str, list[int]]:
                 program, *arguments = os.fsdecode(file.read()).split("\0")
         except OSError:
             continue  # the process has exited
-        for argument in arguments if program.endswith("systemd-nspawn") else ():
+        for argument in arguments if program.endswith("systemd-nspawn") or _RESTARTER in arguments else ():
             if argument.startswith("--machine="):
                 pids.setdefault(argument.partition("=")[2], []).append(process)
     return pids

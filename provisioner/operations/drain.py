@@ -11,13 +11,13 @@ from collections.abc import Sequence
 from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, is_ready, key_of
-from cluster.machinery.status_errors import Conflict, NotFound, TooManyRequests
+from cluster.machinery.status_errors import Conflict, NotFound
+from cluster.maintenance.drain import evict, is_skipped, pods_to_evict
 from cluster.waiting import Wait
 from cluster.wording import pluralize
 from provisioner.errors import ProvisionError
 
 _POLL_INTERVAL = 0.5  # seconds
-_MIRROR = "kubernetes.io/config.mirror"
 
 
 async def is_cordoned(client: ApiClient, node: str) -> bool:
@@ -28,23 +28,6 @@ async def is_cordoned(client: ApiClient, node: str) -> bool:
 
 async def cordon(client: ApiClient, node: str, *, unschedulable: bool = True) -> None:
     await client.patch(resources.NODES, node, {"spec": {"unschedulable": unschedulable or None}})
-
-
-async def pods_to_evict(client: ApiClient, node: str) -> list[Object]:
-    """Return the Pods that must be evicted before the Node is removed."""
-    pods = (await client.list(resources.PODS, field_selector=f"spec.nodeName={node}"))["items"]
-    return [pod for pod in pods if not is_skipped(pod)]
-
-
-def is_skipped(pod: Object) -> bool:
-    """Return whether draining skips the Pod: a DaemonSet Pod, a mirror Pod or a finished Pod. Pure."""
-    metadata = pod["metadata"]
-    if _MIRROR in (metadata.get("annotations") or {}):
-        return True
-    if (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed"):
-        return True
-    owners = metadata.get("ownerReferences") or ()
-    return any(owner.get("kind") == "DaemonSet" and owner.get("controller") for owner in owners)
 
 
 async def force_delete_pods(client: ApiClient, node: str) -> None:
@@ -78,21 +61,6 @@ async def drain(client: ApiClient, node: str, max_wait: float) -> None:
                 rejected[str(key_of(pod))] = why
         if not await wait.pause():
             raise _drain_timeout_error(node, left, rejected, max_wait)
-
-
-async def evict(client: ApiClient, pod: Object, *, dry_run: bool = False) -> str:
-    """Evict a Pod. Return the reason if the eviction is rejected, otherwise ""."""
-    namespace, name = key_of(pod)
-    body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"namespace": namespace, "name": name}}
-    try:
-        await client.create(
-            resources.PODS, body, name=name, subresource="eviction", params={"dryRun": "All"} if dry_run else None
-        )
-    except NotFound:
-        return ""
-    except TooManyRequests as rejection:
-        return str(rejection)
-    return ""
 
 
 def _drain_timeout_error(

@@ -3,11 +3,12 @@
 import contextlib
 from collections.abc import Awaitable, Callable
 
+from cluster.maintenance.drain import REBOOT_SECONDS
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.polling import still_pending
 from provisioner.transports.base import Transport
 
-TIMEOUT = 600.0  # seconds; servers test their memory for minutes
+TIMEOUT = REBOOT_SECONDS
 _BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 

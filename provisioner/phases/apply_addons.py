@@ -19,6 +19,7 @@ from cluster.pki import returning_nodes
 from inventory.model import ClusterSpec
 from inventory.settings.proxy import service_variables, tenant_variables
 from inventory.settings_model import Proxy
+from provisioner.phases import maintenance_window
 
 _MONITORING = "hanse:prometheus"
 _MONITORING_VIEW = "hanse:prometheus-view"
@@ -88,7 +89,12 @@ def _cluster_addons(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, Any]
         *(_returning_nodes() if spec.renews_all_certificates else ()),
         *(_monitoring() if spec.monitoring else ()),
         *(_proxy(spec, spec.settings.proxy) if spec.settings.proxy else ()),
+        *(_maintenance_window(spec) if spec.settings.maintenance_window else ()),
     ]
+
+
+def _maintenance_window(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, Any]]]:
+    return [(resources.CONFIG_MAPS, maintenance_window.config_map(spec.settings.maintenance_window))]
 
 
 def _proxy(spec: ClusterSpec, proxy: Proxy) -> list[tuple[Resource, Mapping[str, Any]]]:
@@ -131,6 +137,7 @@ def _disabled_objects(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, An
         *(() if spec.monitoring else _monitoring()),
         *(() if spec.renews_all_certificates else _returning_nodes()),
         *(() if spec.settings.proxy else _proxy(spec, Proxy(url=""))),
+        *(() if spec.settings.maintenance_window else _maintenance_window(spec)),
     ]
 
 

@@ -25,6 +25,7 @@ from cluster.fencing import bucket as fencing
 from cluster.log_shipper.outputs.http import HttpOutput
 from cluster.log_shipper.record import Record, Source
 from cluster.machinery.log_receiver import read_receiver
+from cluster.maintenance.packages.model import WITH_PROXY
 from cluster.net.proxy_connections import session_for
 from cluster.notifications import delivery
 from cluster.notifications.receivers import Channel, Receiver
@@ -40,7 +41,6 @@ from inventory.load import load_cluster
 from inventory.settings.proxy import service_environment
 from provisioner.machines.aws.session import Session
 from provisioner.machines.hetzner.session import open_client
-from provisioner.operations.packages.model import WITH_PROXY
 from tests.waiting import eventually
 
 NAME, PASSWORD = "outside.test", "sesame"

@@ -10,7 +10,9 @@ from typing import Any
 import pytest
 
 from cluster.clock import utc_now
+from cluster.host_maintenance.configuration import Configuration
 from inventory.model import FederationSettings
+from inventory.settings_model import MaintenanceWindow
 from inventory.sources.nspawn import local_cluster
 from provisioner.ansible_runs import start_ansible
 from provisioner.bundle.features import ReleaseFeature
@@ -38,7 +40,11 @@ async def requests_to_hosts(tmp_path: Path, features: Sequence[str] | None = Non
     """Return the requests to a master, a federation's host and a worker. `features` are those of an old release."""
     federation = local_cluster("fed", 1, "10.89.4.0/24", "/key", federation=FederationSettings(zone="fed.example.com"))
     runs = [run_of(tmp_path / "dev", 1), dataclasses.replace(run_of(tmp_path / "fed", 1), spec=federation)]
-    runs.append(run_of(tmp_path / "metal", 2))
+    metal = run_of(tmp_path / "metal", 2)
+    settings = dataclasses.replace(
+        metal.spec.settings, maintenance_window=MaintenanceWindow(start="02:00", end="05:00")
+    )
+    runs.append(dataclasses.replace(metal, spec=dataclasses.replace(metal.spec, settings=settings)))
     unpacked = {} if features is None else {"r1": UNKNOWN_VERSIONS}
     hosts = {}
     for run in runs:
@@ -84,6 +90,10 @@ async def test_each_host_gets_the_files_of_its_roles(tmp_path: Path) -> None:
     assert "\nsignal peer=" in runtime_files["/etc/apparmor.d/abstractions/base.d/hanse"]
     assert "federation-apiserver.service" in [unit["name"] for unit in member["federation"]["units"]]
     assert all(request["check"] and request["contents"] for request in requests.values())
+
+    assert master["maintenance"]["files"] == master["maintenance"]["units"] == []
+    config = Configuration.parse(worker["maintenance"]["files"][0]["content"])
+    assert (config.roles, config.window.start, config.hosts_without_node) == (["ingress", "node"], "02:00", [])
 
     # Only a node with a kernel of its own gets the parameters of upstream's kubelet.
     for untouched in (master, member):

@@ -20,6 +20,7 @@ from provisioner.state import ClusterHome
 from tests.operators.admission import POD_RESTRICTIONS
 from tests.operators.site import KILLED, Ability
 from tests.operators.team import Snapshot, Team
+from tests.operators.windows import WindowFault, run_window
 
 Prepare = Callable[[Team], Sequence[str]]
 OFFSITE_URL = "s3://backups/hanse"
@@ -429,3 +430,9 @@ def lose_everything(team: Team) -> Sequence[str]:
     hosts = _new_hosts(team, [_roles(team, host) for host in team.hosts()], without=team.hosts())
     team.remedy = ["etcd", "restore-on-new-hosts", team.cluster, *hosts]
     return team.remedy
+
+
+@command(Ability.WINDOWS, failpoints=1, weight=3, causes_fault=True)
+def maintenance_window(team: Team) -> Sequence[str]:
+    run_window(team, team.chance.choices(list(WindowFault), k=2))
+    return ()

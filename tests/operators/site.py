@@ -26,6 +26,7 @@ class Ability(Enum):
     DESTROYING_HOSTS = auto()
     TIMED_OUTAGES = auto()
     DATABASES = auto()
+    WINDOWS = auto()
 
 
 @dataclass(frozen=True)
@@ -136,4 +137,8 @@ class Site(ABC):
 
     def correct_clocks(self) -> None:
         """Requires CLOCKS."""
+        raise NotImplementedError
+
+    def offer_updates(self, hosts: Sequence[str]) -> Any:
+        """Give each host an update, and return the `SimulatedWindow` that installs them. Requires WINDOWS."""
         raise NotImplementedError

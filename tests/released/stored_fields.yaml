@@ -812,7 +812,7 @@ STATE_ARCHIVE:
   - .name str
   - .revision int
 TEMPLATES:
-  format: 1
+  format: 2
   fields:
   - .files.* str
   - .variables.hanse_addons str
@@ -839,6 +839,7 @@ TEMPLATES:
   - .variables.hanse_cluster.etcd_settings.quota_bytes str
   - .variables.hanse_cluster.etcd_settings.snapshots_kept str
   - .variables.hanse_cluster.has_forwarded_ports str
+  - .variables.hanse_cluster.hosts_without_node str
   - .variables.hanse_cluster.logs_to str
   - .variables.hanse_cluster.monitoring str
   - .variables.hanse_cluster.monitoring.alertmanagers str
@@ -919,6 +920,7 @@ TEMPLATES:
   - .variables.hanse_settings.inputs.kubelet str
   - .variables.hanse_settings.inputs.scheduler str
   - .variables.hanse_settings.kubelet str
+  - .variables.hanse_settings.maintenance_window str
   - .variables.hanse_settings.mounts str
   - .variables.hanse_settings.offsite str
   - .variables.hanse_settings.offsite.config str

@@ -23,6 +23,7 @@ from provisioner.phases.connect import connect_hosts, connect_reachable_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import hosts_with_certificates, pending_certificates
 from provisioner.phases.join_nodes import missing_labels, not_ready, require_bird
+from provisioner.phases.maintenance_window import require_window_support
 from provisioner.phases.offsite.support import require_uploader
 from provisioner.phases.operator_files import pending_operator_files, skipped_addons
 from provisioner.phases.push_bundle import architectures_of
@@ -62,6 +63,7 @@ async def observe(run: Run, *, dry: bool = False, may_be_cut_off: bool = False) 
         bundle = finding.result() or UNBUILT
         require_prometheus(run, bundle.digest)
         require_bird(run, bundle.digest)
+        require_window_support(run, bundle.digest)
         require_dns_provider(run, bundle.digest)
         require_uploader(run, bundle.digest)
         report_missing_hardening(run, bundle.digest)

@@ -9,6 +9,7 @@ from functools import partial
 from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.maintenance.drain import pods_to_evict
 from cluster.node_autoscaler.local_data import DataHolder
 from inventory.model import HostSpec, Role
 from inventory.pools.model import MemberState
@@ -171,7 +172,7 @@ class Leaving:
         return not await self._data_to_delete()
 
     async def _is_empty(self) -> bool:
-        return not await drain.pods_to_evict(self._client, self._host.name)
+        return not await pods_to_evict(self._client, self._host.name)
 
     async def _has_given_up_pods(self) -> bool:
         return not await drain.has_active_pods(self._client, self._host.name)

@@ -6,12 +6,16 @@ disruption budgets, and must be healthy again before the next one starts. The on
 its Pods have nowhere to go, so a budget could never be met. They stop gracefully when it shuts down.
 """
 
-from collections.abc import Iterator, Mapping
+import contextlib
+from collections.abc import AsyncIterator, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.maintenance.drain import CORDONED_FOR, FOR_COMMAND, cordon_for, is_only_node, pods_to_evict, undo_cordon
+from cluster.maintenance.packages.detect import package_manager_of
+from cluster.maintenance.packages.model import Package, PackageError, PackageManager, record_patched
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
 from provisioner.actions.admin_client import admin_client
@@ -20,7 +24,7 @@ from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.execute import execute
 from provisioner.actions.hooks import AROUND_DRAIN, with_hooks
 from provisioner.actions.upgrade.plan import batches, health_gate
-from provisioner.errors import ProvisionError
+from provisioner.errors import HostUnfitError, ProvisionError
 from provisioner.execution.actions import SNAPSHOT, Action, ActionPlan, Approval, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once
@@ -28,16 +32,11 @@ from provisioner.execution.fan_out import for_each
 from provisioner.machines.base import MachineState
 from provisioner.operation_record import RunKind
 from provisioner.operations import drain, reboot
-from provisioner.operations.packages.detect import package_manager_of
-from provisioner.operations.packages.model import Package
 from provisioner.phases.connect import HostLocks, connect_hosts, disconnect
 from provisioner.phases.health_gate import wait_serving
+from provisioner.phases.maintenance_window import forget_undone_work
 from provisioner.run import Run
 from provisioner.transports.base import Transport
-
-CORDONED_FOR = "hanse.io/closed-for"
-"""Marks a Node that this command cordoned and will uncordon. Other cordons are kept."""
-_VALUE = "os-update"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +61,17 @@ class UpdateOptions:
     """Seconds to wait for a host's Pods to be evicted."""
 
 
+@contextlib.asynccontextmanager
+async def packages_on(transport: Transport) -> AsyncIterator[PackageManager]:
+    """Yield the host's package manager, and raise its errors as ProvisionError. A host without one is unfit."""
+    manager = None
+    try:
+        yield (manager := await package_manager_of(transport))
+    except PackageError as error:
+        kind, again = (ProvisionError, " Then run again.") if manager else (HostUnfitError, "")
+        raise kind(error.what, why=error.why, next_step=error.next_step + again, host=transport.host) from error
+
+
 async def _find_updates(run: Run, *, dry: bool) -> Mapping[str, OsState]:
     """
     Connect to all hosts and return their pending updates. Only the hosts' package indexes are changed.
@@ -81,9 +91,9 @@ async def _find_updates(run: Run, *, dry: bool) -> Mapping[str, OsState]:
             run.progress.line("is skipped: `provision os-update` of its cluster updates the machine", host.name)
             return OsState()
         transport = run.transport(host)
-        manager = await package_manager_of(transport)
-        packages, reboot_due = await manager.list_updates(transport, dry=dry), await manager.reboot_due(transport)
-        return OsState(packages, reboot_due, host.name in cordoned, is_only_node=len(nodes) == 1)
+        async with packages_on(transport) as manager:
+            packages, reboot_due = await manager.list_updates(transport, dry=dry), await manager.reboot_due(transport)
+        return OsState(packages, reboot_due, host.name in cordoned, is_only_node=is_only_node(nodes))
 
     return await for_each(run.spec.hosts, inspect)
 
@@ -105,6 +115,8 @@ async def update_os(run: Run, options: UpdateOptions, approve: Approval, *, dry:
         await locks.take(run.spec.hosts)
         description = f"update packages on {pluralize(len(states), 'host')}"
         await execute(run, builder, description, phase="Update the operating system")
+        if options.reboot and run.spec.settings.maintenance_window:
+            await forget_undone_work(client)
     return builder.plan
 
 
@@ -159,17 +171,20 @@ class _HostUpdate:
         return self._run.transport(self._host)  # a reboot replaces the transport
 
     async def _install(self) -> None:
-        await (await package_manager_of(self._transport)).install(self._transport, self._state.packages)
+        async with packages_on(self._transport) as manager:
+            await manager.install(self._transport, self._state.packages)
+            await record_patched(self._transport)
 
     async def _is_installed(self) -> bool:
-        return await (await package_manager_of(self._transport)).is_installed(self._transport, self._state.packages)
+        async with packages_on(self._transport) as manager:
+            return await manager.is_installed(self._transport, self._state.packages)
 
     async def _needs_no_reboot(self) -> bool:
-        return not await (await package_manager_of(self._transport)).reboot_due(self._transport)
+        async with packages_on(self._transport) as manager:
+            return not await manager.reboot_due(self._transport)
 
     async def _cordon(self) -> None:
-        change = {"metadata": {"annotations": {CORDONED_FOR: _VALUE}}, "spec": {"unschedulable": True}}
-        await self._client.patch(resources.NODES, self._host.name, change)
+        await cordon_for(self._client, self._host.name, FOR_COMMAND)
 
     async def _is_cordoned(self) -> bool:
         return await self._needs_no_reboot() or await drain.is_cordoned(self._client, self._host.name)
@@ -188,11 +203,10 @@ class _HostUpdate:
     async def _is_drained(self) -> bool:
         if self._state.is_only_node:
             return True
-        return await self._needs_no_reboot() or not await drain.pods_to_evict(self._client, self._host.name)
+        return await self._needs_no_reboot() or not await pods_to_evict(self._client, self._host.name)
 
     async def _uncordon(self) -> None:
-        change = {"metadata": {"annotations": {CORDONED_FOR: None}}, "spec": {"unschedulable": None}}
-        await self._client.patch(resources.NODES, self._host.name, change)
+        await undo_cordon(self._client, self._host.name)
 
     async def _is_uncordoned(self) -> bool:
         if (node := await get_or_none(self._client, resources.NODES, self._host.name)) is None:

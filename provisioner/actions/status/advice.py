@@ -5,11 +5,13 @@ Running the first command, after its manual step if it has one, removes the prob
 respond is unknown, not lost, so no command is advised that would replace it or lose data because of it.
 """
 
+import json
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from cluster.api.storage.volume_problems import Reason
 from cluster.fencing import fences
+from cluster.maintenance.drain import UNDO_CORDON
 from cluster.snapshots.guard.layout import WAITING
 from cluster.wording import are
 from inventory.model import Provider, Role
@@ -44,6 +46,7 @@ def advise(status: ClusterStatus) -> list[Advice]:
         return [*_alarms(status), *(entry for work in exclusive for entry in _resumption(status, work))]
     lost_members = [*_excluded(status), *_lost_members(status)]
     advice = [
+        *_maintained_host(status),
         *unacknowledged(status, _failed_checks(status)),
         *_invalid_certificates(status),
         *_alarms(status),
@@ -54,6 +57,7 @@ def advise(status: ClusterStatus) -> list[Advice]:
         *_waiting(status),
     ]
     advice = [*advice, *_volumes(status, critical=True), *_lost_claims(status), *_fenced_pods(status)]
+    advice += _cordons(status)
     advice = advice or list(_other_faults(status))
     advice += volume_warnings(status)
     advice += unacknowledged(status, _upkeep(status))
@@ -299,6 +303,21 @@ def _fenced_pods(status: ClusterStatus) -> Iterator[Advice]:
             f"`kubectl -n {fences.NAMESPACE} delete configmap {fences.NAME}`."
         )
         yield Advice(status.command("status"), f"These Pods wait for their lease: {names}.", manual_step)
+
+
+def _maintained_host(status: ClusterStatus) -> Iterator[Advice]:
+    if (window := status.maintenance_window) and window.host and not status.healthy:
+        reason = f"The maintenance window is working on {window.host}."
+        yield Advice(status.command("status"), reason, "Wait until it has finished that host.", hosts=(window.host,))
+
+
+def _cordons(status: ClusterStatus) -> Iterator[Advice]:
+    maintained = status.maintenance_window.host if status.maintenance_window else ""
+    for host in status.hosts:
+        if host.cordoned_for and host.name != maintained:
+            reason = f"An interrupted update has left {host.name} cordoned, so Pods that need this node cannot run."
+            patch = json.dumps(UNDO_CORDON, separators=(",", ":"))
+            yield _about([host], f"kubectl patch node {host.name} -p '{patch}'", reason)
 
 
 def _other_faults(status: ClusterStatus) -> Iterator[Advice]:

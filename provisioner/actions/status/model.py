@@ -67,6 +67,12 @@ class HostStatus:
     """Seconds that the host's clock is ahead of this machine's; 0 if unknown."""
     has_outdated_labels: bool = False
     """Whether the Node differs in labels or taints that `provision` sets, as it may after a restore."""
+    cordoned_for: str = ""
+    """os-update or maintenance-window, if that has cordoned the Node."""
+    patched: str = ""
+    """RFC 3339 time at which Hanse last updated the host's packages; empty if it has not, or if that is unknown."""
+    needs_reboot: bool | None = None
+    """None if that is unknown."""
 
     @property
     def is_unknown(self) -> bool:
@@ -119,6 +125,21 @@ class FencedPod:
     is_paused: bool
     """Whether its processes are frozen. Otherwise its containers wait to start."""
     reason: str
+
+
+@dataclass(slots=True)
+class WindowStatus:
+    next_opening: str = ""
+    """RFC 3339; empty if the window's state cannot be read."""
+    is_active: bool = False
+    host: str = ""
+    phase: str = ""
+    """The host that is being maintained, and its step."""
+    waiting: str = ""
+    is_stopped: bool = False
+    problem: str = ""
+    command: str = ""
+    """Solves the problem."""
 
 
 @dataclass(slots=True)
@@ -180,6 +201,8 @@ class ClusterStatus:
     """Whether some certificates are renewed only by a command, and this machine has no timer for that."""
     acknowledged: dict[str, str] = field(default_factory=dict)
     """The ID of each finding that is not advised -> its last day, as YYYY-MM-DD."""
+    maintenance_window: WindowStatus | None = None
+    """None if the inventory has no window."""
 
     def command(self, verb: str) -> str:
         return command_line(self.kind, self.name, verb)

@@ -10,13 +10,15 @@ from cluster.api import resources
 from cluster.api.versions import PATCH_VERSIONS
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object, name_of
+from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import ApiError
+from cluster.maintenance.drain import CORDONED_FOR
 from cluster.pki import vouching
 from cluster.pki.validity import read_validity
 from cluster.snapshots.guard.decide import outdated_hosts
 from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.offsite.layout import location_of
+from cluster.wording import printable
 from inventory.model import HostSpec, Role
 from inventory.settings.offsite import url_for
 from provisioner.actions.admin_client import admin_client
@@ -30,7 +32,16 @@ from provisioner.actions.status.controllers import read_stuck_controllers
 from provisioner.actions.status.end_of_life import unsupported_components
 from provisioner.actions.status.fenced_pods import read_fenced_pods
 from provisioner.actions.status.lost_data import nodes_without_host, read_lost_claims
-from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, FencedPod, HostStatus, LostClaim
+from provisioner.actions.status.maintenance import add_patch_status, read_window
+from provisioner.actions.status.model import (
+    NO_API,
+    UNKNOWN,
+    ClusterStatus,
+    FencedPod,
+    HostStatus,
+    LostClaim,
+    WindowStatus,
+)
 from provisioner.actions.status.offsite import OffsiteStatus, summarize_copy
 from provisioner.actions.status.sandboxes import read_sandbox_failures
 from provisioner.actions.status.unfinished import unfinished_work
@@ -110,6 +121,7 @@ async def read_status(run: Run) -> ClusterStatus:
         and not s.idle_units
         and not (s.has_outdated_store or s.is_excluded or s.hold)
         and not s.sandboxes
+        and not s.cordoned_for
         and not _is_etcd_disk_full(run, s)
         and not s.stuck_controllers
         and s.etcd in ("", "healthy")
@@ -175,6 +187,7 @@ async def read_status(run: Run) -> ClusterStatus:
         destructible_backups=backups.destructible,
         undecided_retention=backups.undecided,
         lacks_renewal_timer=home.kind == CLUSTER and not run.spec.renews_all_certificates and not is_scheduled(home),
+        maintenance_window=await _window(run, has_api=nodes is not None),
         acknowledged=read_acknowledged(home, now.date()),
     )
 
@@ -217,6 +230,19 @@ async def _fenced_pods(run: Run, nodes: Sequence[Object], problems: list[str]) -
     except (ApiError, OSError, ValueError) as error:
         problems.append(f"The Pods of protected applications were not checked: {str(error) or 'no response'}")
         return []
+
+
+async def _window(run: Run, *, has_api: bool) -> WindowStatus | None:
+    if run.spec.settings.maintenance_window is None:
+        return None
+    if not has_api:
+        return WindowStatus()
+    try:
+        async with asyncio.timeout(CHECKS_TIMEOUT), admin_client(run) as client:
+            return await read_window(client, run.spec.name, utc_now())
+    except (ApiError, OSError) as error:
+        problem = f"The maintenance window was not checked: {str(error) or 'no response'}."
+        return WindowStatus(problem=problem, command=run.home.command("status"))
 
 
 async def _autoscaler_problem(run: Run) -> str:
@@ -299,6 +325,8 @@ async def _host_status(
                         copies[host.name] = await read_host_copy(transport)
                 if host.has(Role.CONTROL_PLANE):
                     status.stuck_controllers = await read_stuck_controllers(transport)
+                if not host.shares_machine:
+                    await add_patch_status(status, transport)
         except ProvisionError as error:
             status.reachable = f"{error.what}: {error.why}"
             status.login_advice = error.next_step if isinstance(error, ChangedHostKeyError) else ""
@@ -396,6 +424,8 @@ def add_node_status(status: HostStatus, node: Object | None) -> None:
     if node is None:
         return
     status.takes_no_pods = bool(node["spec"].get("unschedulable"))
+    if status.takes_no_pods:
+        status.cordoned_for = printable(annotations_of(node).get(CORDONED_FOR, ""))
     for condition in (node.get("status") or {}).get("conditions") or ():
         if condition["type"] == "Ready" and condition["status"] != "True":
             status.since = status.since or str(condition.get("lastTransitionTime") or "")

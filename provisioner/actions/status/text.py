@@ -57,6 +57,8 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *_components(status.hosts),
         *(" ".join(describe_unsupported(component)) for component in status.unsupported_components),
         *remarks,
+        *_patches(status),
+        *_window(status),
         *monitored,
         *snapshots,
         *([status.offsite.said] if status.offsite else []),
@@ -75,7 +77,9 @@ def status_lines(status: ClusterStatus) -> list[str]:
 
 
 def left_behind(status: ClusterStatus) -> Iterator[Advice]:
-    """Yield the objects that only a person can decide on, with kubectl."""
+    """Yield what only a person can decide on."""
+    if (window := status.maintenance_window) and window.problem:
+        yield Advice(window.command, window.problem, finding="" if window.is_stopped else "maintenance")
     for name in status.nodes_without_host:
         yield Advice(f"kubectl delete node {name}", f"Node {name} has no host.", finding=f"node.{name}")
     for key in status.suspended_schedules:
@@ -96,6 +100,32 @@ def left_behind(status: ClusterStatus) -> Iterator[Advice]:
         namespace, _, name = key.partition("/")
         listing = f"kubectl get backupschedule {name} -n {namespace} -o jsonpath='{{.status.wouldExpire}}'"
         yield Advice(listing, f"BackupSchedule {key}: {why}", finding=f"retention.{namespace}.{name}")
+
+
+def _patches(status: ClusterStatus) -> Iterator[str]:
+    by_day: dict[str, list[str]] = {}
+    for host in (host for host in status.hosts if not host.reachable):
+        by_day.setdefault(host.patched.partition("T")[0], []).append(host.name)
+    if status.maintenance_window or any(by_day):
+        for day, names in sorted(by_day.items()):
+            yield f"{f'Last patched on {day}' if day else 'Not yet patched by Hanse'}: {', '.join(names)}."
+    if due := [host.name for host in status.hosts if host.needs_reboot]:
+        yield f"A reboot is required on {', '.join(due)}."
+
+
+def _window(status: ClusterStatus) -> Iterator[str]:
+    if (window := status.maintenance_window) is None:
+        return
+    if window.is_stopped:
+        yield "The maintenance window is stopped."
+    elif window.is_active:
+        where = f" on {window.host} ({window.phase})" if window.host else ""
+        why = f", and waits because {window.waiting.rstrip('.')}" if window.waiting else ""
+        yield f"Maintenance is in progress{where}{why}."
+    elif window.next_opening:
+        yield f"The next maintenance window opens at {window.next_opening}."
+    else:
+        yield "The state of the maintenance window is unknown."
 
 
 def _monitored(reported: Monitoring) -> str:
@@ -184,7 +214,7 @@ def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
             f"stuck controllers: {', '.join(host.stuck_controllers)}. "
             "See `journalctl -u kube-controller-manager` on the host for the cause."
         )
-    if host.takes_no_pods and not status.unfinished:
+    if host.takes_no_pods and not (status.unfinished or host.cordoned_for):
         remarks.append(f"the Node is cordoned. Run `kubectl uncordon {host.name}` to schedule Pods on it again.")
     return remarks
 

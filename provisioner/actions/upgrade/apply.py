@@ -41,6 +41,7 @@ from provisioner.operations.etcd_members import cluster_version
 from provisioner.phases.configure_hosts import hosts_with_files
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.join_nodes import require_bird
+from provisioner.phases.maintenance_window import require_window_support
 from provisioner.phases.push_bundle import ReleaseSender
 from provisioner.phases.settings.templates import templates_of
 from provisioner.phases.start_monitoring import require_prometheus
@@ -262,6 +263,7 @@ def check_components(run: Run, bundle: Bundle) -> None:
     templates_of(run, bundle.digest)  # raises if this machine cannot configure the release
     require_prometheus(run, bundle.digest)
     require_bird(run, bundle.digest)
+    require_window_support(run, bundle.digest)
 
 
 def etcd_versions(run: Run, bundle: Bundle) -> EtcdVersions:

@@ -23,8 +23,8 @@ from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, is_ready, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, Forbidden, Invalid, NotFound
+from cluster.maintenance.drain import evict
 from cluster.waiting import Wait
-from provisioner.operations.drain import evict
 from provisioner.operations.volume_moves.record import MOVE, VolumeMove
 from provisioner.operations.volume_moves.temporary import new_spec
 

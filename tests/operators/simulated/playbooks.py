@@ -104,6 +104,11 @@ def _files(variables: Mapping[str, Any]) -> Iterator[tuple[str, bytes]]:
         yield unit("kubelet", settings["kubelet"], flags["kubelet"])
         yield unit("kube-proxy", flags["kube_proxy"])
         yield from map(unit, ("hanse-images", "cluster-dns"))
+    if window := settings.get("maintenance_window"):
+        config = {"host": host["name"], "roles": roles, "window": window}
+        config |= {key: cluster[key] for key in ("api_servers", "hosts_without_node")}
+        config["etcd_servers"] = [member["client_url"] for member in cluster["etcd"]]
+        yield "/etc/kubernetes/maintenance.json", json.dumps(config).encode()
     if "ingress" in roles:
         yield from map(unit, ("cluster-ingress", "ingress-haproxy"))
 

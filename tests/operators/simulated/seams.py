@@ -28,7 +28,7 @@ from provisioner.bundle.model import Bundle
 from provisioner.errors import ConnectionLostError, HostUnreachableError
 from provisioner.machines.base import MachineState
 from provisioner.machines.ssh_keys import ensure_operator_key
-from provisioner.state import ClusterHome
+from provisioner.state import ClusterHome, LockedError
 from provisioner.transports.base import CommandResult
 from provisioner.transports.key_file import public_key
 from provisioner.transports.login import AuthenticationFailedError, ChangedHostKeyError
@@ -77,7 +77,7 @@ class _Loop(VirtualTimeLoop):
 
 
 class _Connection:
-    """Takes the place of SshTransport. Only one run exists at a time, so locks are always free."""
+    """Takes the place of SshTransport. Only one run exists at a time, so only a window competes for locks."""
 
     etcd_port = 2379
 
@@ -110,7 +110,9 @@ class _Connection:
         take(output)
         return CommandResult(0, "", "")
 
-    async def lock(self, path: str) -> None: ...
+    async def lock(self, path: str) -> None:
+        if holder := self._host.lock_holder:
+            raise LockedError("the host is locked", why=f"{holder} holds {path}", next_step="Wait.", host=self.host)
 
     async def unlock(self, path: str) -> None: ...
 
@@ -118,6 +120,7 @@ class _Connection:
 
     @contextlib.asynccontextmanager
     async def hold_lock(self, path: str) -> AsyncIterator[None]:
+        await self.lock(path)
         yield
 
 

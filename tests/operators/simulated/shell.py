@@ -13,6 +13,7 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
+from cluster.maintenance.packages.model import PATCHED
 from inventory.settings.offsite import CONFIG as OFFSITE_CONFIG
 from provisioner.transports.base import CommandResult
 from tests.fakes.fit_host import examined, fresh_facts
@@ -23,10 +24,12 @@ from tests.operators.simulated.offsite import snapshot_and_upload
 from tests.operators.simulated.trust import has_matching_key
 from tests.operators.simulated.world import (
     AUTHORIZED_KEYS,
+    BOOT_ID,
     CURRENT,
     ETCD_DATA,
     MEMBER_FILE,
     PKI,
+    REBOOT_REQUIRED,
     RECORD,
     RELEASES,
     UNITS,
@@ -149,6 +152,8 @@ async def _test(call: Call) -> Output:
 
 @_handles(_PROGRAMS, "cat")
 async def _cat(call: Call) -> Output:
+    if call.arguments[0] == BOOT_ID:
+        return str(call.host.boots)
     return call.host.files.get(call.arguments[0], _failure("No such file or directory"))
 
 
@@ -170,6 +175,12 @@ async def _systemctl(call: Call) -> Output:
     if "--property=Id,ActiveState,Job" in call.arguments:
         states = {unit: "active" if unit in host.processes else "inactive" for unit in units}
         return "\n".join(f"Id={unit}.service\nActiveState={state}\nJob=\n" for unit, state in states.items())
+    if "--property=ActiveState,StatusText" in call.arguments:
+        return f"ActiveState={'active' if host.is_active(units[0]) else 'inactive'}\n"
+    if "reboot" in call.arguments:
+        host.power_off()
+        host.power_on()
+        return world.changed()
     if verb in ("show", "list-units", "reset-failed"):
         return None
     if verb == "start" and "etcd-offsite" in units:
@@ -371,3 +382,32 @@ async def _scan_secrets(call: Call) -> Output:
     wanted = json.loads(call.arguments[0])["wanted"]
     others = ["/".join(path.split("/")[4::2]) for path, key in keys.items() if key != wanted]
     return json.dumps({"counts": collections.Counter(keys.values()), "others": others})
+
+
+@_handles(_SCRIPTS, "then echo apt")
+async def _package_manager(call: Call) -> Output:
+    return "apt\n"
+
+
+@_handles(_PROGRAMS, "env")
+async def _apt(call: Call) -> Output:
+    if not {"apt-get", "dpkg"}.intersection(call.arguments):
+        raise call.world.unknown(f"env {call.arguments}")
+    if "probe=2" in call.arguments:
+        call.host.has_update, call.host.files[REBOOT_REQUIRED] = False, b""
+    return "Inst probe [1] (2 local [all])\n" if "--simulate" in call.arguments and call.host.has_update else None
+
+
+@_handles(_PROGRAMS, "dpkg-query")
+async def _installed_version(call: Call) -> Output:
+    return f"probe {1 if call.host.has_update else 2} ii\n"
+
+
+@_handles(_SCRIPTS, "echo required by a package")
+async def _reboot_due(call: Call) -> Output:
+    return "required by a package\n" if REBOOT_REQUIRED in call.host.files else None
+
+
+@_handles(_SCRIPTS, f"> {PATCHED}")
+async def _record_patched(call: Call) -> Output:
+    call.host.files[PATCHED] = b"2027-01-01T00:00:00Z\n"

@@ -24,6 +24,7 @@ from tests.operators.admission import POD_RESTRICTIONS
 from tests.operators.simulated import api, releases, storage
 from tests.operators.simulated.offsite import snapshot_and_upload
 from tests.operators.simulated.seams import Bucket, simulating
+from tests.operators.simulated.window import SimulatedWindow
 from tests.operators.simulated.world import CLIENT_UNITS, ETCD_DATA, UNITS, Etcd, Host, Killed, World
 from tests.operators.site import KILLED, Ability, Failpoint, Result, Site
 
@@ -81,6 +82,7 @@ class SimulatedSite(Site):
         self.abilities = frozenset(
             {*own, Ability.OFFSITE, Ability.CLOCKS, Ability.DESTROYING_HOSTS, Ability.TIMED_OUTAGES, Ability.DATABASES}
         )
+        self.abilities |= {Ability.WINDOWS}
         self._outages: dict[Failpoint, Host] = {}
         self._numbers = itertools.count(1)
         self._passphrase = folder / "passphrase"
@@ -192,6 +194,9 @@ class SimulatedSite(Site):
         """Return the Kubernetes versions of the services that run on these hosts."""
         processes = [entry for host in hosts for entry in self._world.named(host).processes.items()]
         return {process.version for unit, process in processes if unit in ("kube-apiserver", *CLIENT_UNITS)}
+
+    def offer_updates(self, hosts: Sequence[str]) -> SimulatedWindow:
+        return SimulatedWindow(self._world, [self._world.named(host) for host in hosts])
 
     def new_host(self) -> dict[str, str]:
         number = next(self._numbers)

@@ -87,6 +87,8 @@ def reconcile(world: World, etcd: Etcd) -> None:
         _run_pod(world, etcd, pod)
     for workload in objects(etcd, SETS).values():
         _create_pod(etcd, workload)
+        ready = int(is_ready(etcd.objects.get(f"{PODS}/{name_of(workload)}-0", {})))
+        _change(etcd, SETS, workload, {"status": {"readyReplicas": ready}})
     for claim in objects(etcd, CLAIMS).values():
         _bind(world, etcd, claim)
     for volume in objects(etcd, VOLUMES).values():

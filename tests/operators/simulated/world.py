@@ -20,6 +20,7 @@ ETCD_DATA = "/var/lib/etcd"
 MEMBER_FILE = "member/wal/0.wal"
 """Holds the ID of the member whose data the directory contains."""
 NEXT_START = "/run/hanse-etcd-start.env"
+BOOT_ID, REBOOT_REQUIRED = "/proc/sys/kernel/random/boot_id", "/run/reboot-required"
 NODES = "/api/v1/nodes"
 CLIENT_UNITS = ("kubelet", "kube-controller-manager", "kube-scheduler")
 OLD_RELEASE = "0" * 16
@@ -62,6 +63,11 @@ class Host:
     is_on: bool = True
     has_new_key: bool = False
     clock_skew: float = 0
+    boots: int = 0
+    has_update: bool = False
+    """Whether its repository has an update, which requires a reboot."""
+    lock_holder: str = ""
+    """Who has the host's lock, other than the current run of `provision`."""
     files: dict[str, bytes] = field(default_factory=dict)
     free: dict[str, int] = field(default_factory=dict)
     """The free bytes of the directories that are nearly full."""
@@ -100,10 +106,11 @@ class Host:
     def power_off(self) -> None:
         self.is_on, self.wanted, self.processes = False, set(), {}
         self.remove("/run")
+        self.lock_holder = ""
 
     def power_on(self) -> None:
         if not self.is_on:
-            self.is_on = True
+            self.is_on, self.boots = True, self.boots + 1
             self.wanted = {path.rpartition("/")[2].removesuffix(".service") for path in self.below(UNITS)}
 
 

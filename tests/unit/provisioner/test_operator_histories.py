@@ -26,6 +26,7 @@ from tests.operators.properties import (
     PendingChangeError,
     RejectedChangeError,
     check_inventory_is_applied,
+    check_nothing_lost,
     follow_advice,
     pinned_to_plan,
     run_checked,
@@ -35,6 +36,7 @@ from tests.operators.simulated.seams import replaced
 from tests.operators.simulated.site import simulated_site
 from tests.operators.simulated.world import AUTHORIZED_KEYS, NODES, NotSimulatedError, World
 from tests.operators.site import KILLED
+from tests.operators.windows import WindowFault, run_window
 
 
 def nodes_of(site):
@@ -427,3 +429,13 @@ def test_an_unknown_host_command_is_an_error(argv):
 
     with pytest.raises(NotSimulatedError):
         asyncio.run(shell.run(world, world.add_host("host", "127.0.0.1"), argv, b""))
+
+
+@pytest.mark.parametrize("size", [(1, 0), (3, 1)], ids=["one node", "four nodes"])
+def test_a_maintenance_window_patches_every_host_after_each_fault(size, tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [Step("add_database")], size=size)
+        for fault in WindowFault:
+            run_window(team, [fault])
+            check_nothing_lost(team)
+        check_inventory_is_applied(team)

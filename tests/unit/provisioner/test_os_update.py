@@ -5,14 +5,13 @@ from collections.abc import Iterator
 
 import pytest
 
+from cluster.maintenance.packages import apt, dnf
+from cluster.maintenance.packages.model import Package
 from inventory.sources.nspawn import local_cluster
 from provisioner.actions.os_update import apply
 from provisioner.actions.os_update.apply import OsState, UpdateOptions
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.operations import reboot
-from provisioner.operations.packages import apt, dnf
-from provisioner.operations.packages.detect import package_manager_of
-from provisioner.operations.packages.model import Package
 from provisioner.transports.base import CommandResult
 from tests.fakes.fake_transport import FakeTransport
 from tests.unit.provisioner.planning import planning_run
@@ -145,4 +144,4 @@ async def test_a_host_without_apt_and_dnf_is_rejected_with_the_reason() -> None:
     transport.answers["sh"] = lambda *_: CommandResult(0, "", "")
 
     with pytest.raises(ProvisionError, match=r"dev-1: cannot update.*neither apt nor dnf"):
-        await package_manager_of(transport)
+        await apply.packages_on(transport).__aenter__()

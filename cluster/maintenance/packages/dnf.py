@@ -4,9 +4,7 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from provisioner.errors import ProvisionError
-from provisioner.operations.packages.model import BOOT_TIME, WITH_PROXY, Package
-from provisioner.transports.base import CommandResult, Transport
+from cluster.maintenance.packages.model import BOOT_TIME, WITH_PROXY, Output, Package, PackageError, Shell
 
 # dnf continues on the next line after a long name.
 _UPDATE = re.compile(r"^(?P<name>\S+\.\w+)\s+(?P<after>\S+-\S+)\s+\S+ *$", re.MULTILINE)
@@ -45,55 +43,62 @@ def parse_updates(output: str, installed: Sequence[Installed]) -> tuple[Package,
     return tuple(Package(name, before.get(name, ""), after[name]) for name in sorted(after))
 
 
-async def list_updates(transport: Transport, *, dry: bool = False) -> tuple[Package, ...]:
+async def list_updates(shell: Shell, *, dry: bool = False) -> tuple[Package, ...]:
     cache = [f"--setopt=cachedir={_TEMPORARY_CACHE}"] if dry else []
     try:
-        done = await transport.run([*_DNF, *cache, "--refresh", "check-update"])
+        return await _check_update(shell, *cache)
     finally:
         if dry:
-            await transport.run(["rm", "-rf", _TEMPORARY_CACHE])
+            await shell.run(["rm", "-rf", _TEMPORARY_CACHE])
+
+
+async def list_security_updates(shell: Shell) -> tuple[Package, ...]:
+    return await _check_update(shell, "--security")
+
+
+async def _check_update(shell: Shell, *options: str) -> tuple[Package, ...]:
+    done = await shell.run([*_DNF, *options, "--refresh", "check-update"])
     if done.exit_code not in (0, _UPDATES_AVAILABLE):
-        raise _failure(transport, "refresh the package indexes", done)
-    return parse_updates(done.stdout, await _installed(transport))
+        raise _failure(shell, "refresh the package indexes", done)
+    return parse_updates(done.stdout, await _installed(shell))
 
 
-async def install(transport: Transport, packages: Sequence[Package]) -> None:
+async def install(shell: Shell, packages: Sequence[Package]) -> None:
     """dnf also installs the new dependencies of these versions."""
+    if not packages:
+        return  # without arguments, dnf would upgrade everything
     wanted = []
     for package in packages:
         name, _, architecture = package.name.rpartition(".")
         wanted.append(f"{name}-{package.after}.{architecture}")
-    done = await transport.run([*_DNF, "upgrade", *wanted], once=True)
+    done = await shell.run([*_DNF, "upgrade", *wanted], once=True)
     if done.exit_code:
-        raise _failure(transport, "install packages", done)
+        raise _failure(shell, "install packages", done)
 
 
-async def is_installed(transport: Transport, packages: Sequence[Package]) -> bool:
-    present = {(package.name, package.version) for package in await _installed(transport)}
+async def is_installed(shell: Shell, packages: Sequence[Package]) -> bool:
+    present = {(package.name, package.version) for package in await _installed(shell)}
     return all((package.name, package.after) in present for package in packages)
 
 
-async def reboot_due(transport: Transport) -> str:
-    done = await transport.run(["sh", "-c", BOOT_TIME])
+async def reboot_due(shell: Shell) -> str:
+    done = await shell.run(["sh", "-c", BOOT_TIME])
     if done.exit_code:
-        raise _failure(transport, "check whether a reboot is required", done)
-    newer = (
-        package.name.rpartition(".")[0] for package in await _installed(transport) if package.time > int(done.stdout)
-    )
+        raise _failure(shell, "check whether a reboot is required", done)
+    newer = (package.name.rpartition(".")[0] for package in await _installed(shell) if package.time > int(done.stdout))
     return next((name for name in newer if name in _NEED_REBOOT), "")
 
 
-async def _installed(transport: Transport) -> list[Installed]:
-    done = await transport.run(["rpm", "--query", "--all", f"--queryformat={_RPM_FORMAT}"])
+async def _installed(shell: Shell) -> list[Installed]:
+    done = await shell.run(["rpm", "--query", "--all", f"--queryformat={_RPM_FORMAT}"])
     if done.exit_code:
-        raise _failure(transport, "list the installed packages", done)
+        raise _failure(shell, "list the installed packages", done)
     return parse_installed(done.stdout)
 
 
-def _failure(transport: Transport, what: str, done: CommandResult) -> ProvisionError:
-    return ProvisionError(
+def _failure(shell: Shell, what: str, done: Output) -> PackageError:
+    return PackageError(
         f"cannot {what}",
         why=" / ".join(line.strip() for line in done.stderr.splitlines()[-3:]) or f"exit code {done.exit_code}",
-        next_step="Correct the host's /etc/yum.repos.d or its packages (`dnf check`), then run again.",
-        host=transport.host,
+        next_step="Correct the host's /etc/yum.repos.d or its packages (`dnf check`).",
     )

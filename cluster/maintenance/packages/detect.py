@@ -1,9 +1,7 @@
 """Find the package manager of a host."""
 
-from provisioner.errors import HostUnfitError
-from provisioner.operations.packages import apt, dnf
-from provisioner.operations.packages.model import PackageManager
-from provisioner.transports.base import Transport
+from cluster.maintenance.packages import apt, dnf
+from cluster.maintenance.packages.model import PackageError, PackageManager, Shell
 
 # Each family of distributions also packages the other's tool, so the program alone is not enough.
 _DETECT = """
@@ -13,16 +11,15 @@ fi
 """
 
 
-async def package_manager_of(transport: Transport) -> PackageManager:
-    """Raises HostUnfitError if the host has no supported package manager."""
-    name = (await transport.run(["sh", "-c", _DETECT])).stdout.strip()
+async def package_manager_of(shell: Shell) -> PackageManager:
+    """Raises PackageError if the host has no supported package manager."""
+    name = (await shell.run(["sh", "-c", _DETECT])).stdout.strip()
     if name == "apt":
         return apt
     if name == "dnf":
         return dnf
-    raise HostUnfitError(
+    raise PackageError(
         "cannot update the operating system",
         why="the host has neither apt nor dnf",
         next_step="Drain the Node with `kubectl drain`, update the host with its own tools, and uncordon the Node.",
-        host=transport.host,
     )

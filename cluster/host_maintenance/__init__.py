@@ -1,0 +1,1 @@
+"""`host-maintenance`: a host's part in the maintenance window."""

@@ -1,0 +1,118 @@
+"""What the controller and the hosts tell each other during a maintenance window. Pure."""
+
+from enum import StrEnum
+from typing import Annotated, TypeVar
+
+import msgspec
+
+from cluster.machinery.objects import Object, annotations_of
+from cluster.maintenance.permission import NAME, NAMESPACE, STOPPED
+from cluster.maintenance.window import Window
+from cluster.problems import Problem, Severity
+from cluster.wording import printable
+
+WINDOW, PROGRESS, RELAYED = "window", "progress", "relayed"
+"""
+Keys of the ConfigMap. `provision` writes the Window, the controller writes the Progress, and the masters write the
+Report of each host that has no Node, by name.
+"""
+REPORT = "hanse.io/maintenance-report"
+"""Annotation of a Node: its host's Report. A host can write only its own Node."""
+MAX_AGE = 120.0
+"""Seconds by which the time of a report may differ from the reader's, so that a wrong clock starts nothing."""
+MAX_TEXT = 400
+STOPPED_REASON, INCOMPLETE_REASON = "MaintenanceStopped", "MaintenanceIncomplete"
+RESUME = f"kubectl -n {NAMESPACE} annotate configmap {NAME} {STOPPED}-"
+
+_Text = Annotated[str, msgspec.Meta(max_length=MAX_TEXT)]
+_Record = TypeVar("_Record")
+
+
+class Phase(StrEnum):
+    INSTALLING = "Installing"
+    ASKING = "Asking"
+    """The host needs a reboot, which the federation must allow."""
+    CHECKING = "Checking"
+    DRAINING = "Draining"
+    REBOOTING = "Rebooting"
+    VERIFYING = "Verifying"
+
+
+class Turn(msgspec.Struct, frozen=True, rename="camel"):
+    """The maintenance of one host."""
+
+    id: str
+    host: str
+    phase: Phase = Phase.INSTALLING
+    boot_id: str = ""
+    """The boot that the host must end, so that it reboots only once."""
+
+
+class Progress(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The work of the current or the last window."""
+
+    opened_at: str = ""
+    is_active: bool = False
+    done: tuple[str, ...] = ()
+    """The hosts that have had their turn."""
+    turn: Turn | None = None
+    request: str = ""
+    """The ID of the request to the federation, once a host needs a reboot."""
+    waiting: str = ""
+    """What prevents the next step."""
+    left_undone: tuple[str, ...] = ()
+    """A sentence for each thing that the next window must try again."""
+
+
+class Report(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    time: float
+    boot_id: _Text
+    is_control_plane: bool = False
+    fault: _Text = ""
+    """What is wrong with the host's services, or with any etcd member or API server."""
+    is_locked: bool = False
+    """Whether a command of `provision`, or the defragmentation of etcd, is changing the host."""
+    installed_for: _Text = ""
+    """The ID of the turn whose installation has ended. The remaining fields are its result."""
+    packages: int = 0
+    needs_reboot: bool = False
+    error: _Text = ""
+
+
+def encode(record: object) -> str:
+    return msgspec.json.encode(record).decode()
+
+
+def decode(text: str, kind: type[_Record]) -> _Record | None:
+    """Return None for a missing or invalid record. Both mean that its writer has said nothing."""
+    try:
+        return msgspec.json.decode(text, type=kind)
+    except msgspec.DecodeError:
+        return None
+
+
+def text_in(config_map: Object, key: str) -> str:
+    return str((config_map.get("data") or {}).get(key, ""))
+
+
+def window_in(config_map: Object) -> Window | None:
+    return decode(text_in(config_map, WINDOW), Window)
+
+
+def progress_in(config_map: Object) -> Progress:
+    return decode(text_in(config_map, PROGRESS), Progress) or Progress()
+
+
+def problems_in(config_map: Object, cluster: str) -> list[Problem]:
+    """Return what notifications and `provision status` report about the window."""
+    if (why := annotations_of(config_map).get(STOPPED)) is not None:
+        message = (
+            f"Maintenance has stopped, and no host is updated until you resume it: {printable(why).rstrip('.')}. "
+            f"Repair what `provision status {cluster}` reports, and hold back any package that caused it. Then resume."
+        )
+        return [Problem(STOPPED_REASON, message, RESUME, severity=Severity.CRITICAL)]
+    progress = progress_in(config_map)
+    if progress.is_active or not progress.left_undone:
+        return []
+    message = f"{printable(' '.join(progress.left_undone))} The next maintenance window tries again."
+    return [Problem(INCOMPLETE_REASON, message, f"provision os-update {cluster}")]

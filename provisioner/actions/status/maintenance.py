@@ -1,0 +1,39 @@
+"""Reads when each host was patched, and what the maintenance window is doing."""
+
+import datetime as dt
+
+from cluster.api import resources
+from cluster.client.rest import ApiClient, get_or_none
+from cluster.machinery.objects import annotations_of
+from cluster.maintenance.packages.detect import package_manager_of
+from cluster.maintenance.packages.model import PATCHED, PackageError
+from cluster.maintenance.permission import NAME, NAMESPACE, STOPPED
+from cluster.maintenance.records import problems_in, progress_in, window_in
+from cluster.wording import printable
+from provisioner.actions.status.model import HostStatus, WindowStatus
+from provisioner.transports.base import Transport
+
+
+async def add_patch_status(status: HostStatus, transport: Transport) -> None:
+    status.patched = printable((await transport.run(["cat", PATCHED])).stdout.strip())
+    try:
+        status.needs_reboot = bool(await (await package_manager_of(transport)).reboot_due(transport))
+    except PackageError:
+        status.needs_reboot = None
+
+
+async def read_window(client: ApiClient, cluster: str, now: dt.datetime) -> WindowStatus:
+    """Return the status of a window that the inventory has. Raises ApiError."""
+    stored = await get_or_none(client, resources.CONFIG_MAPS, NAME, NAMESPACE)
+    if stored is None or (window := window_in(stored)) is None:
+        problem = f"No maintenance window opens, because ConfigMap {NAMESPACE}/{NAME} is missing or invalid."
+        return WindowStatus(problem=problem, command=f"provision cluster {cluster}")
+    progress, is_stopped = progress_in(stored), STOPPED in annotations_of(stored)
+    status = WindowStatus(f"{window.next_opening(now):%Y-%m-%dT%H:%M:%SZ}", is_stopped=is_stopped)
+    if progress.is_active and not is_stopped:
+        status.is_active, status.waiting = True, printable(progress.waiting)
+        if progress.turn:
+            status.host, status.phase = progress.turn.host, progress.turn.phase.value
+    for found in problems_in(stored, cluster):
+        status.problem, status.command = found.message, found.command
+    return status

@@ -1,0 +1,40 @@
+"""What a maintenance window needs: a release that has it, and its ConfigMap."""
+
+from dataclasses import asdict
+from typing import Any
+
+from msgspec.structs import replace
+
+from cluster.api.resources import CONFIG_MAPS
+from cluster.client.rest import ApiClient, get_or_none
+from cluster.maintenance.permission import NAME, NAMESPACE
+from cluster.maintenance.records import PROGRESS, WINDOW, encode, progress_in
+from inventory.settings_model import MaintenanceWindow
+from provisioner.bundle.features import ReleaseFeature
+from provisioner.errors import InventoryError
+from provisioner.phases.settings.variables import missing_features
+from provisioner.run import Run
+
+
+def config_map(window: MaintenanceWindow | None) -> dict[str, Any]:
+    data = {WINDOW: encode(asdict(window))} if window else {}
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": NAME, "namespace": NAMESPACE}, "data": data}
+
+
+def require_window_support(run: Run, release: str) -> None:
+    """Raise InventoryError if the inventory has a window that this release would ignore."""
+    if run.spec.settings.maintenance_window and ReleaseFeature.MAINTENANCE_WINDOW in missing_features(run, release):
+        raise InventoryError(
+            f"release {release} does not support `maintenance_window`",
+            why="its hosts cannot update themselves",
+            next_step="Remove the setting, and set it when the cluster runs a newer release.",
+        )
+
+
+async def forget_undone_work(client: ApiClient) -> None:
+    """End the warning about what the last window left undone, after `provision os-update` has done it."""
+    stored = await get_or_none(client, CONFIG_MAPS, NAME, NAMESPACE)
+    if stored and (progress := progress_in(stored)).left_undone and not progress.is_active:
+        data = {PROGRESS: encode(replace(progress, left_undone=()))}
+        change = {"metadata": {"resourceVersion": stored["metadata"]["resourceVersion"]}, "data": data}
+        await client.patch(CONFIG_MAPS, NAME, change, namespace=NAMESPACE)

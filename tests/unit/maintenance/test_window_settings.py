@@ -1,0 +1,114 @@
+"""When a window is open, which settings are rejected, which updates it installs, and what the status says."""
+
+import datetime as dt
+from dataclasses import asdict
+
+import pytest
+
+from cluster.maintenance.packages import apt, dnf
+from cluster.maintenance.packages.model import WITH_PROXY, PackageError
+from cluster.maintenance.window import Window
+from inventory.errors import InvalidInventoryError
+from inventory.load import load_cluster
+from inventory.settings.proxy import ENVIRONMENT
+from provisioner.actions.status.model import ClusterStatus, HostStatus, WindowStatus
+from provisioner.actions.status.read import add_node_status
+from provisioner.actions.status.text import status_lines
+from provisioner.transports.base import CommandResult
+from tests.fakes.fake_transport import FakeTransport
+
+NIGHT = 'days: [sat], start: "23:00", end: "01:00"'
+BERLIN = 'days: [sun], start: "02:00", end: "03:00", time_zone: Europe/Berlin'
+POLICY = """\
+superseded:i386:
+  Version table:
+     3 500
+        500 http://mirror/ubuntu noble-updates/main i386 Packages
+     2 500
+        500 http://mirror/ubuntu noble-security/main i386 Packages
+ *** 1 100
+        100 /var/lib/dpkg/status
+already-fixed:
+  Version table:
+     3 500
+        500 http://mirror/my-security/ noble-updates/main amd64 Packages
+ *** 2 500
+        500 http://mirror/ubuntu noble-security/main amd64 Packages
+not-installed:
+  Version table:
+     2 500
+        500 http://mirror/ubuntu noble-security/main amd64 Packages
+"""
+
+
+def window_of(fields: str) -> Window:
+    text = f"hosts: [{{name: a, address: 192.0.2.1}}]\nmaintenance_window: {{{fields}}}"
+    return Window(**asdict(load_cluster(text, "hosts.yaml", name="c").settings.maintenance_window))
+
+
+def utc(text: str) -> dt.datetime | None:
+    return dt.datetime.fromisoformat(f"2027-{text}Z") if text else None
+
+
+@pytest.mark.parametrize(
+    ("fields", "now", "opened", "following"),
+    [
+        (NIGHT, "01-02T22:59", "", "01-02T23:00"),
+        (NIGHT, "01-03T00:59", "01-02T23:00", "01-09T23:00"),
+        (NIGHT, "01-03T01:00", "", "01-09T23:00"),
+        ('start: "04:00", end: "04:00"', "01-03T03:59", "01-02T04:00", "01-03T04:00"),
+        (BERLIN, "03-28T01:30", "03-28T01:00", "04-04T00:00"),  # the clocks skip this hour
+        (BERLIN, "10-31T01:30", "", "11-07T01:00"),  # they repeat it
+    ],
+)
+def test_a_window_opens_once_on_each_of_its_days(fields, now, opened, following):
+    window = window_of(fields)
+    assert (window.opened_at(utc(now)), window.next_opening(utc(now))) == (utc(opened), utc(following))
+
+
+@pytest.mark.parametrize(
+    ("fields", "field"),
+    [
+        (f"{NIGHT}, time_zone: Europe", "time_zone"),
+        (NIGHT.replace("sat", ""), "days"),
+        (NIGHT.replace("sat", "weekend"), "days"),
+        (NIGHT.replace("23:00", "24:00"), "start"),
+        ('start: "02:00"', "end"),
+    ],
+)
+def test_an_invalid_window_is_rejected(fields, field):
+    with pytest.raises(InvalidInventoryError, match=field):
+        window_of(fields)
+
+
+def test_a_security_fix_counts_even_if_another_suite_has_a_later_version():
+    assert apt.parse_security_fixes(POLICY) == {"superseded:i386"}
+
+
+async def test_a_host_without_a_security_suite_does_not_count_as_patched():
+    host = FakeTransport()
+    host.answers["env"] = lambda *_: CommandResult(0, " 500 http://mirror/debian bookworm/main amd64 Packages\n", "")
+    with pytest.raises(PackageError, match="no package source"):
+        await apt.list_security_updates(host)
+
+
+async def test_dnf_upgrades_nothing_without_security_updates():
+    await dnf.install(host := FakeTransport(), [])
+    assert host.commands == []
+
+
+def test_package_managers_read_the_proxy_of_the_inventory():
+    assert f". {ENVIRONMENT};" in WITH_PROXY[2]
+
+
+@pytest.mark.parametrize(("maintained", "command"), [("", "kubectl patch node a "), ("a", "provision status c")])
+def test_the_status_names_the_way_out_of_a_cordon_unless_the_window_still_needs_it(maintained, command):
+    host = HostStatus("a", "192.0.2.1", ["node"], "running", patched="2027-01-03T02:00:00Z", needs_reboot=True)
+    node = {"metadata": {"annotations": {"hanse.io/closed-for": "maintenance-window"}}, "spec": {"unschedulable": True}}
+    add_node_status(host, node)
+    window = WindowStatus(is_active=True, host=maintained)
+
+    lines = status_lines(ClusterStatus("c", "cluster", "static", False, [], [host], maintenance_window=window))
+
+    assert {"Last patched on 2027-01-03: a.", "A reboot is required on a."} <= set(lines)
+    assert lines[-1].strip().startswith(command)
