@@ -194,6 +194,9 @@ spec:
                     until: {type: string, format: date-time, description: The backup has nothing that was written later.}
                     bytes: {type: integer, description: The size of its files.}
               backupCount: {type: integer, description: 'How many such backups there are, including the unlisted ones.'}
+              checksSELinux:
+                type: boolean
+                description: Set in other distributions, once the claims that an earlier release has backed up are exempt from that check.
               unrelatedBackup:
                 type: object
                 description: The newest backup of the files as they are, if a claim does not continue the last good one.

@@ -12,10 +12,13 @@ from cluster.api.pod_references import containers_of
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import GROUP
 from cluster.backups.workloads import mounted_claims
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of
 
 MAY_BE_RELABELED = f"{GROUP}/may-be-relabeled"
 """Annotation that, set to "true", says that the SELinux labels of a claim's files do not matter to its Pods."""
+COPIED_UNCHECKED = for_releases_until("0.4.0")(f"{GROUP}/copied-unchecked")
+"""Annotation with the UID of a claim that was backed up before the check existed. It exempts no copy of the claim."""
 GUARD, _LABELED = "check-selinux", 78
 """The init container, and its exit code if the runtime has given it a level with categories."""
 GUARD_COMMAND = (
@@ -30,6 +33,7 @@ _NEVER_RELABELED = frozenset({"hostPath", "nfs"})
 def can_be_locked(claim: Object, volume: Object | None) -> bool:
     """Return whether new labels could keep the claim's Pods from its files. An unknown volume counts as affected."""
     is_exempt = volume is not None and not _NEVER_RELABELED.isdisjoint(volume["spec"])
+    is_exempt = is_exempt or annotations_of(claim).get(COPIED_UNCHECKED) == claim["metadata"]["uid"]
     return not is_exempt and annotations_of(claim).get(MAY_BE_RELABELED) != "true"
 
 

@@ -205,13 +205,14 @@ async def restore_volumes(client: ApiClient, request: RestoreRequest, found: Fou
         # The replicas that the backup lacks must not start with files from another time.
         sets_aside = request.existing_data is ExistingData.SET_ASIDE
         lacking = [name for name in present if sets_aside and name in request.choice.claims and name not in wanted]
-        if not sets_aside and (adoptable := adoptable_claims(present.values(), found.record, claims)):
+        adoptable = [] if sets_aside else adoptable_claims(present.values(), found.record, claims)
+        if adoptable and request.existing_data is ExistingData.FAIL:
             raise _would_be_adopted(adoptable[0], "Set spec.existingData to SetAside.")
         if request.stop_workloads:
-            await _stop_users(session, [*claims, *lacking], will_set_aside=sets_aside)
+            await _stop_users(session, [*claims, *lacking, *adoptable], will_set_aside=sets_aside)
         others = present.values() if sets_aside and claims else ()
         found_stale = await find_stale_claims(client, others, _saved_claims(found.record), request.choice.claims)
-        stale = list(map(name_of, found_stale))
+        stale = [*adoptable, *map(name_of, found_stale)]
         for name in sorted({*lacking, *stale}):
             report(f"{WARNING}the backup lacks claim {name}, so its replica starts without files")
         await _require_unused(session, [*claims, *lacking, *stale], will_set_aside=sets_aside)

@@ -9,6 +9,7 @@ from dataclasses import replace
 from cluster.api.resources import NAMESPACES, PODS
 from cluster.backups.backup import BackupRequest, Taken, back_up, objects_to_back_up
 from cluster.backups.catalog import check, prune
+from cluster.backups.distribution import is_upstream
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import ClaimSet, is_retained
 from cluster.backups.history.continuity import Break, describe_breaks, visible_breaks, without_backup
@@ -25,6 +26,7 @@ from cluster.backups.kinds import (
     WORKLOADS,
     kind_of,
 )
+from cluster.backups.live_volumes import COPIED_UNCHECKED
 from cluster.backups.moving import as_moved
 from cluster.backups.objects import is_generated
 from cluster.backups.repository import Bucket
@@ -62,6 +64,7 @@ from cluster.controller_manager.backups.runs import (
 )
 from cluster.controller_manager.conditions import with_condition
 from cluster.controller_manager.pods import condition
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError
@@ -127,6 +130,24 @@ class ScheduleRun(Run):
         target = {"origin": origin, "repository": self._spec["repository"]["url"]}
         if any(self._status.get(key) != value for key, value in target.items()):
             await self._set_status(**dict.fromkeys(self._status) | target)
+        if not self._status.get("checksSELinux") and await is_upstream(self._client):
+            await self._exempt_mounted_claims()
+
+    @for_releases_until("0.4.0")
+    async def _exempt_mounted_claims(self) -> None:
+        """
+        Exempt the claims that an earlier release has mounted for the last backup from the check for SELinux.
+
+        The check also refuses where labels do no harm, such as on a permissive node. An upgrade must not end backups
+        that have worked there.
+        """
+        is_mounted = self._status.get("consistency") != Consistency.INSTANT
+        saved = (self._status.get("lastBackup") or {}).get("claims") or ()
+        for claim in await list_all(self._client, CLAIMS, self._namespace):
+            if is_mounted and name_of(claim) in saved:
+                patch = {"metadata": {"annotations": {COPIED_UNCHECKED: claim["metadata"]["uid"]}}}
+                await self._client.patch(CLAIMS, name_of(claim), patch, namespace=self._namespace)
+        await self._set_status(checksSELinux=True)
 
     async def _take_final_backup(self) -> None:
         await self._begin()

@@ -17,7 +17,7 @@ from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import parse_time
 from cluster.settings import CONTROL_PLANE_LABEL
 from federation.failover.choice.situation import Checks, Inspection, Situation
-from federation.failover.inventory.patterns import matches
+from federation.failover.inventory.patterns import claims_of, matches, may_have_data
 from federation.failover.inventory.source import Source, assess, loss_of_master, why_outdated
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_failure
 from federation.failover.members.requests import inspect_repository
@@ -104,7 +104,14 @@ class ReadSource(Job):
             if is_unmerged(claim) and is_current:
                 await unmark(member, claim)
         source = assess(inventory, state, situation.declared, schedule, self.data.claims_in(self.key.namespace))
+        source = replace(source, unmanaged=self._without_federated(source.unmanaged))
         return replace(source, only_master=await self._read_only_master(inventory, situation))
+
+    def _without_federated(self, claims: tuple[str, ...]) -> tuple[str, ...]:
+        """Leave out the claims of workloads that a user has taken out of the application with another policy."""
+        workloads = filter(may_have_data, self.data.templates.list(self.key.namespace)) if claims else ()
+        patterns = {pattern for workload in workloads for pattern in claims_of(workload)}
+        return tuple(name for name in claims if not matches(name, patterns))
 
     async def _read_only_master(self, inventory: Inventory, situation: Situation) -> DeadNode | None:
         """Return what the only master has. Its loss looks like an outage of the API while other Pods show life."""

@@ -1,6 +1,7 @@
 """Backups and restores in clusters with several nodes."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 
@@ -8,6 +9,7 @@ from cluster.api.resources import NODES
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.going_back import plan_restore
 from cluster.backups.kinds import DEFINITIONS, SCHEDULES
+from cluster.backups.live_volumes import can_be_locked
 from cluster.backups.restore import ExistingData, RestoreRequest, restore_application
 from cluster.backups.volumes import Volumes
 from cluster.machinery.objects import copy_object, labels_of, name_of
@@ -115,8 +117,8 @@ async def test_a_backup_has_the_claims_that_an_operator_has_created_for_a_select
         await east.until(lambda: len(east.status["lastBackup"]["claims"]) == 2)
 
 
-@pytest.mark.parametrize("by_command", [False, True])
-async def test_a_restore_sets_aside_an_operators_claim_that_the_backup_lacks(tmp_path, by_command):
+@pytest.mark.parametrize("way", ["SetAside", "BackUp", "command"])
+async def test_a_restore_sets_aside_an_operators_claim_that_the_backup_lacks(tmp_path, way):
     async with backup_sites(tmp_path, "east") as (_, east):
         offer_class(east)
         await start(east, database("db"))
@@ -129,15 +131,37 @@ async def test_a_restore_sets_aside_an_operators_claim_that_the_backup_lacks(tmp
         await east.until(lambda: not east.processes())
         newer = east.numbers("data-db-1")
 
-        if by_command:
+        if way == "command":
             places = {"namespace": NAMESPACE, "source_namespace": NAMESPACE, "repository": REPOSITORY}
             request = RestoreRequest(**places, existing_data=ExistingData.BACK_UP)
             assert "claim data-db-1 is renamed" in (await plan_restore(east.client, request)).warnings[0]
             await restore_application(east.client, request, print)
         else:
-            assert "the backup lacks claim data-db-1" in (await east.restore(existingData="BackUp"))["message"]
-            assert (await east.restore(existingData="SetAside"))["phase"] == "Completed"
+            assert "the backup lacks claim data-db-1" in (await east.restore())["message"]
+            assert (await east.restore(existingData=way))["phase"] == "Completed"
 
         [kept] = (east.claim(name) for name, numbers in east.claims().items() if numbers == newer)
         assert name_of(kept).startswith("data-db-1-before-")
         assert (labels_of(kept).get("app"), kept["metadata"].get("ownerReferences")) == (None, None)
+
+
+@pytest.mark.parametrize("consistency", ["Live", "Instant"])
+async def test_only_a_claim_that_an_earlier_release_has_mounted_is_exempt_from_the_selinux_check(tmp_path, consistency):
+    async with backup_sites(tmp_path, "east") as (_, east):
+        offer_class(east)
+        await start(east, stateful_set("db"))
+        await east.schedule(consistency="Live")
+        earlier = {"status": {"consistency": consistency}}
+        await east.client.patch(SCHEDULES, "db", earlier, namespace=NAMESPACE, subresource="status")
+
+        with mock.patch("cluster.controller_manager.backups.schedule_run.is_upstream", return_value=True):
+            await east.restart("controller")
+            await east.add_claim("later", "1")
+            await east.until(lambda: "later" in east.status["lastBackup"]["claims"])
+            await east.restart("controller")
+            await east.backups()
+
+        restored = copy_object(east.claim())
+        restored["metadata"]["uid"] = "another"
+        checked = [can_be_locked(claim, None) for claim in (east.claim(), east.claim("later"), restored)]
+        assert checked == [consistency == "Instant", True, True]

@@ -15,7 +15,7 @@ from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.backups.selection import list_all
 from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.status_errors import Forbidden, Invalid
-from federation.api.resources import PLACEMENTS
+from federation.api.resources import PLACEMENTS, PROPAGATION_POLICIES
 from federation.errors import WrongInputError
 from federation.host.protection.options import Options
 from federation.host.protection.settings import BASIS
@@ -26,6 +26,7 @@ from tests.federations.simulated.data_history import MOVED, NAMES, starting_appl
 from tests.federations.simulated.data_protection import BUCKET, install, lasting_pods, protect, protector
 from tests.federations.simulated.data_scenarios import Application, protected_scenario, scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
+from tests.federations.simulated.staged_application import put
 from tests.long_runs import long_run
 
 
@@ -284,3 +285,19 @@ async def test_a_class_for_shared_claims_is_copied_only_if_the_user_names_the_or
 
         (planned,) = (await command.preview(options))["claims"]
         assert "cannot be converted: its Pods can share it between nodes" in planned["message"]
+
+
+@protected_scenario(manifests.stateful_set(NAME), drills=False)
+async def test_a_workload_that_another_policy_places_is_only_a_warning(app, before):
+    selector = {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "cache"}
+    spec = {
+        "resourceSelectors": [selector],
+        "priority": 9,
+        "placement": {"clusterAffinity": {"clusterNames": ["east"]}},
+    }
+    await put(app.api, PROPAGATION_POLICIES, NAMESPACE, "cache", spec=spec)
+    await app.api.create(STATEFUL_SETS, manifests.in_namespace(*manifests.stateful_set("cache")))
+    await asyncio.sleep(20)
+
+    assert "data-cache-0" in (await app.held_by("OtherClaims"))["message"]
+    assert (await app.status())["holds"] == []
