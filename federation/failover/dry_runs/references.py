@@ -1,5 +1,6 @@
-"""Finds the missing or unsuitable classes and the taken addresses that an API server accepts in a dry run."""
+"""Finds the missing or unsuitable classes and the unavailable addresses that an API server accepts in a dry run."""
 
+import re
 from collections.abc import Collection, Sequence
 
 from cluster.api.resources import SERVICES, Resource
@@ -9,10 +10,12 @@ from cluster.backups.kinds import CLAIMS, kind_of, title_of
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, key_of
+from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref, ref_of
-from federation.failover.dry_runs.refusals import Refusal
+from federation.failover.dry_runs.refusals import Refusal, is_verdict
 from federation.membership.storage_classes import why_not_shared
 
+_NO_PORT = 65_536
 _CLASSES = {
     ("", "PersistentVolumeClaim"): ("storageClassName", "storage.k8s.io", "StorageClass"),
     ("networking.k8s.io", "Ingress"): ("ingressClassName", "networking.k8s.io", "IngressClass"),
@@ -63,5 +66,40 @@ def fixed_addresses(obj: Object) -> set[str]:
     """Name what a Service competes for with those of other namespaces."""
     spec = obj["spec"] if ref_of(obj)[:2] == ("", "Service") else {}
     addresses = {spec.get("clusterIP"), *(spec.get("clusterIPs") or ())} - {None, "", "None"}
-    ports = {spec.get("healthCheckNodePort"), *(port.get("nodePort") for port in spec.get("ports") or ())} - {None, 0}
-    return {*(f"cluster IP {each}" for each in addresses), *(f"node port {each}" for each in ports)}
+    return {*(f"cluster IP {each}" for each in addresses), *(f"node port {each}" for each in _node_ports(obj))}
+
+
+def _node_ports(obj: Object) -> set[int]:
+    spec = obj["spec"] if ref_of(obj)[:2] == ("", "Service") else {}
+    ports = spec.get("healthCheckNodePort"), *(port.get("nodePort") for port in spec.get("ports") or ())
+    return set(filter(None, ports))
+
+
+async def ports_out_of_range(client: ApiClient, namespace: str, objects: Sequence[Object]) -> list[Refusal]:
+    """Find the node ports that are outside the cluster's range, which a dry run does not check."""
+    wanted = {port: obj for obj in objects for port in _node_ports(obj)}
+    if not wanted or not (valid := await _node_port_range(client, namespace)):
+        return []
+    return [
+        Refusal(f"has the node ports {valid[0]} to {valid[-1]}, and {title_of(obj)} needs {port}")
+        for port, obj in wanted.items()
+        if port not in valid
+    ]
+
+
+async def _node_port_range(client: ApiClient, namespace: str) -> range | None:
+    """
+    Return the cluster's range, or None if an admission rule or a missing permission hides it.
+
+    Only the error of a real request names the range. This one creates nothing, because its number is no valid port.
+    """
+    spec = {"type": "NodePort", "ports": [{"port": 80, "nodePort": _NO_PORT}]}
+    metadata = {"name": "hanse-node-port-range", "namespace": namespace}
+    try:
+        await client.create(SERVICES, {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
+    except ApiError as error:
+        if not is_verdict(error):
+            raise
+        if found := re.search("The range of valid ports is ([0-9]{1,5})-([0-9]{1,5})", error.message):
+            return range(int(found[1]), int(found[2]) + 1)
+    return None

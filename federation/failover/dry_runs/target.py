@@ -1,7 +1,7 @@
 """
 Asks a cluster's API server whether it would accept the objects of a failover or a move, and a Pod of each workload.
 
-It only reads, and sends dry runs. See federation/decisions/0051-asking-the-target.md.
+It creates nothing. See federation/decisions/0051-asking-the-target.md.
 """
 
 import contextlib
@@ -22,8 +22,14 @@ from federation.api.refs import Ref
 from federation.failover.dry_runs import refusals
 from federation.failover.dry_runs.planned import Planned, first_pod, pod_count, replica_claims
 from federation.failover.dry_runs.quotas import Charge, exceeded_quotas
-from federation.failover.dry_runs.references import missing_classes, taken_addresses, unsuitable_classes
+from federation.failover.dry_runs.references import (
+    missing_classes,
+    ports_out_of_range,
+    taken_addresses,
+    unsuitable_classes,
+)
 from federation.failover.dry_runs.refusals import POD_CLASSES, Refusal
+from federation.failover.inventory.expected import essential_pods
 from federation.membership.retention.marks import is_managed, is_retained
 from federation.placement.dropped_fields import ALLOW, dropped_fields
 from federation.placement.tenancy.quota_shares import is_federation_wide
@@ -60,6 +66,8 @@ class _Target:
         self._planned: dict[Ref, Planned] = {}
         self._live: dict[Ref, Object | None] = {}
         self._charges: list[Charge] = []
+        self._essential: list[Charge] = []
+        """Those of the Pods without which the application would not run."""
         self._over_quota: list[tuple[str, Refusal]] = []
         """The quotas that single objects exceed."""
 
@@ -76,7 +84,11 @@ class _Target:
         stored = [charge.obj for charge in self._charges]
         found += await missing_classes(self._client, stored, self._served.values(), self._planned)
         found += await unsuitable_classes(self._client, stored)
-        found += await taken_addresses(self._client, [each.obj for each in self._planned.values()])
+        objects = [each.obj for each in self._planned.values()]
+        found += await taken_addresses(self._client, objects)
+        found += await ports_out_of_range(
+            self._client, self._namespace if self._has_namespace else _SUBSTITUTE, objects
+        )
         found += await self._exceeded_quotas() if self._has_namespace else []
         return sorted({refusal.message: refusal for refusal in found}.values(), key=lambda refusal: refusal.message)
 
@@ -162,6 +174,8 @@ class _Target:
             return await self._refusal(error, planned, pod, title)
         finally:
             self._charges.append(Charge(PODS.qualified, stored, pod_count(planned.obj)))
+            if planned.is_essential:
+                self._essential.append(Charge(PODS.qualified, stored, len(essential_pods(planned.obj)) or 1))
         return None
 
     def _is_absent(self, ref: Ref) -> bool:
@@ -223,9 +237,14 @@ class _Target:
         if not (quotas := [each for each in listed if not is_federation_wide(each)]):
             return []
         leaving = [pod for pod in await list_all(self._client, PODS, self._namespace) if self._replaces(pod)]
-        charges = [*self._charges, *(Charge(PODS.qualified, pod, -1) for pod in leaving)]
+        freed = [Charge(PODS.qualified, pod, -1) for pod in leaving]
         single = [refusal for name, refusal in self._over_quota if name in map(name_of, quotas) and not leaving]
-        return list(exceeded_quotas(quotas, charges)) or single
+        exceeded = [
+            refusal._replace(prevents_start=any(exceeded_quotas([quota], [*self._essential, *freed])))
+            for quota in quotas
+            for refusal in exceeded_quotas([quota], [*self._charges, *freed])
+        ]
+        return exceeded or single
 
     def _replaces(self, pod: Object) -> bool:
         """Return whether an existing Pod only copies files, or is one of those that are planned."""

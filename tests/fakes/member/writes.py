@@ -288,6 +288,9 @@ class Writes:
             for port in spec.get("ports") or ():
                 if not port.get("nodePort"):
                     port["nodePort"] = known.get((port.get("name"), port["port"])) or next(self._ports)
+                elif port["nodePort"] > 65_535:
+                    why = "provided port is not in the valid range. The range of valid ports is 30000-32767"
+                    raise invalid("", "Service", "", [("FieldValueInvalid", why, "spec.ports[0].nodePort")])
 
     def _inject(self, resource: Resource, obj: Object) -> None:
         sidecar = self._behaves.sidecar

@@ -172,6 +172,11 @@ CASES = {
         [service("web", {"nodePort": 30_007}, type="NodePort")],
         ["node port 30007 of Service web"],
     ),
+    "node port outside the range": (
+        [],
+        [service("web", {"nodePort": 8443}, type="NodePort"), service("api", {"nodePort": 32_767}, type="NodePort")],
+        ["has the node ports 30000 to 32767, and Service web needs 8443"],
+    ),
     "equal unmanaged object": ([service(), SETTINGS], [service(), SETTINGS], []),
     "other unmanaged object": ([{**SETTINGS, "data": {"a": "c"}}], [SETTINGS], ["unmanaged ConfigMap settings"]),
     "immutable field": ([service(clusterIP="None")], [service(type="NodePort")], ["unmanaged Service web"]),
@@ -219,6 +224,17 @@ async def test_cluster_judges_what_it_would_get(west, case):
 
     assert [refusal.is_certain for refusal in found] == [True] * bool(expected), found
     assert all(part in found[0].message for part in expected), found
+
+
+@pytest.mark.parametrize(("pods", "prevents_start"), [("2", True), ("3", False)])
+async def test_a_full_quota_prevents_the_start_only_without_room_for_the_essential_pods(west, pods, prevents_start):
+    await apply(west.client, west.namespace, within(west.namespace, [quota(pods=pods)]))
+    await asyncio.sleep(1)
+
+    [refusal] = await refusals(west.client, west.namespace, workload("StatefulSet", "db", 2), workload(replicas=3))
+
+    assert "needs 5 more pods" in refusal.message
+    assert refusal.prevents_start == prevents_start
 
 
 async def test_cluster_ip_of_another_service_is_found(west):
