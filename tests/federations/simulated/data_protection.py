@@ -29,6 +29,7 @@ from tests.federations.simulated.data_sites import NAME, NAMESPACE
 
 BUCKET = bucket_at(SCHEDULE["repository"]["url"], dict.fromkeys(CREDENTIALS, "secret"))
 BEFORE, AFTER, IN_MEMBER = "before", "after", "in a member"
+HOME, NOTEBOOK = "home-ada", "notebook-ada"
 _STATE = {"position": "100"}
 _SETTINGS = CONFIG_MAPS, {"metadata": {"name": "settings"}, "data": {"a": "b"}}
 
@@ -66,6 +67,17 @@ async def install(history: DataHistory, objects: list[Manifest], cluster: str = 
     await asyncio.sleep(15)
 
 
+async def create_notebook(history: DataHistory, cluster: str, *, is_warm: bool = True) -> None:
+    """As a program, create a user's Pod without an owner, and its claim if that is missing."""
+    site, member, home = history.sites[cluster], history.commands.members[cluster], manifests.claim(HOME)
+    site.writes_every_claim = True
+    claims = [] if site.claim(HOME) else [manifests.with_instant_copies(home) if is_warm else home]
+    pod = manifests.bare_pod(NOTEBOOK, [HOME])
+    pod[1]["metadata"]["labels"] = {"app": "notebook"}
+    for kind, manifest in (*claims, pod):
+        await member.create(kind, manifests.in_namespace(kind, manifest), params={"fieldManager": "hub"})
+
+
 def helm_record(release: str, objects: list[Object], revision: int = 1, **fields: object) -> Object:
     """Return the Secret in which Helm records a revision with these objects."""
     labels = {"owner": "helm", "name": release, "version": str(revision), "status": "deployed"}
@@ -85,6 +97,8 @@ def lasting_pods(history: DataHistory) -> set[str]:
 class ProtectedShape(Shape):
     deployed: str = IN_MEMBER
     """When and where the application was deployed, relative to the command."""
+    has_notebook: bool = False
+    """Whether a program creates a claim and a Pod without an owner after the command."""
     is_started: bool = False
     first_write: tuple[int, ...] = ()
     """The database's, if its program also keeps state in ConfigMaps."""
@@ -121,6 +135,9 @@ class ProtectedShape(Shape):
         limit = {"spec": {"failover": {"data": {"maxAgeSeconds": self.max_age or None}}}}
         await history.stack.api.patch(PROPAGATION_POLICIES, NAMESPACE, limit, namespace=NAMESPACE)
         assert before and lasting_pods(history) == before, "a Pod has restarted"  # noqa: PT018 - one property
+        if self.has_notebook:
+            await create_notebook(history, "east", is_warm=bool(self.copy_seconds))
+            await asyncio.sleep(30)
 
     async def _write_as_program(self, history: DataHistory) -> None:
         """Create a ConfigMap, and add a key to a declared one."""
@@ -143,6 +160,7 @@ def run_protected(seed: int, script: tuple[str, ...] = ()) -> list[str]:
     shape.deployed, shape.copy_seconds = chance.choice((BEFORE, AFTER, IN_MEMBER, IN_MEMBER)), chance.choice((0, 5))
     shape.fencing, shape.is_replicated, shape.has_north, shape.max_age = True, False, False, 0
     shape.tunes_kernel = chance.random() < 0.25 and not shape.has_operator
+    shape.has_notebook = chance.random() < 0.25
     return run_disaster(seed, script, shape)
 
 

@@ -1,11 +1,14 @@
 """Only an application that is down fails over, and it loses no write that the federation can reach."""
 
 import asyncio
+from unittest import mock
 
+from cluster.backups.kinds import CLAIMS, COPY_FIRST
 from cluster.clock import unix_time
 from federation.failover.inventory.patterns import NEEDED_REPLICAS
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import database, deployment, ingress, quorum, stateful_set
+from tests.federations.simulated.data_copies import Kubelets
 from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 
@@ -156,3 +159,33 @@ async def test_a_restore_outlasts_a_slow_source(app, before):
 @protected_scenario(stateful_set(NAME))
 async def test_a_restore_outlasts_a_slow_target(app, before):
     await restore_with_a_slow_site(app, before, app.west, "Restoring")
+
+
+@protected_scenario(stateful_set(NAME), FILES, nodes=2, drills=False)
+async def test_a_claim_that_is_copied_first_is_not_ahead_after_a_lost_site_although_its_node_is_slow(app, before):
+    east, west, request = app.east, app.west, Kubelets.request
+    east.writes_every_claim, slow_node = True, east.node_of(FILES_CLAIM)
+
+    async def slowly(kubelets, client, method, path, params):
+        await asyncio.sleep(2 if "volumes" in params and f"/{slow_node}/" in path else 0)
+        return await request(kubelets, client, method, path, params)
+
+    def lead(replica, primary):
+        """Return by how many seconds the last write from `east` is later in the replica."""
+        last = [
+            max(each.time for each in app.history.writes if each.number in own and each.site == "east")
+            for own in (replica, primary)
+        ]
+        return last[0] - last[1]
+
+    with mock.patch.object(Kubelets, "request", slowly):
+        await asyncio.sleep(20)
+        assert lead(west.copies(FILES_CLAIM, NAMESPACE)[-1], west.copies(schedule=NAMESPACE)[-1]) > 1
+        mark = {"metadata": {"annotations": {COPY_FIRST: "true"}}}
+        await app.history.commands.members["east"].patch(CLAIMS, FILES_CLAIM, mark, namespace=NAMESPACE)
+        await asyncio.sleep(20)
+        await east.change(power=False)
+    await app.runs_in(west, before)
+
+    assert lead(west.numbers(FILES_CLAIM), west.volume) <= 0
+    assert COPY_FIRST in west.claim(FILES_CLAIM)["metadata"]["annotations"]

@@ -15,24 +15,14 @@ from federation.host.deletions import find_deletion, restore
 from federation.host.retained import choose_all
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import MOVED
-from tests.federations.simulated.data_protection import lasting_pods
+from tests.federations.simulated.data_protection import HOME, NOTEBOOK, create_notebook, lasting_pods
 from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
-
-HOME, NOTEBOOK = "home-ada", "notebook-ada"
-
-
-async def create_notebook(app, site):
-    """Create the user's Pod, and its claim if that is missing."""
-    site.writes_every_claim, member = True, app.history.commands.members[site.name]
-    claims = [] if site.claim(HOME) else [manifests.with_instant_copies(manifests.claim(HOME))]
-    for kind, manifest in (*claims, manifests.bare_pod(NOTEBOOK, [HOME])):
-        await member.create(kind, manifests.in_namespace(kind, manifest), params={"fieldManager": "hub"})
 
 
 async def spawn(app, site):
     """Create the notebook, and return when a failover would keep its first writes."""
-    await create_notebook(app, site)
+    await create_notebook(app.history, site.name)
     await asyncio.sleep(30)
     await app.protected()
 
@@ -86,7 +76,7 @@ async def test_a_persons_pod_is_kept_and_ends_a_restore_before_anything_stops(ap
 @protected_scenario(manifests.stateful_set(NAME), drills=False)
 async def test_a_claim_that_appears_during_a_move_is_not_left_behind(app, first):
     commands = app.history.commands
-    commands.at_line["Stopping the application"] = lambda: create_notebook(app, app.east)
+    commands.at_line["Stopping the application"] = lambda: create_notebook(app.history, "east")
 
     with pytest.raises(FederateError, match=f"a program has added claim {HOME} during the move"):
         await commands.command("east", "west", objects=MOVED).move()
