@@ -2,10 +2,8 @@
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 
-from cluster.api.resources import PODS, Resource
-from cluster.backups.dead_nodes import node_of
 from cluster.backups.history.contents import contents_of
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, DRILLS, RESTORES, RESTORING
 from cluster.backups.selection import list_all
@@ -14,43 +12,11 @@ from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import ApiError, BadRequest, Invalid, NotFound
 from federation.failover.choice.situation import Inspection
-from federation.failover.choice.stopping import is_stopped
 from federation.failover.inventory.patterns import matches
 from federation.failover.records.reported import as_message, restore_report
-from federation.placement.kind_rules import KindPaths
 from federation.placement.rendering.render import hash_of
 
 POLL_SECONDS, DELETE_TIMEOUT = 0.5, 3.0
-
-
-async def used_claims(member: ApiClient, namespace: str, dead_nodes: Collection[str] = ()) -> dict[str, str]:
-    """Return a Pod that can still write to the claim, for each claim that has one on another than the dead nodes."""
-    return {
-        volume["persistentVolumeClaim"]["claimName"]: name_of(pod)
-        for pod in await list_all(member, PODS, namespace)
-        if (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed") and node_of(pod) not in dead_nodes
-        for volume in pod["spec"].get("volumes") or ()
-        if "persistentVolumeClaim" in volume and not volume["persistentVolumeClaim"].get("readOnly")
-    }
-
-
-async def why_running(
-    member: ApiClient,
-    namespace: str,
-    workloads: Iterable[tuple[Resource, str, KindPaths]],
-    claims: Collection[str],
-    dead_nodes: Collection[str] = (),
-) -> str:
-    """Return what may still write to the claims, or to any claim if none is named."""
-    for resource, name, paths in workloads:
-        with contextlib.suppress(NotFound):
-            live = await member.get(resource, name, namespace=namespace)
-            if not is_stopped(live, paths):
-                return f"{resource.kind} {name} has not stopped yet"
-    used = await used_claims(member, namespace, dead_nodes)
-    return next(
-        (f"Pod {pod} uses claim {name}" for name, pod in used.items() if not claims or matches(name, claims)), ""
-    )
 
 
 async def inspect_repository(
