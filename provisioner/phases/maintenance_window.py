@@ -9,6 +9,8 @@ from cluster.api.resources import CONFIG_MAPS
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.maintenance.permission import NAME, NAMESPACE
 from cluster.maintenance.records import PROGRESS, WINDOW, encode, progress_in
+from inventory.model import Role
+from inventory.service_options.kubelet import SHUTDOWN_PERIOD
 from inventory.settings_model import MaintenanceWindow
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.errors import InventoryError
@@ -22,8 +24,17 @@ def config_map(window: MaintenanceWindow | None) -> dict[str, Any]:
 
 
 def require_window_support(run: Run, release: str) -> None:
-    """Raise InventoryError if the inventory has a window that this release would ignore."""
-    if run.spec.settings.maintenance_window and ReleaseFeature.MAINTENANCE_WINDOW in missing_features(run, release):
+    """Raise InventoryError if this release would ignore the inventory's window, or if a reboot would kill Pods."""
+    if run.spec.settings.maintenance_window is None:
+        return
+    node, *others = run.spec.with_role(Role.NODE)
+    if not others and node.settings.kubelet.get(SHUTDOWN_PERIOD, run.spec.defaults.shutdown_grace_period) == "0s":
+        raise InventoryError(
+            f"a maintenance window would kill the Pods of {node.name}",
+            why="the only node is not drained, and its kubelet does not stop Pods before a shutdown",
+            next_step=f"Set `kubelet.{SHUTDOWN_PERIOD}` in the inventory, for example to 60s.",
+        )
+    if ReleaseFeature.MAINTENANCE_WINDOW in missing_features(run, release):
         raise InventoryError(
             f"release {release} does not support `maintenance_window`",
             why="its hosts cannot update themselves",

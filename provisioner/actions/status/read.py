@@ -140,6 +140,8 @@ async def read_status(run: Run) -> ClusterStatus:
     open_work = unfinished_work(home, upgrade=upgrade, present=present, lacks_release=lacks_release)
     if nodes is not None:
         open_work += await read_volume_moves(run, CHECKS_TIMEOUT, backups.problems)
+    cordoned = {status.name for status in hosts if status.takes_no_pods}
+    healthy = healthy and not any(work.stops_pods or cordoned.intersection(work.leaving_hosts) for work in open_work)
     authorities = [entry.name for entry in invalid_authorities(home.pki, now)]
     certificates = read_certificates(run.spec, home.pki, now)
     has_copy = any(now - snapshot.taken <= MAX_COPY_AGE for snapshot in snapshots_in(home.snapshots))

@@ -32,7 +32,9 @@ class Unfinished:
     needed_hosts: tuple[str, ...] = ()
     """The hosts that must be up before exclusive work resumes."""
     leaving_hosts: tuple[str, ...] = ()
-    """Those of them that it removes."""
+    """The hosts that it removes."""
+    stops_pods: bool = False
+    """Whether it keeps Pods stopped until it is resumed."""
 
     def while_locked(self) -> "Unfinished":
         """Return the operation as it is reported while a run holds the lock, and may be working on it."""
@@ -113,7 +115,11 @@ def _of_run(home: ClusterHome, kind: RunKind, run: OpenRun, masters: Collection[
         next_step = f"its inventory file is not here, so `{command}` applies the stored one"
     work = _unfinished(f"A run to {run.what} did not finish", command, run.since, next_step)
     is_exclusive = kind in (RunKind.WORKER_REMOVAL, RunKind.MEMBER_REPLACEMENT)
-    return _exclusive(work, {*masters, *run.needed}, run.needed) if is_exclusive else work
+    return (
+        _exclusive(work, {*masters, *run.needed}, run.needed)
+        if is_exclusive
+        else replace(work, leaving_hosts=tuple(run.going))
+    )
 
 
 def _exclusive(work: Unfinished, needed: Collection[str], leaving: Collection[str]) -> Unfinished:

@@ -19,7 +19,8 @@ async def read_volume_moves(run: Run, seconds: float, problems: list[str]) -> li
             for move in await unfinished_moves(client):
                 stopped = ", and the Pods stay stopped" if await is_held(client, move) else ""
                 summary, command = f"The move of {move.subject} is unfinished{stopped}", move.command(run.spec.name)
-                work.append(Unfinished(f"{summary}: `{command}` resumes it.", command, move.since, f"{summary}."))
+                said = f"{summary}: `{command}` resumes it."
+                work.append(Unfinished(said, command, move.since, f"{summary}.", stops_pods=bool(stopped)))
     except (ApiError, BackupError, OSError) as error:
         problems.append(f"Unfinished moves of volumes were not checked: {str(error) or 'no response'}")
     return work

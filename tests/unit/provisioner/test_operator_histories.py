@@ -439,3 +439,30 @@ def test_a_maintenance_window_patches_every_host_after_each_fault(size, tmp_path
             run_window(team, [fault])
             check_nothing_lost(team)
         check_inventory_is_applied(team)
+
+
+def test_a_window_is_rejected_if_the_only_node_would_not_shut_down_gracefully(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, [], size=(1, 0))
+        settings = {"maintenance_window": {"start": "02:00", "end": "05:00"}, "kubelet": {"shutdownGracePeriod": "0s"}}
+        result = run_checked(team, ["cluster", "sim", team.inventory_option(team.inventory() | settings)])
+
+    assert (result.exit_code, result.events[-1]["what"]) == (2, "a maintenance window would kill the Pods of sim-1")
+
+
+@pytest.mark.parametrize(
+    ("command", "failpoint"),
+    [
+        ("nodes remove sim sim-2", "did sim-2/cordon"),
+        ("os-update sim", "did sim-2/cordon"),
+        ("nodes move-volume sim {} --storage-class=other", "volumes decided"),
+    ],
+)
+def test_a_cluster_that_a_command_left_cordoned_or_stopped_is_not_healthy(command, failpoint, tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, [Step("add_database")], size=(1, 1))
+        site.offer_updates(team.hosts())
+        assert team.run(command.format(*team.claims).split(), failpoint).exit_code == KILLED
+
+        assert not team.run(["status", "sim"]).events[-1]["healthy"]
+        follow_advice(team)

@@ -7,7 +7,7 @@ import dataclasses
 import pytest
 from msgspec.structs import replace
 
-from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NODES, PODS, named
+from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NODES, PODS, SECRETS, named
 from cluster.client.rest import ApiClient
 from cluster.clock import unix_time, utc_now
 from cluster.fencing import maintenance as announcements
@@ -23,7 +23,6 @@ from inventory.settings_model import MaintenanceWindow
 from provisioner.phases.maintenance_window import config_map, forget_undone_work
 from tests.fakes.notification_receiver import serving
 from tests.federations.simulated.stack import real_member
-from tests.unit.federation.simulated.test_notifications import configure
 
 
 class Site:
@@ -107,7 +106,8 @@ async def test_a_host_whose_budget_blocks_keeps_its_pods_and_the_other_is_patche
 
 async def test_an_application_that_stays_down_stops_the_window_until_a_person_resumes_it(stack):
     async with serving() as listener, open_site() as site:
-        await configure(site.api, {"webhook": f"{listener.url}/hook"}, NAMESPACE)
+        receivers = {"metadata": {"name": "hanse-notifications"}, "stringData": {"webhook": f"{listener.url}/hook"}}
+        await site.api.create(SECRETS, receivers, namespace=NAMESPACE)
         await site.run(100, until=Phase.REBOOTING)
         await site.deploy(1, "missing")
 
