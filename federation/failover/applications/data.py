@@ -459,7 +459,7 @@ class ApplicationData:
             unapplied=unapplied_objects(self.templates, self.store, key, self.fleet.members.get(state.cluster)),
             strays=self._strays(key.namespace, followers, claims, state.cluster),
             images={str(owner_of(each)): images for each in serving if (images := images_of(each))},
-            local_secrets=local_secrets(followers, schedule, federated),
+            local_secrets=local_secrets((each for each in followers if not is_finished(each)), schedule, federated),
             status=status_for(state, status),
             reports={name: report.restore for name, report in reports.items() if report.restore is not None},
             messages={name: report.message for name, report in reports.items()},
@@ -501,9 +501,11 @@ class ApplicationData:
         def config_map(name: str) -> Object | None:
             return self.templates.get(Ref("", "ConfigMap", namespace, name))
 
-        strays = {}
+        strays, selected = {}, set(map(ref_of, followers))
         for template in filter(_has_pods, self.templates.list(namespace)):
             if (record := self._record(template)) is None or record.follows is not None or is_finished(template):
+                continue
+            if not cluster or ref_of(template) in selected:  # the application is new, and is still being placed
                 continue
             services = self.templates.list_kind("", "Service", namespace)
             others = sorted(

@@ -49,6 +49,7 @@ class ReportedWorkload(NamedTuple):
             has_claims=any(claims_of(template)),
             can_stop=is_divided(template) or self.rule.paths.stop is not None,
             is_custom=is_opaque(template),
+            is_reported=assignment is not None and (report.status is not None or bool(report.message)),
         )
 
     def why_not_ready(self, cluster: str, fresh: str = "", primary: str = "") -> str:

@@ -110,6 +110,10 @@ def _troubles(state: DataState, situation: Situation) -> Iterator[tuple[str, boo
         groups = _pods_of(workload, source.pods) if source is not None and is_read else []
         if not workload.wanted or (workload.is_custom and not groups and workload.title not in state.operated):
             continue
+        # A workload that has just been taken over runs, but has no report yet. One that an operation starts does not.
+        is_unknown = not workload.is_reported and state.operation is None
+        if is_unknown and source is None:
+            continue
         is_needed = situation.declared.replicas_needed(workload.title) != 0
         if dead := next((group for group in groups if not group.ready), None):
             yield f"{dead.workload} has no ready Pod: {dead.why}", is_needed, dead.has_claims
@@ -117,7 +121,7 @@ def _troubles(state: DataState, situation: Situation) -> Iterator[tuple[str, boo
             yield f"{workload.title} has no ready Pod{': ' * bool(workload.message)}{workload.message}", is_needed, True
         elif partial := next((group for group in groups if group.ready < group.total), None):
             yield f"{partial.workload} is not fully ready: {partial.why}", False, partial.has_claims
-        elif workload.ready < workload.wanted and workload.title not in without_status:
+        elif workload.ready < workload.wanted and workload.title not in without_status and not is_unknown:
             yield f"{workload.title} is not fully ready", False, workload.has_claims
 
 

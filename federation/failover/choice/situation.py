@@ -42,6 +42,8 @@ class Readiness(NamedTuple):
     """Only the inventory shows whether it has Pods."""
     can_stop: bool = True
     """A custom resource has them only through a KindRule. Without them, the federation cannot stop its Pods."""
+    is_reported: bool = True
+    """False until the cluster has reported anything about it. `ready` is then 0, although its Pods may run."""
 
 
 class Unapplied(NamedTuple):

@@ -18,6 +18,7 @@ from cluster.machinery.objects import annotations_of, copy_object, labels_of, na
 from federation.api.refs import ref_of
 from federation.api.resources import PROPAGATION_POLICIES
 from federation.errors import FederateError, WrongInputError
+from federation.failover.choice.risks import with_risks
 from federation.host.deletions import find_deletion, restore
 from federation.host.protection.authors import Authors
 from federation.host.protection.options import Options
@@ -384,3 +385,20 @@ async def test_messages_admit_a_conversions_restart_and_never_advise_deleting_a_
     with pytest.raises(WrongInputError, match="has its own PersistentVolumeClaim") as raised:
         await protect(history, seconds=0)
     assert "Do not delete either" in raised.value.next_step
+
+
+@in_member(warm=True)
+async def test_no_status_during_a_takeover_finds_fault_with_a_healthy_application(sites):
+    reasons = set()
+
+    def noting_reasons(*arguments):
+        state = with_risks(*arguments)
+        reasons.update(problem.reason for problem in (*state.holds, *state.warnings))
+        return state
+
+    files = manifests.with_instant_copies(manifests.claim("files"))
+    await install(sites.history, [files, manifests.deployment("web", claims=["files"])])
+    with mock.patch("federation.failover.applications.data.with_risks", noting_reasons):
+        await protect(sites.history, drills=False)
+    assert "NoBackup" in reasons
+    assert reasons & {"ApplicationDown", "NotReady", "RunsInStandby"} == set()
