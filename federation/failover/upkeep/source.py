@@ -6,10 +6,10 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from cluster.api.gateway_api.kinds import HTTP_ROUTES
-from cluster.api.resources import NODES, SECRETS
+from cluster.api.resources import NODES, PODS, SECRETS
 from cluster.backups.history.continuity import Break
 from cluster.backups.inventory import Inventory
-from cluster.backups.kinds import SCHEDULES
+from cluster.backups.kinds import SCHEDULES, WORKLOADS
 from cluster.backups.selection import list_all
 from cluster.clock import monotonic
 from cluster.machinery.objects import Object, name_of
@@ -17,6 +17,7 @@ from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import parse_time
 from cluster.settings import CONTROL_PLANE_LABEL
 from federation.failover.choice.situation import Checks, Inspection, Situation
+from federation.failover.inventory.local_pods import claims_of_local_pods
 from federation.failover.inventory.patterns import claims_of, matches, may_have_data
 from federation.failover.inventory.source import Source, assess, loss_of_master, why_outdated
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_failure
@@ -104,7 +105,7 @@ class ReadSource(Job):
             if is_unmerged(claim) and is_current:
                 await unmark(member, claim)
         source = assess(inventory, state, situation.declared, schedule, self.data.claims_in(self.key.namespace))
-        source = replace(source, unmanaged=self._without_federated(source.unmanaged))
+        source = replace(source, unmanaged=await self._used_locally(self._without_federated(source.unmanaged)))
         return replace(source, only_master=await self._read_only_master(inventory, situation))
 
     def _without_federated(self, claims: tuple[str, ...]) -> tuple[str, ...]:
@@ -112,6 +113,12 @@ class ReadSource(Job):
         workloads = filter(may_have_data, self.data.templates.list(self.key.namespace)) if claims else ()
         patterns = {pattern for workload in workloads for pattern in claims_of(workload)}
         return tuple(name for name in claims if not matches(name, patterns))
+
+    async def _used_locally(self, claims: tuple[str, ...]) -> tuple[str, ...]:
+        """Leave out the claims of workloads that are being deleted."""
+        kinds = (PODS, *WORKLOADS) if claims else ()
+        objects = [obj for kind in kinds for obj in await list_all(self.member, kind, self.key.namespace)]
+        return tuple(sorted(claims_of_local_pods(objects).intersection(claims)))
 
     async def _read_only_master(self, inventory: Inventory, situation: Situation) -> DeadNode | None:
         """Return what the only master has. Its loss looks like an outage of the API while other Pods show life."""
