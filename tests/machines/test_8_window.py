@@ -2,7 +2,6 @@
 
 import contextlib
 import pathlib
-import shlex
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -54,6 +53,20 @@ def always_serving(site: Maintained) -> Iterator[None]:
     assert requests.result().count(False) == 0
 
 
+def test_every_host_is_patched_and_rebooted(site: Maintained, tmp_path: pathlib.Path) -> None:
+    site.on_hosts(security_update())
+
+    with always_serving(site):
+        site.set_window(tmp_path)
+        progress = site.wait_for_end()
+
+    assert (progress.done, progress.left_undone) == (tuple(f"window-{number}" for number in "45123"), ())
+    assert site.on_hosts(f"test ! -e /run/reboot-required && {VERSIONS}") == ["2 1 "] * 5
+    status = site.status()
+    assert status["healthy"]
+    assert all(host["patched"] and not host["takes_no_pods"] for host in status["hosts"])
+
+
 def test_an_update_that_breaks_the_boot_stops_the_window_with_one_message(
     site: Maintained, tmp_path: pathlib.Path
 ) -> None:
@@ -75,21 +88,3 @@ def test_an_update_that_breaks_the_boot_stops_the_window_with_one_message(
     assert site.on_hosts(VERSIONS, without=FIRST) == ["1 1 "] * 4
     assert not status["healthy"]
     assert status["maintenance_window"]["command"] == message["command"]
-
-
-def test_the_resumed_window_patches_and_reboots_every_host(site: Maintained) -> None:
-    (site.home / "machines" / FIRST / "root/etc/systemd/system/default.target").unlink()
-    for verb in ("kill", "start"):
-        site.provision("machines", verb, site.name, FIRST)
-    site.kubectl("wait", "--for=condition=Ready", f"node/{FIRST}", "--timeout=200s")
-    site.on_hosts(security_update())
-
-    with always_serving(site):
-        site.kubectl(*shlex.split(site.status()["maintenance_window"]["command"])[1:])
-        progress = site.wait_for_end()
-
-    assert (progress.done, progress.left_undone) == (tuple(f"window-{number}" for number in "45123"), ())
-    assert site.on_hosts(f"test ! -e /run/reboot-required && {VERSIONS}") == ["2 1 "] * 5
-    status = site.status()
-    assert status["healthy"]
-    assert all(host["patched"] and not host["takes_no_pods"] for host in status["hosts"])

@@ -102,11 +102,11 @@ def test_directives_and_owners_replace_those_of_the_roles() -> None:
     assert {"name": "hanse-scheduler"} in role["users"]
 
 
-def test_every_long_running_service_but_containerd_is_hardened() -> None:
+def test_every_long_running_service_is_hardened_unless_it_runs_containers_or_package_scripts() -> None:
     templates = pathlib.Path(playbooks.__path__[0]).rglob("*.service.j2")
     services = {path.stem for path in templates if "Type=oneshot" not in path.read_text()}
 
-    assert services - {"containerd.service"} == set(confinement.UNITS)
+    assert services - {"containerd.service", "host-maintenance.service"} == set(confinement.UNITS)
 
 
 def test_destroy_knows_every_user() -> None:

@@ -38,6 +38,7 @@ control_plane:
   pod_security: baseline
 hooks: {after_provision: [after.yml]}
 hardening: cis
+maintenance_window: {days: [sun], start: "22:30", end: "01:00"}
 kubelet: {maxPods: 50}
 monitoring: {remote_write: ["https://user:sesame@a.test/write", "https://a.test/write?db=a&p=sesame"]}
 files: [{path: /etc/token, content: "sesame\\n"}, {path: /etc/other, content: "open sesame"}]
