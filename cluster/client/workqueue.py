@@ -42,7 +42,8 @@ class WorkQueue(Generic[K]):
         self._dirty: set[K] = set()
         self._working: set[K] = set()
         self._failures: dict[K, int] = {}
-        self._timers: dict[K, asyncio.TimerHandle] = {}
+        self._timers: dict[K, tuple[float, asyncio.Handle]] = {}
+        """Each has its due time, because uvloop returns a handle without one for a time that has just passed."""
         self._getters: deque[asyncio.Future[None]] = deque()
         self._since: dict[K, float] = {}
         """When each waiting key was queued."""
@@ -74,12 +75,12 @@ class WorkQueue(Generic[K]):
             return
         loop = asyncio.get_running_loop()
         due = loop.time() + seconds
-        timer = self._timers.get(key)
-        if timer is not None:
-            if timer.when() <= due:
+        if key in self._timers:
+            earlier_due, timer = self._timers[key]
+            if earlier_due <= due:
                 return
             timer.cancel()
-        self._timers[key] = loop.call_at(due, self._on_delay_elapsed, key)
+        self._timers[key] = due, loop.call_at(due, self._on_delay_elapsed, key)
 
     def add_rate_limited(self, key: K) -> None:
         """Add after this key's backoff, which doubles until `forget`."""
@@ -130,7 +131,7 @@ class WorkQueue(Generic[K]):
 
     def shut_down(self) -> None:
         self._closed = True
-        for timer in self._timers.values():
+        for _, timer in self._timers.values():
             timer.cancel()
         self._timers.clear()
         while self._getters:

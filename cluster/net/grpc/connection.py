@@ -70,7 +70,8 @@ class Connection(asyncio.Protocol):
         self._block: tuple[int, int, bytearray] | None = None
         """An incomplete header block: stream, flags and the bytes so far."""
         self._useless = 0
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: asyncio.Handle | None = None
+        self._timer_due = 0.0  # uvloop returns a handle without `when` for a time that has just passed
         self._received_at = 0.0
         self._pinged = 0.0
         """When the unacknowledged ping was sent; 0 if there is none."""
@@ -179,10 +180,10 @@ class Connection(asyncio.Protocol):
 
     def _schedule_timer(self, when: float) -> None:
         timer = self._timer
-        if timer is None or timer.when() > when:
+        if timer is None or self._timer_due > when:
             if timer is not None:
                 timer.cancel()
-            self._timer = self._loop.call_at(when, self._tick)
+            self._timer, self._timer_due = self._loop.call_at(when, self._tick), when
 
     def _tick(self) -> None:
         """Fail calls whose deadline has passed, and ping an idle peer."""

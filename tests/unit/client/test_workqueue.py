@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+import uvloop
 
 from cluster.client.workqueue import ShutDown, WorkQueue
 from tests.waiting import TIMEOUT
@@ -72,3 +73,17 @@ async def test_shutting_down_ends_the_workers() -> None:
 
     with pytest.raises(ShutDown):
         await worker
+
+
+def test_a_delay_that_is_already_over_can_be_repeated_with_uvloop() -> None:
+    async def first_key() -> str:
+        queue: WorkQueue[str] = WorkQueue()
+        queue.add_after("a", 1e-6)
+        queue.add_after("a", 3600)
+        return await queue.get()
+
+    loop = uvloop.new_event_loop()
+    try:
+        assert loop.run_until_complete(first_key()) == "a"
+    finally:
+        loop.close()
