@@ -10,6 +10,7 @@ import msgspec
 
 from cluster.api.acme.names import is_managed_secret
 from cluster.api.resources import Resource
+from cluster.backups.errors import BackupError
 from cluster.backups.inventory import Inventory, InventoryReader
 from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.backups.saved_objects import SavedObjects
@@ -64,7 +65,7 @@ from federation.placement.assignments import PENDING
 from federation.placement.dependencies import Reference
 from federation.placement.kind_rules import KindPaths, read_as
 from federation.placement.plans import Plan
-from federation.placement.policies import Failover, PropagationPolicy
+from federation.placement.policies import DEFAULT_POLICY, Failover, PropagationPolicy
 from federation.placement.record import Record, record_of
 from federation.placement.rendering.overrides import override
 from federation.placement.reports import NO_REPORT, Report
@@ -220,8 +221,9 @@ class ApplicationData:
         return record.data if record else None
 
     def failover_of(self, schedule: Key) -> Failover:
-        """Return the settings of an existing schedule's policy."""
-        template = self.templates.get(_ref(schedule)) or {}
+        """Return the settings of a schedule's policy, or the defaults if the schedule has just been deleted."""
+        if (template := self.templates.get(_ref(schedule))) is None:
+            return DEFAULT_POLICY.failover
         return self.policies.of(_ref(schedule), template, self._record(template)).failover
 
     def nodes_in(self, cluster: str) -> int:
@@ -254,8 +256,10 @@ class ApplicationData:
         return schedule["metadata"], placement["metadata"].get("resourceVersion"), list(self.fleet.members.values())
 
     def rendered(self, schedule: Key, cluster: str) -> Object:
-        """Return an existing schedule with the overrides that a member would have with the data."""
-        return self._overridden(self.templates.get(_ref(schedule)) or {}, cluster)
+        """Return a schedule with the overrides that a member would have with the data. Raises BackupError."""
+        if (template := self.templates.get(_ref(schedule))) is None:
+            raise BackupError(f"BackupSchedule {schedule} was deleted")
+        return self._overridden(template, cluster)
 
     def _overridden(self, template: Object, cluster: str) -> Object:
         result = override(template, self.fleet.members[cluster], self.index.overrides_for(template), cluster)

@@ -306,9 +306,12 @@ class WarmStandbys:
             for key in self._sites.keys() - set(self._data.schedules()):
                 if self._data.deleted_claims(key):  # the copy stays for as long as the deletion can be undone
                     continue
+                # While an earlier one was removed, this one's deletion may have become final, or been undone.
+                if (sites := self._sites.get(key)) is None or key in self._data.schedules():
+                    continue
                 try:
                     async with asyncio.timeout(CLEAN_SECONDS):
-                        await self.forget(key, *self._sites[key])
+                        await self.forget(key, *sites)
                 except FAILURES as error:
                     if failures.get(key) != (why := _describe(error)):
                         log.warning("cannot remove the standby of %s: %s", key, why)

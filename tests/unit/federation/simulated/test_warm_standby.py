@@ -15,9 +15,11 @@ from cluster.backups.kinds import SCHEDULES
 from cluster.backups.standby.record import StandbyCopy, decode_copy
 from cluster.client.informer import Informer
 from cluster.clock import monotonic, utc_now
+from cluster.machinery.objects import Key
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLICIES
 from federation.errors import FederateError
 from federation.failover.choice.places import MAX_WAIT
+from federation.failover.standby.updates import WarmStandbys
 from federation.failover.status.summary import data_summary
 from federation.host.deletions import discard, find_deletion
 from tests.federations.simulated.data_history import MOVED, POLICY, SCHEDULE, application, running_application
@@ -319,3 +321,22 @@ async def test_all_claims_share_the_bandwidth():
     relay = Relay(copies, copies, 10_000)
     await asyncio.gather(relay.send("a", "a", "copy"), relay.send("b", "b", "copy"))
     assert (sum(received), max(received), round(monotonic() - began)) == (100_000, 1000, 10)  # in virtual time
+
+
+@pytest.mark.parametrize("is_undone", [False, True])
+async def test_deletions_can_end_while_another_standby_is_removed(is_undone):
+    keys, schedules, removed = [Key("a", "a"), Key("b", "b")], [], []
+
+    class Standbys(WarmStandbys):
+        async def forget(self, key, *_):
+            removed.append(key)
+            if is_undone:
+                schedules.extend(keys)
+            else:
+                self._sites.clear()
+
+    standbys = Standbys(SimpleNamespace(schedules=lambda: schedules, deleted_claims=lambda _: {}), None, None)
+    standbys._sites = dict.fromkeys(keys, ("east", "west"))
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(standbys.run(), 60)
+    assert len(removed) == 1
