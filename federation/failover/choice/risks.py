@@ -132,6 +132,11 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
     is_explained = is_deleted or (state.deleted_in_backup and source is not None and source.intact)
     if is_explained and continuous.get("reason") in (Break.MISSING, Break.REPLACED):
         continuous = {}
+    # After an undone deletion, a backup can begin while the claims are still retained. The next one has them.
+    needed = situation.required | situation.replicas
+    is_back = source is not None and source.intact and not missing_claims(needed, source.intact)
+    if is_back and state.backup is None and continuous.get("reason") == Break.MISSING:
+        continuous = {}
     if source is None and cluster not in situation.silent:
         yield Problem(Reason.CLAIMS_NOT_READ, f"the federation has not yet read the claims in {cluster}")
     if source is not None and (master := source.only_master) and cluster not in situation.silent:

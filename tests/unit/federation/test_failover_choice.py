@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from cluster.backups.history.continuity import Break
 from cluster.backups.standby.record import StandbyCopy
 from cluster.machinery.objects import Key
 from cluster.machinery.timestamps import format_time, parse_time
@@ -333,3 +334,13 @@ def test_a_dead_node_begins_no_failover_while_the_application_answers_and_its_la
     assert (following.request, situation(following).contact(following)) == (None, ago(0))
     hold = status(state, **facts)["holds"][0]
     assert (hold["reason"], DEAD.name in hold["message"], hold["command"]) == ("ApplicationAnswers", True, "")
+
+
+@pytest.mark.parametrize(("intact", "is_changed"), [(tuple(CLAIMS), False), ((), True)])
+def test_a_first_backup_that_came_before_the_claims_is_no_reason_to_restore_them(intact, is_changed):
+    condition = {"type": "Continuous", "status": "False", "reason": Break.MISSING, "message": "a claim is missing"}
+    source = Source(origin="east-1", intact=intact)
+    holds = status(replace(COLD, backup=None), source=source, status={"conditions": [condition]})["holds"]
+    reasons = [hold["reason"] for hold in holds]
+    assert "NoBackup" in reasons
+    assert ("ClaimsChanged" in reasons) is is_changed
