@@ -52,7 +52,7 @@ from cluster.backups.selection import Application, list_all, read_application
 from cluster.backups.session import Session, open_session
 from cluster.backups.stopping import wait_until_unused, workloads_using
 from cluster.backups.volumes import Pass, Volumes
-from cluster.backups.workloads import is_scaled_away, is_using, pod_of, replica_claims, wanted_replicas
+from cluster.backups.workloads import effective_pod, is_scaled_away, is_using, replica_claims, wanted_replicas
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.earlier_releases import for_releases_until
@@ -460,6 +460,6 @@ def _omissions(application: Application, request: BackupRequest) -> Iterator[str
         elif request.schedule and claim["metadata"].get("deletionTimestamp"):
             yield f"claim {name_of(claim)} is being deleted, so its files cannot be copied"
     for obj in application.objects:
-        for volume in (pod_of(obj) or {}).get("spec", {}).get("volumes") or ():
+        for volume in effective_pod(obj)["spec"].get("volumes") or ():
             if volume.keys() - _VOLUMES_WITHOUT_DATA - {"persistentVolumeClaim"}:
                 yield f"volume {volume['name']} of {title_of(obj)} is not a claim, so its files are not included"

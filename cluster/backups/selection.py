@@ -13,7 +13,7 @@ from cluster.backups.errors import BackupError, Reason
 from cluster.backups.finished_jobs import is_finished_job, without_pods
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, EXCLUDE, GROUP, kind_of
 from cluster.backups.objects import GENERATED_KINDS, HELM_NAME, HELM_NAMESPACE, is_generated, is_helm_record
-from cluster.backups.workloads import can_stop, pod_of, replica_claims
+from cluster.backups.workloads import can_stop, effective_pod, pod_of, replica_claims
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
 from cluster.earlier_releases import for_releases_until
@@ -206,7 +206,7 @@ def select(
 
 def _with_references(obj: Object, claims: set[str]) -> Iterator[tuple[str, str]]:
     yield kind_of(obj), name_of(obj)
-    references = references_of(pod_of(obj) or {})
+    references = references_of(effective_pod(obj))
     for resource in _REFERENCED:
         yield from ((resource.kind, name) for _, name in references.names(resource.plural))
     yield from ((CLAIMS.kind, claim) for replica in replica_claims(obj, claims) for claim in replica.values())

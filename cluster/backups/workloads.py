@@ -57,6 +57,15 @@ def pod_of(obj: Object) -> Object | None:
     return template
 
 
+def effective_pod(obj: Object) -> Object:
+    """Return `pod_of` without the volumes that a claim template of the same name replaces, or else an empty Pod."""
+    if (pod := pod_of(obj)) is None:
+        return {"spec": {}}
+    replaced = set(map(name_of, obj["spec"].get("volumeClaimTemplates") or ()))
+    volumes = [volume for volume in pod["spec"].get("volumes") or () if volume["name"] not in replaced]
+    return {**pod, "spec": {**pod["spec"], "volumes": volumes}} if replaced else pod
+
+
 def mounted_claims(pod: Object) -> dict[str, str]:
     """Return the claim of each volume that has one."""
     volumes = [volume for volume in pod["spec"].get("volumes") or () if volume.get("persistentVolumeClaim")]
@@ -71,9 +80,9 @@ def writable_claims(pod: Object) -> list[str]:
 
 def replica_claims(obj: Object, claims: Collection[str]) -> list[dict[str, str]]:
     """Return, for each distinct Pod of a workload, those of these claims that it mounts, by volume name."""
-    if (pod := pod_of(obj)) is None:
+    if pod_of(obj) is None:
         return []
-    shared = {volume: claim for volume, claim in mounted_claims(pod).items() if claim in claims}
+    shared = {volume: claim for volume, claim in mounted_claims(effective_pod(obj)).items() if claim in claims}
     replicas: dict[str, dict[str, str]] = {}
     for template in obj["spec"].get("volumeClaimTemplates") or ():
         for claim in sorted(claims):

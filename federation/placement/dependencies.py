@@ -1,6 +1,6 @@
 """Finds the objects that must exist in a cluster before another object can work there. Pure."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from cluster.machinery.objects import Object
@@ -94,19 +94,21 @@ def _referenced_names(template: Object) -> Iterator[tuple[str, object]]:
         for entry in template.get("imagePullSecrets") or ():
             yield "Secret", entry.get("name")
     if (pod := pod_template(template)) is not None:
-        yield from _pod_references(pod.get("spec") or {})
+        claims = (spec.get("volumeClaimTemplates") or ()) if group_kind(template) == ("apps", "StatefulSet") else ()
+        yield from _pod_references(pod.get("spec") or {}, [(each.get("metadata") or {}).get("name") for each in claims])
 
 
-def _pod_references(pod_spec: Object) -> Iterator[tuple[str, object]]:
+def _pod_references(pod_spec: Object, claim_templates: Collection[object]) -> Iterator[tuple[str, object]]:
     yield "ServiceAccount", pod_spec.get("serviceAccountName") or pod_spec.get("serviceAccount")
     for entry in pod_spec.get("imagePullSecrets") or ():
         yield "Secret", entry.get("name")
     for field in ("initContainers", "containers", "ephemeralContainers"):
         for container in pod_spec.get(field) or ():
             yield from _environment_references(container)
-    # A StatefulSet's own claims come from its volumeClaimTemplates and are not dependencies.
+    # A StatefulSet's own claims are not dependencies, and each replaces the volume that has its template's name.
     for volume in pod_spec.get("volumes") or ():
-        yield from _volume_references(volume)
+        if volume.get("name") not in claim_templates:
+            yield from _volume_references(volume)
 
 
 def _listener_secrets(gateway: Object) -> Iterator[tuple[str, object]]:

@@ -11,7 +11,7 @@ from cluster.backups.errors import BackupError
 from cluster.backups.finished_jobs import is_finished_job
 from cluster.backups.kinds import CLAIMS, FEDERATION, GROUP, SESSION, kind_of, title_of
 from cluster.backups.objects import RBAC, cleaned, is_helm_record, runs_pods
-from cluster.backups.workloads import mounted_claims, pod_of, replica_claims, wanted_replicas
+from cluster.backups.workloads import effective_pod, mounted_claims, pod_of, replica_claims, wanted_replicas
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.timestamps import format_time, parse_time
 
@@ -264,7 +264,7 @@ def check_pod(check: Object, namespace: str) -> Object:
 def missing_reference(workloads: Iterable[Object], present: Collection[tuple[str, str]]) -> str:
     """Name an object without which a workload's Pods cannot start. `present` has kinds and names."""
     for workload in workloads:
-        for kind, name in _references(pod_of(workload)) if workload["spec"].get("replicas") != 0 else ():
+        for kind, name in _references(effective_pod(workload)) if workload["spec"].get("replicas") != 0 else ():
             if (kind, name) not in present and name != {
                 "ServiceAccount": "default",
                 "ConfigMap": "kube-root-ca.crt",

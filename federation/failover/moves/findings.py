@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from cluster.api.storage.claims import volume_mode
 from cluster.api.storage.classes import default_class
 from cluster.backups.kinds import CLAIMS, STOPPED
-from cluster.backups.workloads import is_using, pod_of
+from cluster.backups.workloads import effective_pod, is_using, pod_of
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.wording import pluralize
 from federation.api.refs import ref_of
@@ -62,7 +62,7 @@ def check_source(findings: Findings, record: MoveRecord, source: Workloads) -> N
             findings.warn(f"{ref} is not ready in {request.source}, so the move does not wait for it")
         for owner in workload["metadata"].get("ownerReferences") or ():
             findings.warn(f"{owner['kind']} {owner['name']} owns {ref}: if its operator does not move, pause it first")
-        for volume in (pod_of(workload) or {})["spec"].get("volumes") or ():
+        for volume in effective_pod(workload)["spec"].get("volumes") or ():
             if "hostPath" in volume:
                 findings.warn(f"{ref} mounts {volume['hostPath']['path']} from its node, which is not copied")
 

@@ -8,7 +8,7 @@ from cluster.backups.errors import BackupError
 from cluster.backups.finished_jobs import JOBS, is_finished_job
 from cluster.backups.kinds import SCHEDULES, WORKLOADS
 from cluster.backups.selection import Application, list_all, read_application
-from cluster.backups.workloads import pod_of
+from cluster.backups.workloads import effective_pod
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.names import dns_label
 from cluster.machinery.objects import Object, copy_object, labels_of, name_of
@@ -307,7 +307,7 @@ def _host_paths(workloads: Sequence[Object]) -> list[str]:
     return [
         f"{workload['kind']} {name_of(workload)} mounts {volume['hostPath']['path']} of its node, which is not copied."
         for workload in workloads
-        for volume in (pod_of(workload) or {})["spec"].get("volumes") or ()
+        for volume in effective_pod(workload)["spec"].get("volumes") or ()
         if "hostPath" in volume
     ]
 

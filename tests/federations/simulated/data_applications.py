@@ -60,6 +60,12 @@ def stateful_set(
     return STATEFUL_SETS, manifest
 
 
+def add_replaced_volume(workload: Object) -> None:
+    """Name a claim that does not exist, in a volume that the StatefulSet's claim template replaces."""
+    pod = workload["spec"]["template"]["spec"]
+    pod["volumes"] = [*pod.get("volumes", ()), {"name": "data", "persistentVolumeClaim": {"claimName": "unused"}}]
+
+
 def quorum(name: str, members: int = 3) -> Manifest:
     """Return a database whose members need different nodes, and acknowledge writes while a majority runs."""
     kind, manifest = stateful_set(name, members, apart=[name])

@@ -161,6 +161,7 @@ def run_protected(seed: int, script: tuple[str, ...] = ()) -> list[str]:
     shape.fencing, shape.is_replicated, shape.has_north, shape.max_age = True, False, False, 0
     shape.tunes_kernel = chance.random() < 0.25 and not shape.has_operator
     shape.has_notebook = chance.random() < 0.25
+    shape.has_replaced_volume = chance.random() < 0.25 and not shape.has_operator
     return run_disaster(seed, script, shape)
 
 

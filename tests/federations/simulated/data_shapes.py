@@ -30,6 +30,8 @@ class Shape:
     """Whether each Pod of the database has a second claim."""
     tunes_kernel: bool = False
     """Whether the Pods of the database's StatefulSet have a privileged init container."""
+    has_replaced_volume: bool = False
+    """Whether its Pod template has a volume with the name of its claim template."""
     when_scaled: str = "Retain"
     is_spread: bool = False
     """Whether the database's Pods need different nodes."""
@@ -118,6 +120,8 @@ class Shape:
             template["spec"] = manifests.storage(self.size)
         if self.tunes_kernel:
             workloads[0][1]["spec"]["template"]["spec"] |= manifests.kernel_tuning()
+        if self.has_replaced_volume:
+            manifests.add_replaced_volume(workloads[0][1])
         if self.has_budget:
             workloads.append(manifests.budget(NAME, maxUnavailable=1))
         if self.cache:

@@ -151,7 +151,8 @@ class Workloads(StoreUser):
             elif is_deleted(claim):
                 return None
         template = spec["template"]
-        template["spec"]["volumes"] = [*template["spec"].get("volumes", ()), *map(_volume, claims, claims.values())]
+        kept = (volume for volume in template["spec"].get("volumes", ()) if volume["name"] not in claims)
+        template["spec"]["volumes"] = [*kept, *map(_volume, claims, claims.values())]
         return self._create_owned(PODS, workload, name, template, **{_REVISION: revision})
 
     def _deployment(self, workload: Object) -> Object:

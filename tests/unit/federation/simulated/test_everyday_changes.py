@@ -301,3 +301,16 @@ async def test_a_workload_that_another_policy_places_is_only_a_warning(app, befo
 
     assert "data-cache-0" in (await app.held_by("OtherClaims"))["message"]
     assert (await app.status())["holds"] == []
+
+
+def with_replaced_volume():
+    database = manifests.stateful_set(NAME)
+    manifests.add_replaced_volume(database[1])
+    return database
+
+
+@protected_scenario(with_replaced_volume())
+async def test_a_volume_that_a_claim_template_replaces_needs_no_claim(app, before):
+    await app.east.change(power=False)
+    await app.runs_in(app.west, before)
+    assert list(claims_in(app.west)) == [CLAIM]
