@@ -54,7 +54,7 @@ class Site:
             await self.api.create(named("poddisruptionbudgets.policy"), body, namespace="default")
 
     async def run(self, seconds, until=None):
-        """Let the hosts do at once what they are told, and return the progress."""
+        """Let the hosts complete each step immediately, and return the progress."""
         for _ in range(seconds // 10):
             turn = progress_in(await self.stored()).turn
             if turn and turn.phase is until:
