@@ -4,8 +4,6 @@ import re
 import subprocess
 from collections.abc import Set
 
-from cluster.dns.access import is_own_address
-
 
 class InterfaceError(Exception):
     """The interface could not be created. Give the process CAP_NET_ADMIN, or create the interface in advance."""
@@ -21,7 +19,7 @@ def ensure_address(interface: str, address: str) -> bool:
 
     Raises InterfaceError with the error output of `ip`.
     """
-    if is_own_address(address):
+    if _addresses("up", "to", address):
         return False
     own, skip_dad = (f"{address}/128", ["nodad"]) if ":" in address else (f"{address}/32", [])
     failures = []
@@ -40,15 +38,20 @@ def ensure_address(interface: str, address: str) -> bool:
     return True
 
 
-def set_view_addresses(interface: str, addresses: Set[str]) -> None:
-    """Give the interface these further IPv4 addresses, and remove earlier ones. Raises InterfaceError."""
+def set_view_addresses(interface: str, addresses: Set[str]) -> bool:
+    """Give the interface only these further IPv4 addresses. Return whether any changed. Raises InterfaceError."""
     label = ("label", f"{interface}:v")
-    listed = subprocess.run(["ip", "-o", "address", "show", *label], capture_output=True, text=True, check=False).stdout
-    present = set(re.findall(r"inet ([\d.]+)/32", listed))
+    present = _addresses(*label)
     for verb, changed in (("delete", present - addresses), ("add", addresses - present)):
         for address in changed:
             if failure := _ip("address", verb, f"{address}/32", "dev", interface, *label):
                 raise InterfaceError(failure)
+    return present != addresses
+
+
+def _addresses(*selector: str) -> set[str]:
+    listed = subprocess.run(["ip", "-o", "address", "show", *selector], capture_output=True, text=True, check=False)
+    return set(re.findall(r"inet6? ([\da-f.:]+)", listed.stdout))
 
 
 def _ip(*arguments: str) -> str:

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import logging
 from dataclasses import dataclass
+from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
 
@@ -23,7 +24,7 @@ from cluster.dns.access import Access
 from cluster.dns.federations import NameSettings
 from cluster.dns.forwarding import read_resolvers
 from cluster.dns.imports import Imports
-from cluster.dns.listening import ensure_address
+from cluster.dns.listening import InterfaceError, ensure_address
 from cluster.dns.live_settings import LiveSettings
 from cluster.dns.records import service_records
 from cluster.dns.responder import Responder
@@ -33,6 +34,8 @@ from cluster.dns.view_servers import ViewServers
 from cluster.dns.views import View
 from cluster.dns.zone import Zone
 from cluster.machinery.objects import Key, Object, key_of
+from cluster.process.host_items import HostItem
+from cluster.process.netlink import network_changes
 from cluster.process.systemd import notify, notify_ready
 
 log = logging.getLogger(__name__)
@@ -163,6 +166,7 @@ async def serve_dns(settings: DnsSettings, client: ApiClient) -> None:
             tasks.create_task(live.run())
             tasks.create_task(imports.run())
             if settings.interface:
+                tasks.create_task(_keep_address(settings))
                 tasks.create_task(views.run())
             tasks.create_task(_follow_resolv_conf(routes, settings))
             tasks.create_task(_announce(zone, services, slices))
@@ -175,6 +179,12 @@ async def serve_dns(settings: DnsSettings, client: ApiClient) -> None:
                 await asyncio.Event().wait()
     finally:
         await routes.close()
+
+
+async def _keep_address(settings: DnsSettings) -> None:
+    reconcile = partial(asyncio.to_thread, ensure_address, settings.interface, settings.bind_address)
+    with network_changes() as changed:
+        await HostItem("the address of cluster DNS", reconcile, InterfaceError).keep(changed)
 
 
 async def _follow_resolv_conf(routes: Routes, settings: DnsSettings) -> None:

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Callable, Mapping
 
 from cluster.api.drill_dns import SERVICE, requested_view
@@ -10,11 +9,10 @@ from cluster.client.informer import Informer
 from cluster.dns.listening import InterfaceError, set_view_addresses
 from cluster.dns.server import DnsServer
 from cluster.machinery.objects import Object, name_of
-
-log = logging.getLogger(__name__)
+from cluster.process.host_items import HostItem
+from cluster.process.netlink import network_changes
 
 MAX_VIEWS = 64
-_RETRY_SECONDS = 10.0
 Namespaces = Mapping[str, str]
 
 
@@ -24,27 +22,20 @@ class ViewServers:
     def __init__(self, services: Informer, interface: str, new_server: Callable[[str, Namespaces], DnsServer]) -> None:
         self._services, self._interface, self._new_server = services, interface, new_server
         self._running: dict[str, tuple[Namespaces, contextlib.AsyncExitStack]] = {}
-        self._changed = asyncio.Event()
+        self._item = HostItem("the DNS addresses of drills", lambda: self._serve(self._wanted()), InterfaceError)
         services.add_index("drill-dns", lambda service: [SERVICE] if name_of(service) == SERVICE else [])
         services.add_handler(self._on_change, lambda _, new: self._on_change(new), self._on_change)
 
     def _on_change(self, service: Object) -> None:
         if name_of(service) == SERVICE:
-            self._changed.set()
+            self._item.touch()
 
     async def run(self) -> None:
         """Run until cancelled. The first pass also removes the addresses that an earlier process has left."""
         await self._services.wait_synced()
         try:
-            while True:
-                self._changed.clear()
-                try:
-                    await self._serve(self._wanted())
-                except (InterfaceError, OSError) as error:
-                    log.warning("cannot serve the names of a drill, retrying: %s", error)
-                    await asyncio.sleep(_RETRY_SECONDS)
-                else:
-                    await self._changed.wait()
+            with network_changes() as changed:
+                await self._item.keep(lambda: changed() and bool(self._running))
         finally:
             for _, server in self._running.values():
                 await server.aclose()
@@ -58,13 +49,14 @@ class ViewServers:
         ]
         return dict(views[:MAX_VIEWS])
 
-    async def _serve(self, wanted: Mapping[str, Namespaces]) -> None:
+    async def _serve(self, wanted: Mapping[str, Namespaces]) -> bool:
         for address, (namespaces, server) in list(self._running.items()):
             if wanted.get(address) != namespaces:
                 del self._running[address]
                 await server.aclose()
-        await asyncio.to_thread(set_view_addresses, self._interface, wanted.keys())
+        changed = await asyncio.to_thread(set_view_addresses, self._interface, wanted.keys())
         for address in wanted.keys() - self._running.keys():
             server = contextlib.AsyncExitStack()
             await server.enter_async_context(self._new_server(address, wanted[address]))
             self._running[address] = wanted[address], server
+        return changed

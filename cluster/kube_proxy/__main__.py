@@ -1,6 +1,7 @@
 """`python -m cluster.kube_proxy`: service proxy and pod network of one node."""
 
 import argparse
+import contextlib
 import ipaddress
 import logging
 import os
@@ -31,6 +32,7 @@ from cluster.kube_proxy.pod_network.overlay_filter import ANY, read_sources
 from cluster.kube_proxy.pod_network.plan import Mode
 from cluster.kube_proxy.rules import ProxySettings
 from cluster.kube_proxy.service import KubeProxySettings, serve_proxy
+from cluster.kube_proxy.table_changes import WatchedNftables
 from cluster.net.families import FAMILIES, IPV4, Family, family_of, networks_by_family
 from cluster.process.error_messages import messages_of
 from cluster.process.flag_values import address_and_port
@@ -153,7 +155,8 @@ async def run(flags: argparse.Namespace, settings: KubeProxySettings) -> None:
     async with ApiClient.from_kubeconfig(
         flags.kubeconfig, user_agent="kube-proxy", connections=SHARED_WITH_WATCHES
     ) as client:
-        await run_until_signal(serve_proxy(settings, client, nftables), "kube-proxy")
+        with contextlib.closing(WatchedNftables(nftables)) as watched:
+            await run_until_signal(serve_proxy(settings, client, watched), "kube-proxy")
 
 
 def _clean_up(nftables: Nftables, family: Family) -> None:

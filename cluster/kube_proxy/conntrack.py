@@ -12,14 +12,12 @@ from typing import NamedTuple
 
 from cluster.kube_proxy.services import Backend
 from cluster.net.families import IPV4, Family, family_of
+from cluster.process import netlink
 
 log = logging.getLogger(__name__)
 
-NETLINK_NETFILTER = 12
 _CTNETLINK = 1 << 8
 _GET, _DELETE = _CTNETLINK | 1, _CTNETLINK | 2
-_REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
-_DONE, _ERROR = 3, 2
 _TUPLE_ORIG, _TUPLE_REPLY = 1, 2
 _TUPLE_IP, _TUPLE_PROTO = 1, 2
 _SOCKETS = {4: socket.AF_INET, 6: socket.AF_INET6}
@@ -54,41 +52,30 @@ def delete_flows(flows: Iterable[Flow]) -> None:
     """Delete conntrack entries, so that their next packet is filtered as a new connection. Raises OSError."""
     with _channel() as channel:
         for flow in flows:
-            _send(channel, _DELETE, _REQUEST | _ACK, family_of(flow.destination), flow.original)
-            for kind, payload in _messages(channel.recv(65536)):
-                if kind == _ERROR and (code := struct.unpack_from("=i", payload)[0]):
+            _send(channel, _DELETE, netlink.REQUEST | netlink.ACK, family_of(flow.destination), flow.original)
+            for kind, payload in netlink.messages(channel.recv(65536)):
+                if kind == netlink.ERROR and (code := struct.unpack_from("=i", payload)[0]):
                     log.debug("the flow to %s:%s had already expired: error %s", flow.destination, flow.port, code)
 
 
 def _channel() -> socket.socket:
-    channel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
-    channel.bind((0, 0))
+    channel = netlink.open_channel(netlink.NETFILTER)
     channel.settimeout(5.0)
     return channel
 
 
 def _send(channel: socket.socket, kind: int, flags: int, family: Family, attributes: bytes = b"") -> None:
     body = struct.pack("!BBH", _SOCKETS[family.version], 0, 0) + attributes
-    channel.send(struct.pack("=IHHII", 16 + len(body), kind, flags, 1, 0) + body)
-
-
-def _messages(data: bytes) -> Iterator[tuple[int, bytes]]:
-    offset = 0
-    while offset + 16 <= len(data):
-        length, kind = struct.unpack_from("=IH", data, offset)
-        if length < 16:
-            return
-        yield kind, data[offset + 16 : offset + length]
-        offset += (length + 3) & ~3
+    netlink.send(channel, kind, flags, body)
 
 
 def _dump(channel: socket.socket, family: Family) -> Iterator[Flow]:
-    _send(channel, _GET, _REQUEST | _DUMP, family)
+    _send(channel, _GET, netlink.REQUEST | netlink.DUMP, family)
     while True:
-        for kind, payload in _messages(channel.recv(262_144)):
-            if kind == _DONE:
+        for kind, payload in netlink.messages(channel.recv(262_144)):
+            if kind == netlink.DONE:
                 return
-            if kind == _ERROR:
+            if kind == netlink.ERROR:
                 code = -struct.unpack_from("=i", payload)[0]
                 raise OSError(code, "the kernel refused to list tracked connections")
             flow = _read_flow(payload[4:])
@@ -96,20 +83,8 @@ def _dump(channel: socket.socket, family: Family) -> Iterator[Flow]:
                 yield flow
 
 
-def _attributes(data: bytes) -> dict[int, bytes]:
-    attributes = {}
-    offset = 0
-    while offset + 4 <= len(data):
-        length, kind = struct.unpack_from("=HH", data, offset)
-        if length < 4:
-            break
-        attributes[kind & 0x3FFF] = data[offset + 4 : offset + length]
-        offset += (length + 3) & ~3
-    return attributes
-
-
 def _read_flow(data: bytes) -> Flow | None:
-    attributes = _attributes(data)
+    attributes = netlink.attributes(data)
     original, reply = attributes.get(_TUPLE_ORIG, b""), attributes.get(_TUPLE_REPLY, b"")
     existing, back = _parse_tuple(original), _parse_tuple(reply)
     if existing is None or back is None:
@@ -121,8 +96,8 @@ def _read_flow(data: bytes) -> Flow | None:
 
 def _parse_tuple(data: bytes) -> tuple[str, Backend, Backend] | None:
     """Return (protocol, source, destination) of a conntrack tuple, or None for an unsupported protocol."""
-    parts = _attributes(data)
-    addresses, numbers = _attributes(parts.get(_TUPLE_IP, b"")), _attributes(parts.get(_TUPLE_PROTO, b""))
+    parts = netlink.attributes(data)
+    addresses, numbers = netlink.attributes(parts.get(_TUPLE_IP, b"")), netlink.attributes(parts.get(_TUPLE_PROTO, b""))
     protocol = _PROTOCOLS.get(numbers.get(1, b"\0")[0])
     # IPv4 has the attributes 1 and 2 for its addresses, IPv6 has 3 and 4.
     own = [addresses.get(end) or addresses.get(end + 2) or b"" for end in (1, 2)]

@@ -4,13 +4,18 @@ Set the kernel's conntrack table size and timeouts. Services are unreachable if 
 Source: kubernetes, pkg/proxy/conntrack/sysctls.go and kube-proxy's defaults.
 """
 
+import contextlib
 import logging
 import os
 from pathlib import Path
 
+from cluster.process.host_items import HostItem
+
 log = logging.getLogger(__name__)
 
 DIRECTORY = Path("/proc/sys/net/netfilter")
+INVENTORY_SYSCTLS = Path("/etc/sysctl.d/99-zz-hanse.conf")
+_MAX, _BUCKETS = "nf_conntrack_max", "nf_conntrack_buckets"
 PER_CORE, MIN_ENTRIES, MAX_ENTRIES = 32 * 1024, 128 * 1024, 1024 * 1024
 
 TIMEOUTS = {
@@ -29,20 +34,36 @@ def max_connections(cores: int) -> int:
     return min(max(PER_CORE * cores, MIN_ENTRIES), MAX_ENTRIES)
 
 
-def set_up(directory: Path = DIRECTORY, cores: int | None = None) -> None:
-    """Apply the sysctls. Log and skip those that cannot be set, such as the table size in a container."""
-    for name, value in {**TIMEOUTS, BE_LIBERAL: 1}.items():
-        _set(directory / name, value)
-    # Keep a higher limit that an administrator has set.
+def set_up(directory: Path = DIRECTORY, cores: int | None = None) -> dict[Path, int]:
+    """Apply the sysctls and return them. Log and skip those that cannot be set, such as the size in a container."""
     connections = max_connections(cores or os.cpu_count() or 1)
-    _set(directory / "nf_conntrack_max", connections, only_raise=True)
-    _set(directory / "nf_conntrack_buckets", connections // 4, only_raise=True)
+    applied = {}
+    for name, value in {**TIMEOUTS, BE_LIBERAL: 1, _MAX: connections, _BUCKETS: connections // 4}.items():
+        try:
+            _set(directory / name, value)
+            applied[directory / name] = value
+        except (OSError, ValueError) as error:
+            log.warning("%s cannot be set to %d here: %s", directory / name, value, error)
+    return applied
 
 
-def _set(path: Path, value: int, *, only_raise: bool = False) -> None:
-    try:
-        current = int(path.read_text())
-        if current != value and not (only_raise and current > value):
-            path.write_text(f"{value}\n")
-    except (OSError, ValueError) as error:
-        log.warning("%s cannot be set to %d here: %s", path, value, error)
+async def keep() -> None:
+    """Apply the sysctls, and restore them until cancelled."""
+    applied = set_up()
+
+    async def reconcile() -> bool:
+        return sum(_set(path, value) for path, value in applied.items()) > 0
+
+    await HostItem("the settings of connection tracking", reconcile).keep()
+
+
+def _set(path: Path, value: int) -> bool:
+    """Return whether the sysctl had to be set. A higher limit stays, and so does a value from the inventory."""
+    current = int(path.read_bytes())
+    if current == value or (path.name in (_MAX, _BUCKETS) and current > value):
+        return False
+    with contextlib.suppress(FileNotFoundError):
+        if f"net.netfilter.{path.name} = {current}" in INVENTORY_SYSCTLS.read_text().splitlines():
+            return False
+    path.write_text(f"{value}\n")
+    return True

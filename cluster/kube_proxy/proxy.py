@@ -1,11 +1,12 @@
 """
 The service proxy of one IP family: syncs the nftables table with the informers and deletes stale UDP flows.
 
-Changes are batched and applied in one transaction. If nft rejects a transaction or the table is removed externally, the
+Changes are batched and applied in one transaction. If nft rejects a transaction or the table is changed externally, the
 entire table is replaced.
 """
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable, Iterable
 from dataclasses import replace
@@ -13,8 +14,8 @@ from dataclasses import replace
 from cluster.client.metrics import Counter, Gauge, Histogram
 from cluster.clock import monotonic, unix_time
 from cluster.kube_proxy.conntrack_cleanup import Stale, delete_stale_flows
-from cluster.kube_proxy.localhost_ports import route_localhost_to
-from cluster.kube_proxy.nftables import Nftables, NftablesError, elements_in, table_exists
+from cluster.kube_proxy.localhost_ports import LocalhostPorts
+from cluster.kube_proxy.nftables import Nftables, NftablesError, elements_in
 from cluster.kube_proxy.rules import (
     LOCALHOST,
     TABLE,
@@ -38,7 +39,7 @@ DEBOUNCE = 0.02  # seconds to batch changes
 CLEANUP_DELAY = 1.0  # seconds until emptied chains are removed
 RETRY = 1.0  # seconds after a refused transaction; doubles
 MAX_RETRY = 30.0  # seconds
-CHECK_PERIOD = 30.0  # seconds between checks that the table still exists
+SYNC_PERIOD = 30.0  # seconds between syncs without a change, which keep the reported time of the last one current
 
 SYNC_SECONDS = Histogram("kubeproxy_sync_proxy_rules_duration_seconds", "Time of one synchronisation.")
 PROGRAMMED = Histogram(
@@ -76,14 +77,16 @@ class ServiceProxy:
         pods: Callable[[], Iterable[Object]],
     ) -> None:
         self._settings = settings
-        self._family = settings.family
+        self.family = settings.family
         self.node = node
         self._nftables = nftables
         self._service_of, self._slices_of, self._pods = service_of, slices_of, pods
         self._table = proxy_table(settings)
         self._changed: set[Key] = set()
         self._wake = asyncio.Event()
+        self._is_damaged = False
         self._host_ports = Rules()
+        self.localhost = LocalhostPorts(nftables)
         self._node_rules: dict[Key, Rules] = {}
         """The rules of BALANCED and OVERLAY."""
         self.proxied: dict[Key, ProxiedService] = {}
@@ -102,9 +105,14 @@ class ServiceProxy:
         self._changed.add(key)
         self._wake.set()
 
+    def replace_table(self) -> None:
+        """Replace the entire table, because another program has changed it."""
+        self._is_damaged = True
+        self._wake.set()
+
     def balance(self, addresses: frozenset[str]) -> None:
         """Set the LoadBalancer IPs. The node's own ports must not be reachable through them."""
-        own_family = filter(None, map(self._family.address, addresses))
+        own_family = filter(None, map(self.family.address, addresses))
         self.put(BALANCED, Rules({"balanced-ips": dict.fromkeys(own_family, "")}))
 
     def put(self, key: Key, rules: Rules) -> None:
@@ -134,7 +142,7 @@ class ServiceProxy:
                 await self.sync()
                 pause = RETRY
                 self._report_failure("")
-                timeout = CLEANUP_DELAY if self._table.has_pending_deletions else CHECK_PERIOD
+                timeout = CLEANUP_DELAY if self._table.has_pending_deletions else SYNC_PERIOD
             except NftablesError as error:
                 SYNC_FAILURES.inc()
                 if self.failing_since:  # a single failure may be caused by an external change
@@ -143,39 +151,37 @@ class ServiceProxy:
                 log.error("%s. Replacing the entire table in %.0f s.", error, pause)
                 self._table.invalidate()
                 timeout, pause = pause, min(pause * 2, MAX_RETRY)
-            if not self._changed:
+            if not self._changed and not self._is_damaged:
                 self._wake.clear()
-            try:
+            with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(timeout):
                     await self._wake.wait()
                 await asyncio.sleep(DEBOUNCE)
-            except TimeoutError:
-                await self._check_table()
 
     def _report_failure(self, message: str) -> None:
-        if bool(message) != self.is_refused:
-            self.is_refused = bool(message)
-            notify_failing(message)
-
-    async def _check_table(self) -> None:
-        if self.last_success and not await asyncio.to_thread(table_exists, self._nftables, TABLE, self._family):
-            log.warning("the nftables table was removed externally; recreating it")
-            self._table.invalidate()
+        self.is_refused = bool(message)
+        notify_failing(f"{self.family.name} Services", message)
 
     async def sync(self) -> None:
         """Apply the pending changes. Raises NftablesError, in which case they remain pending."""
         started = monotonic()
         keys, self._changed = self._changed, set()
         stale = await self._recompile_all(keys)
-        if self._family is IPV4 and (HOST_PORTS in keys or self._table.is_unknown):
-            await asyncio.to_thread(self._route_localhost, pods_on_localhost(self._host_ports))
+        if self._is_damaged:
+            self._is_damaged = False
+            self._table.invalidate()
+            # A UDP flow that began without the rules would bypass them for as long as its client keeps sending.
+            stale += [flow for service in self.proxied.values() for flow in stale_flows(None, service)]
+            stale += stale_host_flows(Rules(), self._host_ports, self._settings.node_port_addresses)
+        if self.family is IPV4 and (HOST_PORTS in keys or self._table.is_unknown):
+            self.localhost.route_to(pods_on_localhost(self._host_ports))
         text = self._table.transaction()
         if text:
             try:
                 await asyncio.to_thread(self._apply, text, [] if self.is_refused else self._table.replaced_sets)
             finally:
                 if stale:
-                    await asyncio.to_thread(_delete_stale, stale, self._family)
+                    await asyncio.to_thread(_delete_stale, stale, self.family)
         self._table.applied()
         now = unix_time()
         if self.last_success:  # do not count changes from before this process started
@@ -192,15 +198,9 @@ class ServiceProxy:
     def _apply(self, text: str, replaced_sets: Iterable[str]) -> None:
         """Apply a transaction, and carry the clients with session affinity over into the new table. Blocking."""
         for name in replaced_sets:
-            if clients := elements_in(self._nftables, TABLE, name, self._family):
-                text += f"add element {self._family.word} {TABLE} {name} {{ {', '.join(clients)} }}\n"
+            if clients := elements_in(self._nftables, TABLE, name, self.family):
+                text += f"add element {self.family.word} {TABLE} {name} {{ {', '.join(clients)} }}\n"
         self._nftables.run(text)
-
-    def _route_localhost(self, pod_addresses: Iterable[str]) -> None:
-        try:
-            route_localhost_to(self._nftables, pod_addresses)
-        except (NftablesError, OSError) as error:
-            log.error("host ports cannot be reached at %s: %s", LOCALHOST, error)
 
     def _triggers(self, keys: Iterable[Key]) -> Iterable[float]:
         """Yield the last-change-trigger-time of each EndpointSlice of these Services."""
@@ -230,7 +230,7 @@ class ServiceProxy:
 
     def _recompile(self, key: Key) -> list[Stale]:
         if key == HOST_PORTS:
-            before, self._host_ports = self._host_ports, compile_host_ports(self._pods(), self._family)
+            before, self._host_ports = self._host_ports, compile_host_ports(self._pods(), self.family)
             self._table.put(key, self._host_ports)
             return stale_host_flows(before, self._host_ports, self._settings.node_port_addresses)
         if key in self._node_rules:
@@ -238,7 +238,7 @@ class ServiceProxy:
             return []
         old = self.proxied.get(key)
         service = self._service_of(key)
-        new = None if service is None else read_service(service, self._slices_of(key), self.node, self._family)
+        new = None if service is None else read_service(service, self._slices_of(key), self.node, self.family)
         if service is None or new is None:
             self._table.put(key, None)
             self.proxied.pop(key, None)

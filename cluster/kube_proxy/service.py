@@ -17,7 +17,7 @@ from cluster.client.events import EventRecorder
 from cluster.client.health_server import HealthServer, serving
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.kube_proxy import conntrack_limits
+from cluster.kube_proxy import conntrack_limits, localhost_ports
 from cluster.kube_proxy.announced_address import VirtualAddress
 from cluster.kube_proxy.health import ProxyHealth, ServiceHealthPorts
 from cluster.kube_proxy.load_balancer.addresses import LoadBalancerAddresses
@@ -25,14 +25,16 @@ from cluster.kube_proxy.load_balancer.balancer import Balancer
 from cluster.kube_proxy.load_balancer.routed_addresses import RoutedAddresses, delete_device
 from cluster.kube_proxy.network_policy.enforcement import PolicyEnforcer
 from cluster.kube_proxy.network_policy.node_peers import is_control_plane
-from cluster.kube_proxy.nftables import Nftables, table_exists
-from cluster.kube_proxy.pod_network.agent import PERIOD, PodNetworkAgent
+from cluster.kube_proxy.network_policy.rules import TABLE as POLICY_TABLE
+from cluster.kube_proxy.nftables import table_exists
+from cluster.kube_proxy.pod_network.agent import PodNetworkAgent
 from cluster.kube_proxy.pod_network.links import is_on_tunnel
 from cluster.kube_proxy.pod_network.overlay_filter import addresses_of, compile_filter
 from cluster.kube_proxy.pod_network.plan import Mode, pod_cidr
 from cluster.kube_proxy.proxy import HOST_PORTS, OVERLAY, ServiceProxy
 from cluster.kube_proxy.rules import TABLE, ProxySettings
 from cluster.kube_proxy.services import NodeContext, ProxiedService
+from cluster.kube_proxy.table_changes import WatchedNftables
 from cluster.kube_proxy.virtual_address import hold_virtual_address, is_only_master
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.net.families import IPV4, family_of
@@ -45,6 +47,7 @@ log = logging.getLogger(__name__)
 ZONE_LABEL = "topology.kubernetes.io/zone"
 # systemd stops a unit that is not ready in time, and a host may boot while no apiserver is reachable.
 READY_TIMEOUT = 30.0  # seconds
+TUNNEL_CHECK_PERIOD = 30.0  # seconds
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +148,7 @@ class _OverlayFilter:
     async def run(self) -> None:
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(PERIOD):  # a VPN interface may appear after the start
+                async with asyncio.timeout(TUNNEL_CHECK_PERIOD):  # a VPN interface may appear after the start
                     await self._wake.wait()
             await self.update()
 
@@ -160,7 +163,7 @@ async def _metrics_are_open(_: web.BaseRequest) -> bool:
     return True  # the server listens on loopback
 
 
-async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: Nftables) -> None:
+async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: WatchedNftables) -> None:
     """Run until cancelled. Raises OSError when a port is taken."""
     informers = Informers(client, settings.node_name)
     proxies = [
@@ -184,6 +187,7 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
         },
         cni_directory=settings.cni_directory,
         nodes=informers.nodes.list,
+        pods=informers.pods.list,
     )
     policies = PolicyEnforcer(
         client,
@@ -263,7 +267,7 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
         if settings.pod_network is not Mode.NONE:
             tasks.create_task(_run_agent(agent, informers), name="pod network")
             tasks.create_task(policies.policies.run(), name="watch networkpolicies")
-            tasks.create_task(policies.run(settings.pod_starts_socket), name="network policies")
+            tasks.create_task(_run_policies(policies, settings, nftables), name="network policies")
         tasks.create_task(balancer.run(), name="addresses of Services")
         tasks.create_task(neighbours.run(), name="other nodes")
         tasks.create_task(_run_proxies(proxies, informers, overlay, nftables), name="service proxy")
@@ -293,8 +297,15 @@ async def _run_agent(agent: PodNetworkAgent, informers: Informers) -> None:
     await agent.run()
 
 
+async def _run_policies(policies: PolicyEnforcer, settings: KubeProxySettings, nftables: WatchedNftables) -> None:
+    async with asyncio.TaskGroup() as tasks:
+        for own in settings.proxies:
+            tasks.create_task(nftables.keep(POLICY_TABLE, own.family, partial(policies.replace_table, own.family)))
+        await policies.run(settings.pod_starts_socket)
+
+
 async def _run_proxies(
-    proxies: Sequence[ServiceProxy], informers: Informers, overlay: _OverlayFilter, nftables: Nftables
+    proxies: Sequence[ServiceProxy], informers: Informers, overlay: _OverlayFilter, nftables: WatchedNftables
 ) -> None:
     # The previous run's table keeps working until all its inputs are known, and is then replaced atomically.
     for informer in (informers.services, informers.slices, informers.nodes):
@@ -306,13 +317,17 @@ async def _run_proxies(
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(overlay.run())
         for proxy in proxies:
+            tasks.create_task(nftables.keep(TABLE, proxy.family, proxy.replace_table))
             tasks.create_task(proxy.run())
+            if proxy.family is IPV4:
+                tasks.create_task(nftables.keep(localhost_ports.TABLE, IPV4, proxy.localhost.item.touch))
+                tasks.create_task(proxy.localhost.run())
 
 
 async def _configure_conntrack(proxy: ServiceProxy) -> None:
     """Set the conntrack sysctls, which exist only once a rule uses connection state."""
     await proxy.has_synced.wait()
-    conntrack_limits.set_up()
+    await conntrack_limits.keep()
 
 
 async def _announce(proxies: Sequence[ServiceProxy]) -> None:

@@ -38,6 +38,8 @@ from cluster.kube_proxy.announced_address import (
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.process.cancellation import propagate_cancellation
+from cluster.process.host_items import HostItem
+from cluster.process.netlink import network_changes
 from cluster.settings import CONTROL_PLANE_LABEL
 
 log = logging.getLogger(__name__)
@@ -92,12 +94,24 @@ class _Claim:
     identity: str
     is_only_master: Callable[[], bool]
     is_kept_without_lease: bool = False
+    is_holder: bool = False
 
     def give_up(self) -> None:
         """Release the address, unless no other master could take it."""
         self.is_kept_without_lease = self.is_only_master()
         if not self.is_kept_without_lease:
-            _drop(self.address)
+            self.drop()
+
+    def drop(self) -> None:
+        self.is_holder = False
+        if release(self.address):
+            log.info("released %s", self.address)
+
+    async def restore(self) -> bool:
+        """Add the address again if it is missing. It never yields, so no release can come in between."""
+        if is_missing := self.is_holder and not is_held(self.address):
+            take(self.address)
+        return is_missing
 
 
 class _StoppingError(Exception):
@@ -113,6 +127,7 @@ async def _acquire_and_announce(claim: _Claim, client: ApiClient) -> None:
     """
     wanted, claim.is_kept_without_lease = claim.address, False
     take(wanted)
+    claim.is_holder = True
     log.info("acquired %s", wanted)
     async with asyncio.TaskGroup() as tasks:
         announcing = tasks.create_task(_announce_loop(wanted))
@@ -122,11 +137,6 @@ async def _acquire_and_announce(claim: _Claim, client: ApiClient) -> None:
         raise _StoppingError
     claim.give_up()
     raise LeadershipLost("the local apiserver is not ready")
-
-
-def _drop(wanted: VirtualAddress) -> None:
-    if release(wanted):
-        log.info("released %s", wanted)
 
 
 async def _compete(claim: _Claim, client: ApiClient) -> None:
@@ -175,11 +185,8 @@ async def _announce_loop(wanted: VirtualAddress) -> None:
 
 def _try_to_announce(wanted: VirtualAddress) -> None:
     try:
-        if not is_held(wanted):
-            take(wanted)
-            log.warning("%s was removed externally; restored it", wanted)
         announce(wanted)
-    except (OSError, VirtualAddressError) as error:
+    except OSError as error:
         log.warning("cannot announce %s, will retry: %s", wanted, error)
 
 
@@ -231,10 +238,16 @@ async def hold_virtual_address(
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(_release_when_another_master_joins(claim))
+                tasks.create_task(_keep_address(claim))
                 await _election_loop(claim, client)
         finally:
             if claim.is_kept_without_lease:
                 _try_to_drop(claim)
+
+
+async def _keep_address(claim: _Claim) -> None:
+    with network_changes() as changed:
+        await HostItem(f"the API's virtual IP {claim.address}", claim.restore, VirtualAddressError).keep(changed)
 
 
 async def _election_loop(claim: _Claim, client: ApiClient) -> None:
@@ -262,7 +275,7 @@ async def _release_when_another_master_joins(claim: _Claim) -> None:
 
 def _try_to_drop(claim: _Claim) -> None:
     try:
-        _drop(claim.address)
+        claim.drop()
         claim.is_kept_without_lease = False
     except VirtualAddressError as error:
         log.error("%s", error)

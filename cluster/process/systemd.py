@@ -92,9 +92,15 @@ def _send_keep_alive() -> None:
 _WATCHDOG = Watchdog()
 
 
-def notify_failing(message: str) -> bool:
-    """Report why the service is failing. An empty reason clears the status."""
-    return notify(f"STATUS={FAILING}{' '.join(message.split())[:300]}" if message else "STATUS=")
+_FAILURES: dict[str, str] = {}
+
+
+def notify_failing(part: str, message: str) -> None:
+    """Report why a part of the service is failing, or with an empty message that it works. The status lists all."""
+    if _FAILURES.get(part, "") != message:
+        _FAILURES[part] = message
+        reasons = "; ".join(" ".join(reason.split())[:300] for reason in _FAILURES.values() if reason)
+        notify(f"STATUS={FAILING}{reasons}" if reasons else "STATUS=")
 
 
 def failure_reason(status: str) -> str:

@@ -22,6 +22,7 @@ from cluster.kube_proxy.announced_address import (
     VirtualAddress,
     VirtualAddressError,
     announce,
+    held_on,
     put,
     remove,
 )
@@ -44,6 +45,8 @@ from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_micro_time
 from cluster.net.families import family_of
+from cluster.process.host_items import HostItem
+from cluster.process.netlink import network_changes
 
 log = logging.getLogger(__name__)
 
@@ -91,6 +94,8 @@ class Balancer:
         nodes.add_handler(self._nodes_changed, self._nodes_changed, self._nodes_changed)
         self._interface = ""
         self._held: dict[str, _OwnedAddress] = {}
+        self._changing = asyncio.Lock()
+        """Prevents that an address is restored just after its release."""
         self._free_since: dict[str, float] = {}
         self._heartbeats = Heartbeats()
         self._renewed_at = 0.0
@@ -116,6 +121,7 @@ class Balancer:
                 tasks.create_task(self._watch_claims(ipv6_claims_of_others), name="claims of IPv6 addresses")
             tasks.create_task(self._heartbeat_loop(), name="balancer's heartbeat")
             tasks.create_task(self._serve(), name="announcements of addresses")
+            tasks.create_task(self._keep_addresses(), name="repair of addresses")
             while True:
                 watching = tasks.create_task(self._leases.run(), name="watch balancers")
                 await self._compete()
@@ -279,6 +285,19 @@ class Balancer:
             HELD.set(len(self._held))
             await asyncio.sleep(POLL_INTERVAL)
 
+    async def _keep_addresses(self) -> None:
+        with network_changes() as changed:
+            await HostItem("the LoadBalancer IPs", self._restore, VirtualAddressError).keep(changed)
+
+    async def _restore(self) -> bool:
+        async with self._changing:
+            missing = {address for address, held in self._held.items() if not held.until}
+            if missing:
+                missing -= await asyncio.to_thread(held_on, self._interface)
+            for address in missing:
+                await asyncio.to_thread(put, self._on_link(address))
+        return bool(missing)
+
     async def _watch_claims(self, claims: Callable[[str, Callable[[str, str], None]], Awaitable[None]]) -> None:
         while True:
             try:
@@ -298,8 +317,9 @@ class Balancer:
     async def _drop(self, address: str) -> None:
         self._held.pop(address, None)
         try:
-            if await asyncio.to_thread(remove, self._on_link(address)):
-                log.info("released %s", self._on_link(address))
+            async with self._changing:
+                if await asyncio.to_thread(remove, self._on_link(address)):
+                    log.info("released %s", self._on_link(address))
         except VirtualAddressError as error:
             log.error("%s", error)
 

@@ -13,47 +13,48 @@ from ipaddress import ip_interface
 from pathlib import Path
 
 from cluster.client.informer import Informer
-from cluster.clock import monotonic
 from cluster.kube_proxy.announced_address import VirtualAddress, VirtualAddressError, held_on, put, remove, remove_all
 from cluster.kube_proxy.load_balancer.addresses import LoadBalancerAddresses
 from cluster.kube_proxy.load_balancer.ownership import eligible_nodes
 from cluster.net.families import family_of
+from cluster.process.host_items import HostItem
+from cluster.process.netlink import network_changes
 
 log = logging.getLogger(__name__)
 
 DEVICE = "hanse-bgp"
 POLL_INTERVAL = 0.2  # seconds between checks
-REFRESH = 30.0  # seconds between reads of the device, to detect external changes
-RETRY = 2.0
 
 
 class RoutedAddresses:
     def __init__(self, node_name: str, nodes: Informer, wanted: LoadBalancerAddresses) -> None:
         self._node, self._nodes, self._wanted = node_name, nodes, wanted
+        self._desired: set[str] = set()
+        self._has_cleaned_up = False
 
     async def run(self) -> None:
         """Run until cancelled. Addresses stay on the device, so that a restart does not withdraw routes."""
         await self._nodes.wait_synced()
         await self._wanted.wait_first()
-        held: set[str] = set()
-        checked_at = 0.0
-        while True:
-            try:
-                if not checked_at or monotonic() - checked_at > REFRESH:
-                    await asyncio.to_thread(_make_device)
-                    held = await asyncio.to_thread(held_on, DEVICE)
-                    if not checked_at:  # remove addresses left from layer 2 mode
-                        await asyncio.to_thread(remove_all, [*self._wanted.by_address()], but_on=DEVICE)
-                    checked_at = monotonic()
-                desired = self._desired_addresses()
-                if desired != held:
-                    await asyncio.to_thread(_change, held, desired)
-                    held = desired
-            except VirtualAddressError as error:
-                log.error("%s", error)
-                checked_at = 0.0
-                await asyncio.sleep(RETRY)
-            await asyncio.sleep(POLL_INTERVAL)
+        item = HostItem(f"the LoadBalancer IPs on {DEVICE}", self._reconcile, VirtualAddressError)
+        with network_changes() as changed:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(item.keep(changed))
+                while True:
+                    if (desired := self._desired_addresses()) != self._desired:
+                        self._desired = desired
+                        item.touch()
+                    await asyncio.sleep(POLL_INTERVAL)
+
+    async def _reconcile(self) -> bool:
+        desired = self._desired
+        await asyncio.to_thread(_make_device)
+        if not self._has_cleaned_up:  # remove addresses left from layer 2 mode
+            await asyncio.to_thread(remove_all, [*self._wanted.by_address()], but_on=DEVICE)
+            self._has_cleaned_up = True
+        held = await asyncio.to_thread(held_on, DEVICE)
+        await asyncio.to_thread(_change, held, desired)
+        return held != desired
 
     def _desired_addresses(self) -> set[str]:
         eligible = eligible_nodes(self._nodes.list())

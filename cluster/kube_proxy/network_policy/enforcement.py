@@ -30,13 +30,13 @@ from cluster.kube_proxy.nftables import Nftables, NftablesError, remove_table, t
 from cluster.kube_proxy.pod_network.plan import tunnel_addresses
 from cluster.machinery.objects import Key, Object, key_of, labels_of
 from cluster.net.families import Family
+from cluster.process.systemd import notify_failing
 
 log = logging.getLogger(__name__)
 
 DEBOUNCE = 0.02  # seconds to batch changes
 CLEANUP_DELAY = 1.0  # seconds until emptied chains are removed
 RETRY, MAX_RETRY = 1.0, 30.0  # seconds after a refused transaction; doubles
-CHECK_PERIOD = 2.0  # seconds between checks that the table still exists; without it, all traffic is allowed
 
 SYNC_SECONDS = Histogram("hanse_network_policy_sync_seconds", "Time from receiving a change to applying it.")
 SYNC_FAILURES = Counter("hanse_network_policy_sync_failures_total", "Transactions that nft rejected.")
@@ -70,6 +70,7 @@ class PolicyEnforcer:
         self._rules: tuple[PolicyRules, ...] = ()
         """One per IP family. Empty while no policy exists."""
         self._wake = asyncio.Event()
+        self._damaged: set[Family] = set()
         self._changed_at = 0.0
         self._started = StartedPods()
         self._waiting: list[asyncio.Future[None]] = []
@@ -106,10 +107,12 @@ class PolicyEnforcer:
         while True:
             if len(self.policies):
                 await self._enforce()
+            self._damaged.clear()
             await self._remove()
+            notify_failing(TABLE, "")
             if not len(self.policies):
                 self._release_waiting(self._waiting)
-            while not len(self.policies):
+            while not len(self.policies) and not self._damaged:  # a saved ruleset may bring an old table back
                 self._wake.clear()
                 await self._wake.wait()
 
@@ -117,6 +120,11 @@ class PolicyEnforcer:
 
     def _touch(self) -> None:
         self._changed_at = self._changed_at or monotonic()
+        self._wake.set()
+
+    def replace_table(self, family: Family) -> None:
+        """Replace the entire table, because another program has changed it."""
+        self._damaged.add(family)
         self._wake.set()
 
     def nodes_changed(self) -> None:
@@ -199,20 +207,18 @@ class PolicyEnforcer:
             await asyncio.gather(*watching, return_exceptions=True)
 
     async def _sync_loop(self, all_rules: Sequence[PolicyRules]) -> None:
-        pause, check_at = RETRY, monotonic() + CHECK_PERIOD
+        pause = RETRY
         while len(self.policies):
             self._wake.clear()
             try:
-                if monotonic() >= check_at:  # also while changes that need no transaction keep waking the loop
-                    check_at = monotonic() + CHECK_PERIOD
-                    await self._check_tables(all_rules)
                 await self._sync(all_rules)
+                notify_failing(TABLE, "")
                 pause = RETRY
-                timeout = (
-                    CLEANUP_DELAY if any(rules.table.has_pending_deletions for rules in all_rules) else CHECK_PERIOD
-                )
+                timeout = CLEANUP_DELAY if any(rules.table.has_pending_deletions for rules in all_rules) else None
             except NftablesError as error:
                 SYNC_FAILURES.inc()
+                if pause > RETRY:  # a single failure may be caused by an external change
+                    notify_failing(TABLE, f"cannot enforce NetworkPolicies: {error}")
                 log.error("%s. Replacing the entire table in %.0f s.", error, pause)
                 for rules in all_rules:
                     rules.table.invalidate()
@@ -222,17 +228,15 @@ class PolicyEnforcer:
                     await self._wake.wait()
                 await asyncio.sleep(DEBOUNCE)
 
-    async def _check_tables(self, all_rules: Sequence[PolicyRules]) -> None:
-        for rules in all_rules:
-            if not await asyncio.to_thread(table_exists, self._nftables, TABLE, rules.family):
-                log.warning("the NetworkPolicy table is missing; creating it again")
-                rules.table.invalidate()
-
     async def _sync(self, all_rules: Sequence[PolicyRules]) -> None:
         """Compile and apply the pending changes. Raises NftablesError."""
         changed_at, self._changed_at = self._changed_at, 0.0
         waiting = list(self._waiting)
         for rules in all_rules:
+            if rules.family in self._damaged:
+                self._damaged.remove(rules.family)
+                rules.table.invalidate()
+                rules.tightened = True  # forbidden connections may have been opened meanwhile
             rules.compile()
             text = rules.table.transaction()
             if text:

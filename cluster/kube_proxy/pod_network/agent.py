@@ -9,8 +9,9 @@ from pathlib import Path
 
 from cluster.client.metrics import Gauge
 from cluster.kube_proxy.pod_network import links
-from cluster.kube_proxy.pod_network.cni_configuration import configuration, write_configuration
+from cluster.kube_proxy.pod_network.cni_configuration import configuration, last_change, write_configuration
 from cluster.kube_proxy.pod_network.plan import (
+    DEVICE,
     Mode,
     Observed,
     Peer,
@@ -20,14 +21,13 @@ from cluster.kube_proxy.pod_network.plan import (
     pod_cidr,
     service_route,
 )
+from cluster.kube_proxy.pod_network.pod_links import PodLinks
 from cluster.machinery.objects import Object
 from cluster.net.families import IPV6, Family, family_of
+from cluster.process.host_items import HostItem
+from cluster.process.netlink import network_changes
 
 log = logging.getLogger(__name__)
-
-PERIOD = 30.0  # seconds between checks of the host's actual state
-RETRY = 2.0  # seconds
-DEBOUNCE = 0.02  # seconds
 
 PEERS = Gauge("hanse_pod_network_peers", "Other nodes whose pods this one reaches.")
 
@@ -38,6 +38,7 @@ class PodNetworkAgent:
         node_addresses: this node's IPs, starting with the tunnel endpoint.
         networks: the pod CIDR and Service CIDR of each IP family.
         nodes: returns the Nodes in the informer cache.
+        pods: returns the Pods of this node.
     """
 
     def __init__(
@@ -49,6 +50,7 @@ class PodNetworkAgent:
         networks: Mapping[Family, tuple[str, str]],
         cni_directory: Path,
         nodes: Callable[[], list[Object]],
+        pods: Callable[[], list[Object]],
     ) -> None:
         self._mode = mode
         self._name = node_name
@@ -56,32 +58,25 @@ class PodNetworkAgent:
         self._networks = networks
         self._cni_directory = cni_directory
         self._nodes = nodes
-        self._wake = asyncio.Event()
-        self._cni_ready = False
-        self.ready = asyncio.Event()
-        """Set once the CNI configuration is in place."""
+        self._pods = pods
+        self._pod_links = [PodLinks(family) for family in networks]
+        self._configured_at: int | None = None
+        """When the CNI configuration had last changed at its last check. None before the first."""
+        self._item = HostItem("the pod network", lambda: asyncio.to_thread(self.reconcile), links.PodNetworkError)
 
     def touch(self) -> None:
-        self._wake.set()
+        self._item.touch()
 
     async def run(self) -> None:
         """Run until cancelled."""
-        while True:
-            self._wake.clear()
-            timeout = PERIOD
-            try:
-                await asyncio.to_thread(self.reconcile)
-                if self._cni_ready:
-                    self.ready.set()
-            except (links.PodNetworkError, OSError) as error:
-                log.error("cannot configure the pod network, retrying in %.0f s: %s", RETRY, error)
-                timeout = RETRY
-            try:
-                async with asyncio.timeout(timeout):
-                    await self._wake.wait()
-                await asyncio.sleep(DEBOUNCE)
-            except TimeoutError:
-                continue
+        with network_changes(routes=True, neighbours_of=DEVICE) as changed:
+            await self._item.keep(lambda: changed() or self._have_files_changed())
+
+    def _have_files_changed(self) -> bool:
+        if self._configured_at is None:
+            return False
+        changed_at = last_change(self._cni_directory)
+        return not changed_at or changed_at != self._configured_at or not all(map(links.is_forwarding, self._networks))
 
     def reconcile(self) -> bool:
         """Reconcile once and return whether anything changed. Raises PodNetworkError or OSError."""
@@ -91,6 +86,7 @@ class PodNetworkAgent:
         if not all(cidrs):
             log.info("node %s has no pod CIDR yet", self._name)
             return False
+        was_forwarding = all(map(links.is_forwarding, self._networks))
         for family in self._networks:
             links.check_forwarding(family)
         if self._mode is Mode.VXLAN:
@@ -109,11 +105,12 @@ class PodNetworkAgent:
         links.apply(changes)
         if changes:
             log.info("pod network: %s changes, %s peers, mode %s", len(changes.bridge + changes.ip), count, self._mode)
+        self._configured_at = last_change(self._cni_directory)
         written = write_configuration(self._cni_directory, configuration(cidrs, mtu))
         if written:
             log.info("pods on this node get IPs from %s", " and ".join(cidrs))
-        self._cni_ready = True
-        return bool(changes) or written
+        restored = [own.reconcile(cidr, self._pods()) for own, cidr in zip(self._pod_links, cidrs, strict=True)]
+        return bool(changes) or written or any(restored) or not was_forwarding
 
     def _transport_family(self, family: Family) -> Family:
         """Return the IP family of the node addresses that carry pod traffic of `family`."""

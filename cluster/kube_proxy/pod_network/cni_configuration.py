@@ -15,6 +15,7 @@ from cluster.machinery.objects import Object
 from cluster.net.families import family_of
 
 FILE_NAME = "10-hanse.conflist"
+_NETWORK, _ALLOCATIONS = "hanse", "/run/hanse/cni"
 _EVERYWHERE = {4: "0.0.0.0/0", 6: "::/0"}
 
 
@@ -22,7 +23,7 @@ def configuration(pod_cidrs: Sequence[str], mtu: int) -> Object:
     """Build the plugin list for a node. Pods get one IP from each CIDR. `mtu` is in bytes."""
     return {
         "cniVersion": "1.0.0",
-        "name": "hanse",
+        "name": _NETWORK,
         "plugins": [
             {
                 "type": "ptp",
@@ -30,7 +31,7 @@ def configuration(pod_cidrs: Sequence[str], mtu: int) -> Object:
                 "mtu": mtu,
                 "ipam": {
                     "type": "host-local",
-                    "dataDir": "/run/hanse/cni",
+                    "dataDir": _ALLOCATIONS,
                     "ranges": [[{"subnet": cidr}] for cidr in pod_cidrs],
                     "routes": [{"dst": _EVERYWHERE[family_of(cidr).version]} for cidr in pod_cidrs],
                 },
@@ -60,6 +61,19 @@ def write_configuration(directory: Path, content: Object) -> bool:
         os.fsync(file.fileno())
     draft.replace(path)
     return True
+
+
+def last_change(directory: Path) -> int:
+    """Return when the file last changed, in nanoseconds, or 0 if it is missing."""
+    try:
+        return (directory / FILE_NAME).stat().st_ctime_ns
+    except OSError:
+        return 0
+
+
+def is_allocated(address: str) -> bool:
+    """Return whether the host-local plugin has given the address to a Pod."""
+    return Path(_ALLOCATIONS, _NETWORK, address).exists()
 
 
 def _chained_plugins(path: Path) -> list[Object]:

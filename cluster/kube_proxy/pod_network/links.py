@@ -48,11 +48,18 @@ def _json(command: Sequence[str]) -> list[dict[str, Any]]:
     return [row for row in json.loads(out) if row] if out.strip() else []
 
 
+def is_forwarding(family: Family) -> bool:
+    try:
+        return IP_FORWARD[family].read_bytes() == b"1\n"
+    except OSError:  # `check_forwarding` explains it
+        return False
+
+
 def check_forwarding(family: Family) -> None:
     """Enable IP forwarding. Raises PodNetworkError with instructions if that fails."""
     switch = IP_FORWARD[family]
     try:
-        if switch.read_text().strip() == "1":
+        if is_forwarding(family):
             return
         if family is IPV6:
             _accept_router_advertisements()
@@ -95,6 +102,22 @@ def interface_to(address: str) -> str:
     except PodNetworkError:  # unreachable
         return ""
     return "" if "gateway" in route else str(route["dev"])
+
+
+def pod_routes(pod_cidr: str) -> dict[str, str]:
+    """Return the interface of each direct route to a single address in the range, except the host's own."""
+    rows = _json(["ip", "-j", f"-{family_of(pod_cidr).version}", "route", "show", "root", pod_cidr])
+    direct = [row for row in rows if "dev" in row and "gateway" not in row and row.get("protocol") != "kernel"]
+    return {row["dst"]: row["dev"] for row in direct if "/" not in row["dst"]}
+
+
+def veth_interfaces() -> dict[str, tuple[bool, set[str]]]:
+    """Return whether each veth interface is up, and its addresses."""
+    return {
+        row["ifname"]: ("UP" in row["flags"], {held["local"] for held in row.get("addr_info", ()) if held})
+        for row in _json(["ip", "-j", "address", "show", "type", "veth"])
+        if "ifname" in row
+    }
 
 
 def ensure_device(address: str, cidrs: Sequence[str]) -> int:

@@ -160,6 +160,7 @@ def test_overlay_packets_are_accepted_only_from_nodes(lab: Lab) -> None:
     lab.api.call("PATCH", "/api/v1/nodes/n1/status", status, "application/merge-patch+json")
     eventually(lambda: _accepted_senders(lab) == {"node", "second address"}, "both addresses of the node count")
 
+    node.running.close()  # it would undo the change
     node.where.run("nft", "add element ip hanse-proxy overlay-tunnelled { 192.0.2.2 }")  # as if it were on WireGuard
     assert _accepted_senders(lab) == set()
 
@@ -421,10 +422,7 @@ def test_restart_keeps_device_and_connections(lab: Lab) -> None:
 def test_externally_removed_entries_are_restored(lab: Lab) -> None:
     node = lab.nodes[0]
     node.where.ip("link del hanse-vxlan")
-    lab.api.node("n3", "192.0.2.3", "10.244.3.0/24")  # any Node change triggers a reconcile
     eventually(lambda: talks(lab.pods[0], lab.addresses[1]), "the device is back")
-    lab.api.call("DELETE", "/api/v1/nodes/n3")
-    eventually(lambda: "10.244.3.0/24" not in node.routes(), "the third node's route is gone")
 
 
 def test_host_routes_mode_works_on_shared_link(lab: Lab) -> None:

@@ -359,8 +359,10 @@ def test_host_ports_on_localhost_neither_expose_nor_replace_the_nodes_own_servic
             neighbour.ip(f"route add 127.0.0.1 via {gateway}")
             assert silent(neighbour, "127.0.0.1", 5001)
             assert silent(neighbour, "127.0.0.1", 5002)
+        lab.stop()
         lab.node.run("nft", "flush chain ip hanse-localhost prerouting")
         assert served(lab.pods["two"], "127.0.0.1", 5002)()  # so it was the rule that stopped the Pod
+        lab.start()
 
     lab.api.call("DELETE", f"{path}/registry", {"gracePeriodSeconds": 0})
     eventually(lambda: "hanse-localhost" not in lab.table(), "the table is gone")
