@@ -365,6 +365,9 @@ def format_status(report: dict[str, Any], now: dt.datetime, *, details: bool = F
     for row in rows:
         yield "  ".join(str(cell).ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
     yield from (f"Warning: {entry['blocked']}." for entry in report["clusters"] if entry.get("blocked"))
+    for entry in report["clusters"]:
+        if entry.get("maintenance"):
+            yield f"The maintenance of {entry['name']} {entry['maintenance']}."
     for fault in filter(None, (entry.get("credentials") for entry in report["clusters"])):
         yield f"{fault['message'][0].upper()}{fault['message'][1:]}. To repair that, run `{fault['command']}`."
     for hold in report.get("holds") or ():

@@ -114,6 +114,7 @@ async def run_controllers(
     # Imported late because only the leader needs these modules.
     from federation.controller_manager.collect_dependents import DependentCollector
     from federation.controller_manager.default_roles import DefaultRoles
+    from federation.controller_manager.maintenance.controller import MaintenanceController
     from federation.controller_manager.operate_on_data import run_operations
     from federation.controller_manager.publish_profiles import ClusterProfileController
     from federation.controller_manager.share_quotas import QuotaShareController
@@ -123,9 +124,10 @@ async def run_controllers(
     from federation.controllers.import_services import ServiceImportController
     from federation.controllers.keep_remedies import ClusterRemedyController
     from federation.controllers.propagation import run_propagation
-    from federation.problems.reporter import ProblemReporter
+    from federation.problems.reporter import ProblemReporter, silent_hosts
 
     members = ClusterStatusController(client, outages=outages)
+    hosts = dict(options.other_host)
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(members.run(), name="members")
         propagation = run_propagation(
@@ -133,10 +135,15 @@ async def run_controllers(
             members,
             lambda sources: DependentCollector(client, sources.templates).run(),
             lambda sources: QuotaShareController(client, sources).run(),
-            lambda sources: ProblemReporter(
-                client, sources, members.secrets, options.federation_name, dict(options.other_host)
-            ).run(),
-            operate=lambda data, operations: run_operations(client, members, data, operations, options.move_directory),
+            lambda sources: ProblemReporter(client, sources, members.secrets, options.federation_name, hosts).run(),
+            operate=lambda data, operations: run_operations(
+                client,
+                members,
+                data,
+                operations,
+                options.move_directory,
+                lambda data, access: MaintenanceController(client, data, access, lambda: silent_hosts(hosts)).run(),
+            ),
         )
         tasks.create_task(propagation, name="propagation")
         tasks.create_task(DefaultRoles(client).run(), name="default roles")

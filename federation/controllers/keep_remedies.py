@@ -69,7 +69,7 @@ class ClusterRemedyController:
         for cluster in self._clusters.list():
             status = cluster.get("status") or {}
             known = status.get("remedies") or []
-            if not remedies and not known and not status.get("maintenance"):
+            if not (remedies or known or status.get("maintenance") or status.get("turn")):
                 continue
             if self._isolated():
                 waits.append(RETRY)

@@ -41,6 +41,7 @@ from federation.membership.isolation.holds import failover_holds
 from federation.membership.ownership.mark import HOLD_CONDITION
 from federation.membership.remedies import is_drained
 from federation.membership.taints import as_text
+from federation.membership.turns import describe_turn, turn_of
 from federation.placement.status.holds import holds_of
 from federation.problems.find import CERTIFICATES, Observed, find_problems
 
@@ -338,6 +339,7 @@ def _cluster(cluster: Object) -> dict[str, Any]:
         "phase": status.get("phase") or "Pending",
         "cordoned": bool(spec.get("unschedulable")),
         "drained": is_drained(cluster),
+        "maintenance": describe_turn(turn) if (turn := turn_of(cluster)) else "",
         "taints": [as_text(taint) for taint in spec.get("taints") or ()],
         "version": status.get("kubernetesVersion") or "",
         "region": status.get("region") or "",

@@ -1,18 +1,22 @@
 """
 Computes which ClusterRemedies are active for a member from its conditions. Pure.
 
-They add taints, stop traffic or suspend failover. Maintenance that the member has announced counts as one.
+They add taints, stop traffic or suspend failover. Maintenance that the member has announced counts as one, and so
+does the turn of its window.
 """
 
 import datetime as dt
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time, parse_time
+from federation.membership.turns import REMEDY, WINDOW, Phase, turn_of
 
 STOP, DRAIN, SUSPEND, SUSPEND_DATA = "Stop", "Drain", "Suspend", "SuspendData"
-_UNKNOWN = "Unknown"
+DOWNTIME = "downtimeSeconds"
+"""The field with which a ClusterRemedy asks for a turn."""
+_UNKNOWN, _ANNOUNCED = "Unknown", "maintenance/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,17 +53,43 @@ def active_remedies(cluster: Object, selecting: Iterable[Object], now: dt.dateti
         else:
             waits.append(left)
     for announcement in status.get("maintenance") or ():
-        name = f"maintenance/{announcement['id']}"
+        name = f"{_ANNOUNCED}{announcement['id']}"
         since = before.get(name, {}).get("since") or format_time(now)
         until = format_time(parse_time(since) + dt.timedelta(seconds=announcement["seconds"]))
         entry = _entry(name, {"failover": SUSPEND_DATA, "suspendUntil": until}, since)
         entries.append({**entry, "reason": announcement["reason"]})
+    entries = list(_with_turn(entries, cluster))
     for entry in entries:
         if "suspendUntil" in entry and (left := (parse_time(entry["suspendUntil"]) - now).total_seconds()) > 0:
             waits.append(left)
         elif "suspendUntil" in entry:
             del entry["failover"]
     return InForce(tuple(entries), min(waits, default=None))
+
+
+def _with_turn(entries: Iterable[Object], cluster: Object) -> Iterator[Object]:
+    """A ClusterRemedy that asks for a turn has no effect until it gets it. A window's turn drains the member."""
+    turn = turn_of(cluster)
+    granted = turn.request if turn and turn.phase == Phase.GRANTED else ""
+    for entry in entries:
+        is_waiting = DOWNTIME in entry and granted != REMEDY + entry["name"]
+        yield {field: entry[field] for field in ("name", "since", DOWNTIME)} if is_waiting else entry
+    if turn and granted.startswith(WINDOW):
+        until = format_time(parse_time(turn.phase_time) + dt.timedelta(seconds=turn.tolerated_seconds))
+        entry = _entry(granted, {"traffic": DRAIN, "failover": SUSPEND, "suspendUntil": until}, turn.phase_time)
+        yield {**entry, "reason": "its maintenance window"}
+
+
+def requested_turns(cluster: Object) -> dict[str, int]:
+    """Return the requests of the cluster's ClusterRemedies, each with its seconds of downtime."""
+    entries = (cluster.get("status") or {}).get("remedies") or ()
+    return {REMEDY + entry["name"]: entry[DOWNTIME] for entry in entries if DOWNTIME in entry}
+
+
+def is_announced(cluster: Object) -> bool:
+    """Return whether the cluster has announced maintenance that has not expired."""
+    entries = (cluster.get("status") or {}).get("remedies") or ()
+    return any(entry["name"].startswith(_ANNOUNCED) and "failover" in entry for entry in entries)
 
 
 def why_data_stays(cluster: Object, now: dt.datetime) -> str:
@@ -97,6 +127,8 @@ def _entry(name: str, spec: Object, since: str) -> Object:
         entry["traffic"] = spec["traffic"]
     if spec.get("failover") in (SUSPEND, SUSPEND_DATA):
         entry |= {field: spec[field] for field in ("failover", "suspendUntil") if field in spec}
+    if DOWNTIME in spec:
+        entry[DOWNTIME] = spec[DOWNTIME]
     if spec.get("taints"):
         entry["taints"] = [{**taint, "timeAdded": since} for taint in spec["taints"]]
     return entry

@@ -23,6 +23,7 @@ from federation.membership.health import LEAVING, PENDING, READY, UNREACHABLE
 from federation.membership.isolation.holds import failover_holds
 from federation.membership.ownership.mark import HOLD_CONDITION
 from federation.placement.status.holds import holds_of
+from federation.problems.maintenance import delay_expected, of_maintenance
 
 CERTIFICATES = certificates_in(GROUP)
 CRITICAL, WARNING, INFO = Severity.CRITICAL, Severity.WARNING, Severity.INFO
@@ -55,7 +56,7 @@ class Observed(NamedTuple):
 def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
     """Return the problems that the API's objects show, most urgent first."""
     lost = {name_of(cluster) for cluster in observed.clusters if _phase(cluster) == UNREACHABLE}
-    problems = list(_of_clusters(observed.clusters))
+    problems = [*_of_clusters(observed.clusters), *of_maintenance(observed.clusters, now)]
     for placement in observed.placements:
         if "data" in placement["spec"]:
             summary = data_summary(with_current_copy(placement, observed.clusters), now)
@@ -67,7 +68,7 @@ def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
         problems += _of_record_set(record_set)
     for certificate in observed.certificates:
         problems += _of_certificate(certificate)
-    return most_urgent_first(problems)
+    return most_urgent_first(delay_expected(problems, observed.clusters))
 
 
 def lost_host(name: str, federation: str) -> Problem:

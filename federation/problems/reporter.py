@@ -22,6 +22,7 @@ from federation.failover.deletions.record import deletions_in
 from federation.failover.status.groups import data_summaries
 from federation.failover.status.summary import PROTECTED
 from federation.problems.find import CERTIFICATES, Observed, find_problems, lost_host
+from federation.problems.maintenance import delay_expected
 
 METRICS_SECONDS = 30.0
 CONNECT_SECONDS = 3.0
@@ -73,6 +74,11 @@ async def _accepts_connections(url: URL) -> bool:
     return True
 
 
+async def silent_hosts(hosts: Mapping[str, URL]) -> list[str]:
+    responses = await asyncio.gather(*map(_accepts_connections, hosts.values()))
+    return [name for name, is_up in zip(hosts, responses, strict=True) if not is_up]
+
+
 class ProblemReporter:
     """`hosts` has the etcd URL of each other host. The caller runs `sources` and `secrets`."""
 
@@ -104,9 +110,9 @@ class ProblemReporter:
         return Observed(sources.clusters.list(), placements, *own, deletions_in(self._secrets.list()))
 
     async def _find(self) -> Findings:
-        responses = await asyncio.gather(*map(_accepts_connections, self._hosts.values()))
-        lost = [lost_host(name, self._name) for name, is_up in zip(self._hosts, responses, strict=True) if not is_up]
-        return Findings([*lost, *find_problems(self._observed(), utc_now())])
+        lost = [lost_host(name, self._name) for name in await silent_hosts(self._hosts)]
+        observed = self._observed()
+        return Findings([*delay_expected(lost, observed.clusters), *find_problems(observed, utc_now())])
 
     async def _export(self) -> None:
         while True:

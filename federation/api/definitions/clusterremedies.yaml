@@ -136,3 +136,11 @@ spec:
                 description: Suspend keeps the workloads in the cluster while it is unreachable. SuspendData keeps only applications that
                   would lose writes.
               suspendUntil: {type: string, format: date-time, description: When failover resumes. The other actions continue.}
+              downtimeSeconds:
+                type: integer
+                minimum: 0
+                maximum: 86400
+                description: >-
+                  Asks for a turn for maintenance that stops the cluster for this long. The actions begin when no other
+                  member is being maintained, and the applications with a shorter objective have moved to their
+                  standbys. They move back when the remedy ends.

@@ -254,6 +254,7 @@ spec:
                     traffic: {type: string, enum: [Keep, Drain, Stop]}
                     failover: {type: string, enum: [Keep, SuspendData, Suspend]}
                     suspendUntil: {type: string, format: date-time}
+                    downtimeSeconds: {type: integer}
                     reason: {type: string, maxLength: 300}
                     taints:
                       type: array
@@ -266,6 +267,29 @@ spec:
                           value: {type: string, maxLength: 63}
                           effect: {type: string, enum: [NoSchedule, PreferNoSchedule, NoExecute]}
                           timeAdded: {type: string, format: date-time}
+              turn:
+                type: object
+                description: The member's turn for maintenance, while its window or a ClusterRemedy asks for one.
+                required: [request, downtimeSeconds, startTime, phaseTime, phase]
+                properties:
+                  request: {type: string, maxLength: 300, description: window/ID or remedy/NAME.}
+                  downtimeSeconds: {type: integer}
+                  startTime: {type: string, format: date-time}
+                  phase: {type: string, enum: [Waiting, Leaving, Granted, Returning, Failed]}
+                  phaseTime: {type: string, format: date-time}
+                  message: {type: string, maxLength: 1000, description: What the turn waits for.}
+                  failure: {type: string, maxLength: 1000}
+                  isMoving: {type: boolean, description: Set while a DataOperation of the turn runs.}
+                  applications:
+                    type: array
+                    description: The applications that ran in the member when the turn began.
+                    items:
+                      type: object
+                      required: [namespace, schedule]
+                      properties:
+                        namespace: {type: string, maxLength: 253}
+                        schedule: {type: string, maxLength: 253}
+                        standby: {type: string, maxLength: 253, description: Where it runs meanwhile. Empty if it stays.}
               maintenance:
                 type: array
                 maxItems: 16

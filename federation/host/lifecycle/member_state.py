@@ -7,6 +7,7 @@ from cluster.machinery.objects import Object, key_of
 from federation.api.refs import ref_of_template
 from federation.controllers.dns.zone_publisher import PUBLISHED
 from federation.membership.remedies import is_drained
+from federation.membership.turns import WINDOW, Phase, describe_turn, turn_of
 from federation.placement.members import READY
 from federation.placement.status.conditions import number
 
@@ -38,6 +39,8 @@ class MemberState:
         return [] if (self.cluster.get("status") or {}).get("phase") == READY else ["it is not Ready"]
 
     def why_not_drained(self) -> list[str]:
+        if (turn := turn_of(self.cluster)) and (turn.phase != Phase.GRANTED or turn.request.startswith(WINDOW)):
+            return [f"its maintenance {describe_turn(turn)}"]
         if not is_drained(self.cluster):
             return ["the ClusterRemedy is not active"]
         unpublished = [

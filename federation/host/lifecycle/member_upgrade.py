@@ -1,5 +1,5 @@
 """
-Upgrades one member: drain it, run `provision upgrade`, probe it, soak, and return its traffic.
+Upgrades one member: take its turn, drain it, run `provision upgrade`, probe it, soak, and return its traffic.
 
 The ClusterRemedy that drains the member also records its earlier state, so that any later run can resume.
 """
@@ -17,6 +17,7 @@ from typing import TypeVar
 from cluster.cli_support.version_checks import format_findings
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time
@@ -28,7 +29,7 @@ from federation.host.home import Home
 from federation.host.lifecycle.member_state import MemberState
 from federation.host.lifecycle.upgrades import UpgradeOptions
 from federation.host.provisioning import Event, ProgressCallback, run_provision
-from federation.membership.remedies import DRAIN, SUSPEND
+from federation.membership.remedies import DOWNTIME, DRAIN, SUSPEND
 
 ResultT = TypeVar("ResultT")
 RECORD = "federation.hanse.io/upgrade"
@@ -76,6 +77,18 @@ def call(home: Home, request: Callable[[ApiClient], Awaitable[ResultT]]) -> Resu
         return asyncio.run(send())
     except (ApiError, TimeoutError) as error:
         raise control_plane.unreachable_error(home, home.require(), error) from error
+
+
+@for_releases_until("0.4.0")
+async def _apply_remedy(api: ApiClient, remedy: Object) -> Object:
+    """Apply the ClusterRemedy. A federation without turns gets it without the request for one."""
+    try:
+        return await api.apply(CLUSTER_REMEDIES, remedy, field_manager="federate")
+    except ApiError as error:
+        if DOWNTIME not in str(error):
+            raise
+    spec = {field: value for field, value in remedy["spec"].items() if field != DOWNTIME}
+    return await api.apply(CLUSTER_REMEDIES, {**remedy, "spec": spec}, field_manager="federate")
 
 
 def unfinished_members(home: Home) -> list[MemberRecord]:
@@ -229,9 +242,10 @@ class MemberUpgrade:
                 "traffic": DRAIN,
                 "failover": SUSPEND,
                 "suspendUntil": format_time(utc_now() + SUSPENSION),
+                DOWNTIME: 0,  # it takes a turn, but no application moves, because an upgrade stops no Pod
             },
         }
-        return call(self._home, lambda api: api.apply(CLUSTER_REMEDIES, remedy, field_manager="federate"))
+        return call(self._home, lambda api: _apply_remedy(api, remedy))
 
     def _delete_remedy(self) -> None:
         async def delete(api: ApiClient) -> None:

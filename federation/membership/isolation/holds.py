@@ -8,6 +8,7 @@ from federation.membership.cluster_status import credential_problem
 from federation.membership.health import SUSPECT, UNREACHABLE, Health
 from federation.membership.peer_probes import peer_votes
 from federation.membership.remedies import SUSPEND
+from federation.membership.turns import WINDOW
 
 CONFIRMED_LOST = "federation.hanse.io/confirmed-lost"
 """Cluster annotation: the start of the outage that an administrator has confirmed. It says nothing about later ones."""
@@ -66,6 +67,6 @@ def _holds_of_unreachable(cluster: Object, isolated: Sequence[Object]) -> Iterat
         command = f"federate confirm-lost {' '.join(lost)}" if lost else _eviction(name)
         yield Problem("Isolated", _condition(isolated[0], "Isolated").get("message") or "", command, subject=name)
     for remedy in cluster["status"].get("remedies") or ():
-        if remedy.get("failover") == SUSPEND:
+        if remedy.get("failover") == SUSPEND and not remedy["name"].startswith(WINDOW):  # that one ends by itself
             message = f"ClusterRemedy {remedy['name']} suspends its failover"
             yield Problem("Suspended", message, f"kubectl delete clusterremedy {remedy['name']}", subject=name)

@@ -11,6 +11,7 @@ from cluster.clock import utc_now
 from cluster.fencing import fences, maintenance
 from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.machinery.timestamps import format_time
+from cluster.maintenance import permission
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.membership.ownership.mark import RELEASED_UNTIL, Mark, federation_id, read_mark, write_mark
@@ -83,6 +84,14 @@ async def release(federation: ApiClient, name: str, member: ApiClient) -> None:
                 await member.delete(resources.CONFIG_MAPS, config_map, namespace=fences.NAMESPACE)
 
 
+async def _release_window(member: ApiClient) -> None:
+    """Let the member's maintenance window reboot hosts without permission."""
+    with contextlib.suppress(NotFound):  # it has no window
+        await member.get(resources.CONFIG_MAPS, permission.NAME, namespace=permission.NAMESPACE)
+        change = {"metadata": {"annotations": {permission.ANSWER: None}}}
+        await member.patch(resources.CONFIG_MAPS, permission.NAME, change, namespace=permission.NAMESPACE)
+
+
 async def give_up(member: ApiClient, federation: str, *, previous: Mark | None = None) -> bool:
     """
     Remove the federation's mark, or restore the previous one. Raises ApiError.
@@ -93,6 +102,8 @@ async def give_up(member: ApiClient, federation: str, *, previous: Mark | None =
     async def attempt() -> bool:
         present = await read_mark(member) or Mark()
         if present.federation == federation:
+            if previous is None:
+                await _release_window(member)
             await write_mark(member, previous or Mark(), replaces=present)
         return not present.is_foreign(federation)
 

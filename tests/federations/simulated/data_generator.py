@@ -36,6 +36,7 @@ from federation.host.retained import choose_all, delete_retained, list_retained
 from federation.membership.join import join
 from federation.membership.leave import leave
 from federation.membership.ownership.claim import Claim
+from federation.membership.turns import turn_of
 from federation.migration.recovery.run import Contradiction, adopt, overwrite
 from federation.migration.recovery.survey import survey
 from tests.fakes import virtual_time
@@ -55,6 +56,7 @@ from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.platform_history import START
 from tests.federations.simulated.repeatable import repeatable
 from tests.federations.simulated.stack import background
+from tests.federations.simulated.windows import Window
 
 EVENTS = {
     "partition": 5, "api_outage": 3, "power_loss": 5, "reboot": 1, "lose_volume": 3, "wrong_clock": 3, "crash": 2,
@@ -76,6 +78,7 @@ class Generator(Faults):
         self._unrecovered: set[str] = set()
         """A new federation holds its writes to these sites until `federate recover`, so an old copy keeps running."""
         self._has_snapshot = self._has_drills = False
+        self._windows: list[Window] = []
 
     async def observe(self) -> None:
         await asyncio.sleep(0.5)
@@ -102,6 +105,27 @@ class Generator(Faults):
                         self._properties.has_maintenance.add(name)
                         asyncio.get_running_loop().call_later(100, self._properties.has_maintenance.discard, name)
                     await self.power_loss(name, seconds)
+
+    async def windows(self) -> None:
+        """Open the windows of two sites together. Each reboots when it may, and closes when the history ends."""
+
+        async def maintain(window: Window) -> None:
+            site = window.site
+            while window.refusal and not self._is_calm.is_set():  # noqa: ASYNC110
+                await asyncio.sleep(1)
+            if not window.refusal:
+                has_other = any(not other.refusal for other in self._windows if other is not window)
+                is_remembered = not (self._has_snapshot or self._unrecovered)
+                self._properties.expect(not (has_other and is_remembered), "two sites may reboot together")
+                self._tell(f"* the window reboots {site.name}")
+                await self.power_loss(site.name, "30")
+                await asyncio.sleep(40)
+            window.close()
+
+        self._windows = [Window(self._sites[name]) for name in NAMES[:2]]
+        for window in self._windows:
+            window.open()
+            self._run(f"the window of {window.site.name}", maintain(window))
 
     async def idle(self, seconds: str = "") -> None:
         site = self._sites[self._properties.owner]
@@ -355,6 +379,8 @@ class Generator(Faults):
                 return f"{names} have a {kind.kind}"
         if not self._sites[owner].has_database:
             return "the database is stopped"
+        if turns := [turn for turn in map(turn_of, self._history.clusters()) if turn and turn.is_active]:
+            return f"maintenance has not ended: {turns}"
         if self._properties.has_lost_volume:
             return "the lost volume was not restored"
         if any(not kept["until"] for kept in status["unmergedWrites"]):
@@ -419,6 +445,14 @@ def run_data_history(seed: int, script: Sequence[str] = (), **settings: bool) ->
 
     with memory_folder() as home, repeatable(seed):
         return virtual_time.run(live_through(home), START)
+
+
+def run_window_history(seed: int) -> list[str]:
+    """Run random events while two sites want to reboot, and the application's objective allows no reboot."""
+    chance, events, script = random.Random(f"windows {seed}"), WARM_EVENTS | QUICK_EVENTS, ["windows"]
+    for event in chance.choices(list(events), list(events.values()), k=3):
+        script += [f"wait {chance.uniform(5, chance.choice((30, 90))):.1f}", event]
+    return run_data_history(seed, [*script, "wait 60"], fencing=True, warm=True, is_quick=True)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,175 @@
+"""A simulated federation maintains one site at a time, and moves applications out of the way."""
+
+import asyncio
+from unittest import mock
+
+import pytest
+
+from cluster.backups.kinds import SCHEDULES
+from cluster.clock import utc_now
+from cluster.machinery.objects import name_of
+from cluster.process.environment import collect_garbage_rarely
+from federation.api.resources import CLUSTER_REMEDIES, PLACEMENTS
+from federation.failover.moves import steps
+from federation.host.protection.options import Options
+from federation.membership.leave import leave
+from federation.membership.remedies import is_drained
+from federation.membership.turns import Phase, turn_of
+from federation.migration.promote import Refused
+from federation.problems import reporter
+from federation.problems.find import Observed, find_problems
+from tests.federations.simulated import data_applications as manifests
+from tests.federations.simulated.data_generator import run_window_history
+from tests.federations.simulated.data_groups import FRONT, Group, front_end, install_in
+from tests.federations.simulated.data_history import MOVED as OBJECTS
+from tests.federations.simulated.data_protection import protector
+from tests.federations.simulated.data_scenarios import protected_scenario
+from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.federations.simulated.staged_application import put
+from tests.federations.simulated.windows import Window
+from tests.seeds import seeds
+
+pytestmark = pytest.mark.timeout(800)
+DATABASE = manifests.stateful_set(NAME), manifests.service(NAME)
+MOVED = ("Move", "Succeeded")
+
+
+@pytest.fixture(autouse=True)
+def _quickly():
+    collect_garbage_rarely()
+
+
+def east(app):
+    return next(cluster for cluster in app.history.clusters() if name_of(cluster) == "east")
+
+
+async def granted(site, downtime=300):
+    (window := Window(site)).open(downtime)
+    assert await window.is_granted(), window.refusal
+    return window
+
+
+async def problems(app):
+    placements = (await app.api.list(PLACEMENTS))["items"]
+    found = find_problems(Observed(list(app.history.clusters()), placements, (), ()), utc_now())
+    return {problem.reason: problem for problem in found}
+
+
+@protected_scenario(*DATABASE)
+async def test_the_application_leaves_and_returns_and_its_standby_waits_for_that(app, before):
+    first = await granted(app.east)
+    assert (app.writers(), is_drained(east(app))) == (["west"], True)
+    (second := Window(app.west)).open()
+
+    await app.east.change(power=False)
+    await app.history.restart()
+    await app.keeps_running(app.west, 60)
+    assert "cluster east is being maintained" in second.refusal
+    found = await problems(app)
+    assert "boot the previous kernel" in found["MemberLost"].message
+    assert {problem.delay for problem in found.values()} == {600}, found
+
+    await app.east.change(power=True)
+    first.close()
+    assert await second.is_granted(), turn_of(east(app))
+    await app.west.change(power=False)
+    await app.keeps_running(app.east, 30)
+    assert (await app.results(), app.has_all_writes(app.east)) == ([MOVED] * 2, True)
+
+
+@protected_scenario(*DATABASE, drills=False, recovery_seconds=120)
+async def test_an_application_that_accepts_the_reboot_stays_and_a_lost_host_delays_it(app, before):
+    with mock.patch.object(reporter, "_accepts_connections", mock.AsyncMock(return_value=True)) as accepts:
+        await app.history.stack.stop_manager()
+        await app.history.stack.start_manager("--multicluster-services=false", "--other-host=h2=https://127.0.0.1:1")
+        window = await granted(app.east, 100)
+        accepts.return_value = False
+        await app.until(lambda _: "host h2 of the federation does not respond" in window.refusal)
+        accepts.return_value = True
+        assert await window.is_granted()
+
+        await app.east.change(power=False)
+        await asyncio.sleep(130)
+        await app.east.change(power=True)
+        window.close()
+        await app.until(lambda _: app.writers() == ["east"] and not turn_of(east(app)))
+        assert await app.results() == []
+
+
+@protected_scenario(manifests.quorum(NAME), nodes=3, drills=False)
+async def test_a_quorum_stays_and_a_former_member_needs_no_permission(app, before):
+    other = Window(app.west)
+    await granted(app.east)
+    assert await app.results() == []
+
+    assert "has not allowed" in other.refusal
+    await leave(app.api, "west", force=True)
+    assert other.refusal == "no federation has answered"
+
+
+@protected_scenario(*DATABASE, drills=False)
+async def test_a_failed_move_is_reported_and_not_repeated_and_the_other_site_continues(app, before):
+    (window := Window(app.east)).open()
+    with mock.patch.object(steps._Move, "_copy_while_running", side_effect=Refused("the disk is full")):
+        await app.until(lambda _: (turn := turn_of(east(app))) and turn.phase == Phase.FAILED)
+    other = await granted(app.west)
+
+    assert "to west: the disk is full" in window.refusal
+    assert "the disk is full" in (await problems(app))["MaintenanceFailed"].message
+    assert (await app.results(), app.writers()) == ([("Move", "RolledBack")], ["east"])
+    other.close()
+    window.open()
+    assert await window.is_granted(), window.refusal
+    assert (await app.results(), app.has_all_writes(app.west)) == ([MOVED], True)
+
+
+@protected_scenario(*DATABASE, drills=False)
+async def test_a_remedy_acts_only_after_a_group_has_left(app, before):
+    await install_in(app.history, FRONT, front_end())
+    await asyncio.sleep(15)
+    await (await protector(app.history, [])).protect(Options(namespace=FRONT, group=[NAMESPACE], drills=False), 600)
+    spec = {"clusterAffinity": {"clusterNames": ["east"]}, "traffic": "Drain", "downtimeSeconds": 600}
+
+    await put(app.api, CLUSTER_REMEDIES, "", "new-disk", spec=spec)
+    await app.until(lambda _: is_drained(east(app)))
+    await Group(app.history).runs_in(app.west, seconds=1)
+    await app.api.delete(CLUSTER_REMEDIES, "new-disk")
+    await app.until(lambda _: not turn_of(east(app)))
+
+    await Group(app.history).runs_in(app.east, seconds=1)
+    assert (await app.results(), app.has_all_writes(app.east)) == ([MOVED] * 2, True)
+
+
+@protected_scenario(*DATABASE, drills=False)
+async def test_each_site_keeps_one_old_copy_and_those_of_other_moves(app, before):
+    await app.api.patch(SCHEDULES, NAMESPACE, {"spec": {"schedule": "@every 20s"}}, namespace=NAMESPACE)
+    for route in (("east", "west"), ("west", "east")):
+        await app.history.commands.command(*route, objects=OBJECTS, seconds=60).move()
+        await app.protected()
+    window = Window(app.east)
+    for _ in range(2):
+        window.open()
+        assert await window.is_granted(), window.refusal
+        window.close()
+        await app.until(lambda status: not turn_of(east(app)) and status["state"] == "Protected")
+        await asyncio.sleep(30)
+        kept = [[name for name in site.claims() if "standby" not in name] for site in (app.east, app.west)]
+        assert list(map(len, kept)) == [3, 2], kept
+    assert app.has_all_writes(app.east)
+
+
+@protected_scenario(manifests.database(NAME), drills=False)
+async def test_the_database_of_an_operator_switches_over_and_back(app, before):
+    kind, rule = manifests.DATABASE_RULE
+    await put(app.api, kind, "", NAME, **rule)
+    window = await granted(app.east)
+    assert app.writers() == ["west"]
+
+    window.close()
+    await app.until(lambda _: not turn_of(east(app)))
+    assert (await app.results(), app.has_all_writes(app.east)) == ([("Restore", "Succeeded")] * 2, True)
+
+
+@pytest.mark.parametrize("number", seeds(12))
+def test_a_history_with_windows_holds_all_properties(number):
+    run_window_history(number)
