@@ -1,5 +1,6 @@
 """Instant copies of a running Pod on a host without Btrfs: backups, VolumeSnapshots, and streams through the API."""
 
+import asyncio
 import json
 from pathlib import Path
 
@@ -12,11 +13,14 @@ from cluster.backups.instant.copies import InstantCopies
 from cluster.backups.repository import Directory, Repository
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
+from federation.host.protection.keys.choice import bucket_at
+from federation.host.protection.keys.minio import issue
 from tests.copies.sites import transfer
 from tests.machines.backed_up import ENVIRONMENT, Database
 from tests.machines.conftest import NAME, WEB, machine_address, on_host, run
-from tests.s3_server import BUCKET, minio
-from tests.strict_bucket import strict_bucket
+from tests.machines.released_clusters import programs_of
+from tests.s3_server import BUCKET, minio, minio_client, protect_bucket
+from tests.strict_bucket import signed_headers, strict_bucket
 from tests.waiting import eventually
 
 CLASS = """
@@ -99,6 +103,10 @@ def create_claim(database, name, **spec):
     claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": SPEC | spec}
     database.kubectl("create", "-f", "-", stdin=json.dumps(claim))
     database.wait_for("pvc", name, lambda status: status.get("phase") == "Bound")
+
+
+def gateway_of(cluster):
+    return json.loads(run(["ip", "-j", "route", "get", machine_address(cluster, 1)]).out)[0]["prefsrc"]
 
 
 def saved_count(database, claim):
@@ -186,8 +194,7 @@ def test_schedule_confirms_the_backup_of_an_idle_claim_until_it_changes(cluster,
 
         return idle.wait_for("backupschedule", "backup", is_confirmed)["lastBackup"]["sequence"]
 
-    gateway = json.loads(run(["ip", "-j", "route", "get", machine_address(cluster, 1)]).out)[0]["prefsrc"]
-    with minio(tmp_path) as endpoint, strict_bucket(endpoint, (), gateway) as bucket:
+    with minio(tmp_path) as endpoint, strict_bucket(endpoint, (), gateway_of(cluster)) as bucket:
         idle = Database(cluster, "idle", f"s3:{bucket.url}/{BUCKET}").install(IDLE)
         idle.backup("schedule", "--cron=@every 1s", "--keep-last=5")
         assert idle.wait_for_reason("Checked")["consistency"] == "Instant"
@@ -199,6 +206,25 @@ def test_schedule_confirms_the_backup_of_an_idle_claim_until_it_changes(cluster,
         idle.kubectl("wait", "--for=delete", "lease/hanse-backup", "--timeout=90s")
         # The Pod that was deleted last can still send requests.
         assert not [path for method, path, _ in list(bucket.answers) if method == "GET" and "/snapshots/" in path]
+
+
+def test_repository_of_release_0_4_0_is_continued_and_restored_with_a_narrower_key(cluster, tmp_path):
+    released = programs_of("76bce883", tmp_path) / "provision"
+    with minio(tmp_path) as endpoint, strict_bucket(endpoint, (signed_headers,), gateway_of(cluster)) as bucket:
+        shop = Database(cluster, "released", f"s3:{bucket.url}/protected").install(IDLE)
+        shop.env |= protect_bucket(minio_client(tmp_path, endpoint), tmp_path, "protected")
+        target = f"--kubeconfig={cluster.kubeconfig}", "--namespace=released", f"--repository={shop.repository}"
+        done = run([str(released), "backup", "create", *target, "--json"], env=shop.env | {"PYTHONPATH": ""})
+        assert done.code == 0, done.out + done.err
+        old = json.loads(done.out.splitlines()[-1])["backup"]["name"]
+
+        shop.env |= asyncio.run(issue(bucket_at(shop.repository, shop.env), "released")).variables
+        assert shop.env["AWS_ACCESS_KEY_ID"].startswith("hanse-")
+        shop.sh("echo second > /data/row")
+        assert shop.backup("create")["backup"]["sequence"] == 2
+        shop.backup("restore", f"--backup={old}", "--into=restored")
+
+    assert Database(cluster, "restored", "").sh("cat /data/row") == "first\n"
 
 
 def test_pods_share_a_claim_before_and_after_its_conversion(cluster, tmp_path):
