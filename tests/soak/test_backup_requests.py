@@ -8,6 +8,8 @@ import pytest
 from cluster.backups.kinds import SCHEDULES
 from cluster.clock import utc_now
 from cluster.machinery.timestamps import parse_time
+from federation.api.resources import PLACEMENTS, placement_name
+from federation.failover.records.current_copies import current_copies
 from tests.fakes import virtual_time
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_generator import run_data_history
@@ -78,6 +80,26 @@ async def test_a_failover_counts_the_loss_from_the_last_confirmation(app, before
 @protected_scenario(manifests.stateful_set(NAME, 1))
 async def test_a_confirmed_backup_does_not_displace_a_current_copy(app, before):
     assert (await fail_over_after_idling(app, before, 45))["copyTime"]
+
+
+@protected_scenario(manifests.stateful_set(NAME, 1))
+async def test_a_reader_finds_the_confirmation_of_a_copy_that_was_just_replaced(app, before):
+    app.east.is_idle = True
+    await asyncio.sleep(60)
+    placement = await app.api.get(
+        PLACEMENTS, placement_name(SCHEDULES.group, SCHEDULES.kind, app.history.schedule), namespace=NAMESPACE
+    )
+    old = placement["spec"]["data"]["standby"]["copy"]
+    app.east.is_idle = False
+    await asyncio.sleep(2)
+    app.east.is_idle = True
+
+    def confirmed():
+        return {copy for cluster in app.history.clusters() for copy in current_copies(cluster)}
+
+    await app.until(lambda _: confirmed() - {old})
+    assert old in confirmed()
+    await app.until(lambda _: old not in confirmed())
 
 
 def test_a_history_with_confirmed_backups_holds_all_properties():

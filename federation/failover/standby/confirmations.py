@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 from cluster.backups.standby.record import StandbyCopy
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
@@ -18,6 +19,8 @@ from federation.failover.records.current_copies import CURRENT_COPIES, current_c
 log = logging.getLogger(__name__)
 
 _JOIN_SECONDS, _PAUSE_SECONDS, _PRUNE_SECONDS = 0.2, 0.8, 300.0
+_KEEP_REPLACED = dt.timedelta(seconds=30)
+"""A command reads Placements and Clusters at different moments, so it can still ask for a copy that was replaced."""
 
 
 class Confirmations:
@@ -55,7 +58,10 @@ class Confirmations:
 
     async def _store(self, cluster: Object, sources: Mapping[str, str]) -> None:
         stored, name = current_copies(cluster), name_of(cluster)
-        change: dict[str, str | None] = {copy: None for copy in stored if sources.get(copy) != name}
+        expiry = format_time(utc_now() - _KEEP_REPLACED)
+        change: dict[str, str | None] = {
+            copy: None for copy, time in stored.items() if sources.get(copy) != name and time < expiry
+        }
         change |= {
             copy: time for copy, time in self._times.items() if sources[copy] == name and time > stored.get(copy, "")
         }
