@@ -9,7 +9,7 @@ from cluster.backups.expected_pods import MAX_PODS
 from cluster.backups.finished_jobs import is_finished_job, without_pods
 from cluster.backups.kinds import CLAIMS, SCHEDULES, kind_of
 from cluster.backups.objects import cleaned
-from cluster.backups.workloads import is_switched, pod_of, stop_switch
+from cluster.backups.workloads import effective_pod, is_switched, pod_of, stop_switch
 from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
 from federation.api.refs import Ref, ref_of
 from federation.failover.inventory.expected import essential_pods
@@ -104,13 +104,13 @@ def first_pod(workload: Object) -> Object | None:
     owner = {"apiVersion": workload["apiVersion"], "kind": kind, "name": name, "uid": _NO_UID, "controller": True}
     metadata: Object = {"namespace": namespace, "name": f"{name[:57].rstrip('.-')}-0", "ownerReferences": [owner]}
     metadata |= {"labels": labels_of(template), "annotations": annotations_of(template)}
-    spec = dict(template["spec"])
+    spec = dict(effective_pod(workload)["spec"])
     if kind == "StatefulSet":
         metadata["name"] = pod_name = next(_replica_names(workload))
         own = [name_of(each) for each in workload["spec"].get("volumeClaimTemplates") or ()]
         spec["volumes"] = [
             *({"name": each, "persistentVolumeClaim": {"claimName": f"{each}-{pod_name}"}} for each in own),
-            *(volume for volume in spec.get("volumes") or () if volume["name"] not in own),
+            *(spec.get("volumes") or ()),
         ]
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
