@@ -22,6 +22,7 @@ from federation.api.owners import owners_of
 from federation.api.refs import group_of
 from federation.api.resources import DATA_OPERATIONS
 from federation.failover.applications.data import ApplicationData
+from federation.failover.choice.availability import why_not_started
 from federation.failover.deletions.objects import in_restore_order, is_policy, later_metadata, to_create
 from federation.failover.deletions.record import Application, Deletion, Entry
 from federation.failover.deletions.volumes import end_pods_of, rebind, restore_kept
@@ -231,6 +232,17 @@ class Restoring:
         for application in self.deletion.applications:
             if wait := await self._choose(application) or await self._rejoin_group(application):
                 return wait
+        return next(filter(None, map(self._wait_for_start, self.deletion.applications)), "")
+
+    def _wait_for_start(self, application: Application) -> str:
+        """Return what an application needs to be ready. No other operation waits for that if it had a cluster."""
+        key = self._key(application)
+        state, situation = self.data.state_of(key), self.data.situation(key)
+        if state is None or situation is None or not state.cluster or not (why := why_not_started(state, situation)):
+            return ""
+        if self.may_wait:
+            return f"waiting for the application to start in {state.cluster}, because {why}"
+        self.notes.append(f"the application has not started in {state.cluster} yet, because {why}")
         return ""
 
     async def _choose(self, application: Application) -> str:

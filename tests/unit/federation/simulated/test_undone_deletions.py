@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, PODS, SECRETS
+from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, NODES, PODS, SECRETS
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.backups.claims import VOLUMES
 from cluster.backups.kinds import CLAIMS, SCHEDULES
@@ -341,3 +341,17 @@ async def test_a_request_of_0_4_0_continues_from_each_stage_and_gets_its_result(
     await assert_continues(app, app.east)
     assert ("Undelete", "Succeeded") in await app.results()
     assert ((await stored())["stage"], (await stored())["notes"]) == ("Restored", ["an earlier note"])
+
+
+@long_run
+@protected()
+async def test_a_restore_says_so_if_the_application_does_not_start(app, before):
+    await app.api.delete(DEPLOYMENTS, "web", namespace=NAMESPACE)
+    await app.api.delete(CLAIMS, "files", namespace=NAMESPACE)
+    await app.until(lambda _: not app.east.claim("files"))
+    await app.history.commands.members["east"].patch(NODES, "east-1", {"spec": {"unschedulable": True}})
+
+    [note] = await undo(app)
+
+    assert "has not started in east yet" in note
+    assert "web" in note
