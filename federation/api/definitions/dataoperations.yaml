@@ -198,6 +198,7 @@ spec:
                 items: {type: string}
                 description: The nodes whose Pods cannot be seen to stop. The application is stopped on all others.
               finalBackup: {type: string, description: The backup that was taken after it stopped.}
+              hasSourceRestarted: {type: boolean, description: Whether a Move found its source running after the last copy. Absent if it has not checked.}
               finalCopy: {type: string, description: The standby's copy that was taken after it stopped.}
               point: {type: object, x-kubernetes-preserve-unknown-fields: true, description: The copy or backup that `spec.at` has selected.}
               preview:

@@ -13,8 +13,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import Conflict, NotFound
 from federation.failover.inventory.patterns import matches
-from federation.failover.moves.record import record_of
-from federation.failover.records.operation import Operation
+from federation.failover.records.operation import Operation, Type
 from federation.failover.records.state import DataState
 from federation.membership.retention.marks import is_retained
 from federation.membership.retention.unmerged import is_unmerged
@@ -26,10 +25,10 @@ LEFT = "federation.hanse.io/left-by-maintenance"
 
 
 def has_moved_all_writes(part: Operation) -> bool:
-    """A move warns if the source was started again, or could not be checked for that."""
-    if (record := record_of(part)) is None:
-        return part.status.restored is not None and part.status.restored.lossless
-    return not any(line.startswith("Warning:") and record.request.source in line for line in record.log)
+    """Return False also for a Move that could not check whether its source was started again."""
+    if part.spec.type == Type.MOVE:
+        return part.status.has_source_restarted is False
+    return part.status.restored is not None and part.status.restored.lossless
 
 
 def superseded(claims: Sequence[Object], newest: Sequence[Object], backup_time: str) -> Iterator[Object]:

@@ -52,6 +52,12 @@ class MoveState:
             lambda record: replace(record, log=(*record.log, *lines)[-_LOG_LINES:], logged=record.logged + len(lines))
         )
 
+    async def record_source_check(self, *, is_running: bool) -> None:
+        """Record whether the source runs again. A repeated stage finds it stopped, so an earlier finding stays."""
+        await self.context.update(
+            lambda status: replace(status, has_source_restarted=status.has_source_restarted or is_running)
+        )
+
     async def _change(self, change: Callable[[MoveRecord], MoveRecord]) -> None:
         await self.context.update(lambda status: replace(status, move=change(self.record).encode()))
 

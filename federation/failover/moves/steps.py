@@ -481,7 +481,9 @@ class _Move:
         """Label the source's objects as left behind. Stop them again if an operator or a person has started them."""
         source, record = self._source, self._record
         await self._lock(source)
-        if why := why_still_used(record, await source.workloads()):
+        why = why_still_used(record, await source.workloads())
+        await self._state.record_source_check(is_running=bool(why))
+        if why:
             await self._state.report(
                 f"Warning: in {source.name}, {why}. Its claims may have writes that were not moved."
             )

@@ -122,6 +122,8 @@ class Status(Stored, frozen=True):
     notes: tuple[str, ...] = ()
     """What an Undelete has not restored as it was."""
     move: dict[str, Any] | None = None
+    has_source_restarted: bool | None = None
+    """Whether a Move found its source running after the last copy. None if it has not checked that."""
     skipped: tuple[Stage, ...] = ()
     """The stages in which this part of a group has nothing to do."""
     group: dict[str, "Status"] = {}  # noqa: RUF012 - unlike a factory's result, it is omitted while it is empty

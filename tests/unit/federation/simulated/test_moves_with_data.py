@@ -18,11 +18,12 @@ from cluster.backups.session import EXCLUSIVE, open_session
 from cluster.backups.stopping import workloads_using
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, DATA_OPERATIONS
+from federation.controller_manager.maintenance.old_claims import has_moved_all_writes
 from federation.controllers.member_sync import deletion_brake
 from federation.errors import FederateError
 from federation.failover.members.site import Site
 from federation.failover.moves.member_objects import is_left_behind
-from federation.failover.records.operation import Stage
+from federation.failover.records.operation import Stage, operation_of
 from federation.host.fleet import Fleet
 from federation.host.retained import choose_all, delete_retained, list_retained
 from federation.membership.retention.marks import RETAINED, is_retained
@@ -464,6 +465,9 @@ async def test_a_source_that_was_started_again_is_stopped_and_reported(sites):
     sites.may_run_twice = False
     await sites.check_runs_in("west")
     assert any("may have writes that were not moved" in line for line in sites.lines)
+    [stored] = (await sites.federation.list(DATA_OPERATIONS))["items"]
+    assert stored["status"]["hasSourceRestarted"]
+    assert not has_moved_all_writes(operation_of(stored))
 
 
 @long_run
