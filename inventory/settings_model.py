@@ -298,6 +298,9 @@ class ClusterSettings:
     ca: Annotated[
         OwnAuthority | None, setting("Your own CA to create the cluster with.", change=Change.FIXED, within=PLANE)
     ] = None
+    abac_policy: Annotated[
+        str, setting("File with ABAC policies, which grant access in addition to RBAC.", within=PLANE, **FILE_NAME)
+    ] = ""
 
     @property
     def enabled_admission_plugins(self) -> tuple[str, ...]:

@@ -13,6 +13,7 @@ from inventory.settings_model import Audit, ClusterSettings, Oidc, PodSecurity
 
 AUDIT_LOG = "/var/log/hanse/audit/audit.log"
 _AUDIT_POLICY = "/etc/kubernetes/audit-policy.yaml"
+_ABAC_POLICY = "/etc/kubernetes/abac-policy.jsonl"
 _ADMISSION = "/etc/kubernetes/admission.yaml"
 _OIDC_CA = "/etc/kubernetes/oidc-ca.crt"
 
@@ -67,6 +68,8 @@ def apiserver_flags(spec: ClusterSpec) -> dict[str, str]:
         flags["feature-gates"] = ",".join(f"{name}=false" for name in disabled_gates)  # the apiserver enables the rest
     if audit := audit_of(spec):
         flags |= {"audit-policy-file": _AUDIT_POLICY, "audit-log-path": AUDIT_LOG, **flags_of(audit)}
+    if settings.abac_policy:
+        flags |= {"authorization-mode": "Node,RBAC,ABAC", "authorization-policy-file": _ABAC_POLICY}
     if settings.enabled_admission_plugins:
         flags["enable-admission-plugins"] = ",".join(("NodeRestriction", *settings.enabled_admission_plugins))
     if settings.disabled_admission_plugins:
@@ -82,6 +85,8 @@ def apiserver_files(spec: ClusterSpec) -> list[HostFile]:
     if audit := audit_of(spec):
         own = HostFile(_AUDIT_POLICY, source=stored_name(audit.policy))
         files.append(own if audit.policy else HostFile(_AUDIT_POLICY, _DEFAULT_POLICY))
+    if settings.abac_policy:
+        files.append(HostFile(_ABAC_POLICY, source=stored_name(settings.abac_policy)))
     if settings.oidc and settings.oidc.ca:
         files.append(HostFile(_OIDC_CA, source=stored_name(settings.oidc.ca)))
     if settings.pod_security or settings.limits_event_rate:

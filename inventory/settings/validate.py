@@ -86,6 +86,8 @@ def _control_plane(spec: ClusterSpec) -> Problems:
         yield ("control_plane", "oidc", "required_claims"), "a value cannot contain a comma"
     if not {"Node", "RBAC"} <= set(flags.get("authorization-mode", "Node,RBAC").split(",")):
         yield (*field_path, "authorization-mode"), "must include Node and RBAC, which the cluster's services rely on"
+    if settings.abac_policy and "ABAC" not in flags.get("authorization-mode", "ABAC").split(","):
+        yield (*field_path, "authorization-mode"), "must include ABAC, or control_plane.abac_policy has no effect"
     if settings.audit and not audit_of(spec):
         yield from (
             ((*field_path, flag), "has no effect with `audit: false`") for flag in flags if flag.startswith("audit-")

@@ -4,13 +4,11 @@ The authorizer chain. Authorizers are tried in order, and the first one that all
 The chain is used for requests, impersonation and access reviews.
 """
 
-import json
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from pathlib import Path
 from typing import Protocol, runtime_checkable
 
-from cluster import text_file
+from cluster.api.abac import AbacPolicy
+from cluster.apiserver.authorization.abac import AbacAuthorizer
 from cluster.apiserver.authorization.node import NodeAuthorizer, PodsOn
 from cluster.apiserver.authorization.rbac import PolicyRule, RbacAuthorizer, aggregate
 from cluster.apiserver.requests import Attributes, Authorizer, Decision, ObjectReader, UserInfo
@@ -18,7 +16,6 @@ from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden, forbidden
 
-ABAC_VERSION = "abac.authorization.kubernetes.io/v1beta1"
 SUPER_GROUP = "system:masters"
 """Members of this group bypass authorization, so that access can be recovered if all bindings are lost."""
 
@@ -33,105 +30,6 @@ class AlwaysAllow:
 class AlwaysDeny:
     async def authorize(self, attributes: Attributes) -> Decision:
         return Decision(False, "Everything is forbidden.", denied=False)
-
-
-@dataclass(frozen=True, slots=True)
-class AbacPolicy:
-    """One line of an ABAC policy file (abac.authorization.kubernetes.io/v1beta1)."""
-
-    user: str = ""
-    group: str = ""
-    readonly: bool = False
-    api_group: str = ""
-    resource: str = ""
-    namespace: str = ""
-    non_resource_path: str = ""
-
-    def allows(self, a: Attributes) -> bool:
-        if not self._subject_matches(a.user):
-            return False
-        if self.readonly and a.verb not in ("get", "list", "watch"):
-            return False
-        if not a.is_resource:
-            pattern = self.non_resource_path
-            return pattern in ("*", a.path) or (pattern.endswith("*") and a.path.startswith(pattern.rstrip("*")))
-        return (
-            self.namespace in ("*", a.namespace)
-            and self.resource in ("*", a.resource)
-            and self.api_group in ("*", a.group)
-        )
-
-    def _subject_matches(self, user: UserInfo) -> bool:
-        matched = False
-        if self.user:
-            if self.user not in ("*", user.name):
-                return False
-            matched = True
-        if self.group:
-            if self.group != "*" and self.group not in user.groups:
-                return False
-            matched = True
-        return matched
-
-
-class AbacAuthorizer:
-    def __init__(self, policies: Sequence[AbacPolicy]) -> None:
-        self._policies = tuple(policies)
-
-    async def authorize(self, attributes: Attributes) -> Decision:
-        if any(policy.allows(attributes) for policy in self._policies):
-            return Decision(True)
-        return Decision(False, "No policy matched.")
-
-
-def load_abac_policies(path: Path) -> list[AbacPolicy]:
-    """
-    Read an ABAC policy file: one JSON object per line; `#` starts a comment.
-
-    Raises:
-        ValueError: A line is not a valid policy. The message has the file, line number and reason.
-    """
-    policies = []
-    for number, line in enumerate(text_file.read(path).split("\n"), 1):
-        text = line.strip()
-        if not text or text.startswith("#"):
-            continue
-        try:
-            policies.append(_abac_policy(json.loads(text)))
-        except ValueError as error:
-            raise ValueError(f"{path}, line {number}: {error}; expected one ABAC v1beta1 Policy per line") from error
-    return policies
-
-
-_ABAC_FIELDS = {
-    "user": "user",
-    "group": "group",
-    "apiGroup": "api_group",
-    "resource": "resource",
-    "namespace": "namespace",
-    "nonResourcePath": "non_resource_path",
-}
-
-
-def _abac_policy(value: object) -> AbacPolicy:
-    """Parse a policy strictly, so that a typo cannot grant more than intended. Raises ValueError."""
-    if not isinstance(value, dict) or value.get("kind") != "Policy":
-        kind = value.get("kind") if isinstance(value, dict) else value
-        raise ValueError(f"kind is {kind!r}, expected 'Policy'")
-    if value.get("apiVersion") != ABAC_VERSION:
-        raise ValueError(f"apiVersion is {value.get('apiVersion')!r}, expected {ABAC_VERSION!r}")
-    spec = value.get("spec")
-    if not isinstance(spec, dict):
-        raise ValueError("spec is not an object")
-    if unknown := sorted(spec.keys() - _ABAC_FIELDS.keys() - {"readonly"}):
-        raise ValueError(f"unknown field {unknown[0]!r}")
-    strings = {attribute: spec.get(name, "") for name, attribute in _ABAC_FIELDS.items()}
-    if bad_fields := [name for name, attribute in _ABAC_FIELDS.items() if not isinstance(strings[attribute], str)]:
-        raise ValueError(f"{bad_fields[0]} is {spec[bad_fields[0]]!r}, expected a string")
-    readonly = spec.get("readonly", False)
-    if not isinstance(readonly, bool):
-        raise ValueError(f"readonly is {readonly!r}, expected true or false")
-    return AbacPolicy(readonly=readonly, **strings)
 
 
 class UserAuthorizer(Protocol):

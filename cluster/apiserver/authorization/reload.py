@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from cluster.apiserver.authorization.abac import load_abac_policies
 from cluster.apiserver.authorization.authorizer import (
     UnionAuthorizer,
     UserAuthorizer,
     build_authorizer,
-    load_abac_policies,
 )
 from cluster.apiserver.authorization.node import PodsOn
 from cluster.apiserver.configuration.file_reload import FileChanges

@@ -9,6 +9,7 @@ import yaml
 from cryptography import x509
 
 from cluster import text_file
+from cluster.api.abac import parse_abac_policies
 from inventory.model import ClusterSpec, Role
 from inventory.settings.containerd import REGISTRY_LOGINS, login_tables
 from inventory.settings.host_file import stored_name
@@ -37,6 +38,8 @@ def read_settings_files(spec: ClusterSpec) -> dict[str, bytes]:
     files |= {stored_name(name): read_file(local_path(spec, name)) for name in sorted(sources)}
     if settings.audit and settings.audit.policy:
         files[stored_name(settings.audit.policy)] = _audit_policy(local_path(spec, settings.audit.policy))
+    if settings.abac_policy:
+        files[stored_name(settings.abac_policy)] = _abac_policy(local_path(spec, settings.abac_policy))
     logins = {
         host: _login(local_path(spec, registry.credentials))
         for host, registry in settings.registries.items()
@@ -110,6 +113,15 @@ def _audit_policy(path: Path) -> bytes:
         raise unusable(path, f"invalid YAML: {' '.join(str(error).split())}", "Correct it") from error
     if not isinstance(policy, dict) or policy.get("kind") != "Policy" or not policy.get("rules"):
         raise unusable(path, "it is not an audit Policy with rules", "Correct it")
+    return text.encode()
+
+
+def _abac_policy(path: Path) -> bytes:
+    text = _text(path)
+    try:
+        parse_abac_policies(text)
+    except ValueError as error:
+        raise unusable(path, str(error), "Correct it") from error
     return text.encode()
 
 

@@ -110,6 +110,8 @@ def first(site, bare, registry, issuer, proxy):
         "token": b"first secret",
         "first.tar": sleeper("air-gap.test/first:1"),
         "second.tar.gz": gzip.compress(sleeper("air-gap.test/second:1")),
+        "abac.jsonl": b'{"apiVersion": "abac.authorization.kubernetes.io/v1beta1", "kind": "Policy", '
+        b'"spec": {"user": "reader", "namespace": "default", "resource": "pods", "readonly": true}}',
         "policy.yaml": b"{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Request, verbs: [create]}]}",
     }
     for name, content in files.items():
@@ -134,6 +136,7 @@ def first(site, bare, registry, issuer, proxy):
             },
             "admission": {"enable": ["DenyServiceExternalIPs"]},
             "pod_security": "baseline",
+            "abac_policy": "abac.jsonl",
             "extra_args": {
                 "apiserver": {"service-node-port-range": "20000-20100"},
                 "controller_manager": {"terminated-pod-gc-threshold": 100},

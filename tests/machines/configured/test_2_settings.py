@@ -109,6 +109,12 @@ def test_images_load_reaches_every_node(site):
     assert [site.outcome(site.create_pod("local:1", node=node)) for node in ("n0", "n1")] == ["Running"] * 2
 
 
+def test_an_abac_policy_grants_only_what_it_names(site):
+    assert site.try_kubectl("get", "pods", "--as=reader").code == 0
+    assert "Forbidden" in site.try_kubectl("get", "secrets", "--as=reader").err
+    assert "Forbidden" in site.try_kubectl("delete", "pod", "any", "--as=reader").err
+
+
 def test_control_plane_has_its_settings(site, issuer):
     user = eventually(lambda: site.user_of(token(site, issuer, "hanse")), "the apiserver has the provider's keys")
     assert (user["username"], user["groups"][0]) == ('a "b" {{ 6 * 7 }} $HOME %h\\:u1', "oidc:ops")

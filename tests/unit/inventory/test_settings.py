@@ -86,6 +86,10 @@ def test_host_overrides_its_groups_which_override_the_cluster() -> None:
         ({"control_plane": {"extra_args": {"etcd": {"data-dir": "/x"}}}}, "unknown key"),
         ({"control_plane": {"extra_args": {"apiserver": {"v": "1\nUser=root"}}}}, "line break"),
         ({"control_plane": {"extra_args": {"apiserver": {"authorization-mode": "RBAC"}}}}, "Node and RBAC"),
+        (
+            {"control_plane": {"abac_policy": "a", "extra_args": {"apiserver": {"authorization-mode": "Node,RBAC"}}}},
+            "must include ABAC",
+        ),
         ({"control_plane": {"admission": {"enable": ["AlwaysPullImage"]}}}, 'did you mean "AlwaysPullImages"'),
         ({"control_plane": {"admission": {"disable": ["PodSecurity"]}, "pod_security": "baseline"}}, "no effect"),
         ({"control_plane": {"oidc": {**OIDC, "issuer_url": "http://id.example.com"}}}, "an https URL"),

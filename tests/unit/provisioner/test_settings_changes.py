@@ -85,6 +85,7 @@ def test_login_is_read_relative_to_the_inventory_with_a_bom_and_crlf(tmp_path: p
         ({"registries": {"a.test": {"ca": "given"}}}, "no valid PEM certificate"),
         ({"registries": {"a.test": {"credentials": "given"}}}, "user:password"),
         ({"control_plane": {"audit": "given"}}, "not an audit Policy"),
+        ({"control_plane": {"abac_policy": "given"}}, "line 1: invalid JSON"),
         ({"image_archives": ["given"]}, "not an image archive"),
         ({"files": [{"path": "/etc/a", "source": "missing"}]}, "No such file"),
     ],

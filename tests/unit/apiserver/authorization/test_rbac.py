@@ -4,11 +4,12 @@ from typing import Any
 
 import pytest
 
+from cluster.api.abac import AbacPolicy
+from cluster.apiserver.authorization.abac import load_abac_policies
 from cluster.apiserver.authorization.authorizer import (
     UnionAuthorizer,
     build_authorizer,
     forbidden_error,
-    load_abac_policies,
 )
 from cluster.apiserver.authorization.rbac import PolicyRule, RbacAuthorizer
 from cluster.apiserver.authorization.rbac_escalation import describe, missing_rules
@@ -179,6 +180,15 @@ def test_forbidden_message_matches_upstream(asked: Attributes, message: str) -> 
     assert forbidden_error(asked).message == message
     assert forbidden_error(asked, "why").message == f"{message}: why"
     assert "details" in forbidden_error(asked).status
+
+
+@pytest.mark.parametrize("policy", [AbacPolicy(user="*", resource="*"), AbacPolicy(group="*", resource="*")])
+async def test_an_abac_wildcard_does_not_match_anonymous_requests(policy) -> None:
+    chain = build_authorizer(["ABAC"], FakeObjects(), abac_policies=[policy])
+
+    for group, expected in (("system:authenticated", True), ("system:unauthenticated", False)):
+        request = Attributes(UserInfo("someone", groups=(group,)), verb="list", resource="secrets")
+        assert (await chain.authorize(request)).allowed is expected
 
 
 async def test_abac_policies_are_read_line_by_line(tmp_path: Any) -> None:
