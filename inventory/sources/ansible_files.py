@@ -10,9 +10,9 @@ from inventory.sources.ansible_inventory import (
     ReadText,
     duplicate_keys,
     is_ansible_inventory,
+    is_dynamic_inventory,
     load_variables,
 )
-from inventory.yaml_tree import parse
 
 _KINDS = ("group_vars", "host_vars")
 _VARIABLE_SUFFIXES = ("", ".yml", ".yaml", ".json")
@@ -104,10 +104,7 @@ def _is_inventory_source(path: Path, read: ReadText) -> bool:
         text = read(path)
     except InvalidInventoryError:
         return False  # a binary file, or one that Ansible could not read either
-    if text.startswith("#!"):
-        return "--list" in text
-    document = parse(text).value
-    return is_ansible_inventory(text) or (isinstance(document, dict) and "plugin" in document)
+    return is_dynamic_inventory(text) or (not text.startswith("#!") and is_ansible_inventory(text))
 
 
 def _children(folder: Path) -> list[Path]:

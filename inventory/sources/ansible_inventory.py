@@ -73,6 +73,14 @@ def is_ansible_inventory(text: str) -> bool:
     )
 
 
+def is_dynamic_inventory(text: str) -> bool:
+    """Return whether the text is an inventory script, the JSON that one prints, or a plugin's configuration."""
+    document = parse(text).value
+    if not isinstance(document, dict):
+        return text.startswith("#!") and "--list" in text
+    return isinstance(document.get("plugin"), str) or "_meta" in document
+
+
 def read_ansible_inventory(text: str, source: str) -> AnsibleInventory:
     """Raises InvalidInventoryError."""
     is_yaml = isinstance(parse(text).value, dict)

@@ -21,7 +21,7 @@ from inventory.load import with_positions
 from inventory.model import ClusterSpec, Provider, SshSettings
 from inventory.sources import kubespray
 from inventory.sources.ansible_files import unread_in_directory
-from inventory.sources.ansible_inventory import inventory_file_in, is_ansible_inventory
+from inventory.sources.ansible_inventory import inventory_file_in, is_ansible_inventory, is_dynamic_inventory
 from inventory.sources.letter_case import with_canonical_case
 from inventory.yaml_tree import MAX_BYTES, Document, parse
 from provisioner.state import ClusterHome, ClusterRecord
@@ -69,6 +69,10 @@ def read_inventory(path: Path | InventoryFile) -> InventoryFile:
         return path
     chosen = inventory_file_in(path) if path.is_dir() else path
     file = InventoryFile(_read_text(chosen), str(chosen.absolute()))
+    if is_dynamic_inventory(file.text):
+        command = "ansible-inventory --inventory SOURCE --list --yaml --output hosts.yaml"
+        message = f"Hanse reads a dynamic inventory only as saved YAML; run `{command}`, and pass hosts.yaml"
+        raise InvalidInventoryError(file.shown, [FieldError((), message)])
     if path.is_dir():
         file = dataclasses.replace(file, warnings=unread_in_directory(Path(file.source), file.text, _read_text))
     if is_ansible_inventory(file.text):

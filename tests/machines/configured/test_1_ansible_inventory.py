@@ -1,10 +1,11 @@
-"""The cluster is created from an inventory in kubespray's layout, with a password, an SSH alias and hooks."""
+"""The cluster is created from a dynamic inventory in kubespray's layout, with a password, an SSH alias and hooks."""
 
 import pathlib
 import shutil
 
 import yaml
 
+from tests.dynamic_inventory import instance, save_hosts
 from tests.machines.configured.story import HOOKS, MASTER, NAME, WORKER, hooks_run
 
 PASSWORD = "c0rrect $horse 'battery'"
@@ -25,15 +26,15 @@ def write_ansible_inventory(site, inventory):
     """The networks come from the sample's group_vars, and the worker's address from an SSH alias."""
     folder, master = site.folder, site.address(MASTER)
     shutil.copytree(SAMPLE / "group_vars", folder / "group_vars")
-    groups = "[etcd:children]\nkube_control_plane\n[kube_node]\nn0\nn1\n"
-    (folder / "inventory.ini").write_text(f"[kube_control_plane]\nn0 ansible_host={master} ip={master}\n{groups}")
+    instances = {"n0": instance("master", master, master), "n1": instance("worker", "n1", "n1")}
+    hosts = save_hosts(instances, folder / "cloud", folder / "hosts.yaml", "--yaml")
     (folder / "ssh_config").write_text(f"Host n1\n  HostName {site.address(WORKER)}\n")
     settings = {field: value for field, value in inventory.items() if field not in ("hosts", "network")}
     variables = {"hanse": {**settings, "name": NAME, "hooks": HOOKS}}
     (folder / "group_vars/all/hanse.yml").write_text(yaml.dump(variables, Dumper=VariablesDumper))
     (folder / "host_vars").mkdir()
     (folder / "host_vars/n1.yml").write_text(yaml.safe_dump({"hanse_host": inventory["hosts"][WORKER]}))
-    return folder / "inventory.ini"
+    return hosts
 
 
 def test_cluster_is_created_with_a_password_that_is_not_stored(site, first, people, folder):

@@ -19,6 +19,7 @@ from inventory.sources.kubespray_ignored import EQUIVALENTS
 from provisioner.actions.describe import ClusterOptions, describe_options
 from provisioner.actions.inventory_file import read_inventory
 from provisioner.state import ClusterHome
+from tests.dynamic_inventory import instance, save_hosts
 
 SAMPLE = pathlib.Path(__file__).with_name("kubespray")
 HANSE = """\
@@ -294,3 +295,25 @@ def test_the_precedence_of_variables_is_that_of_ansible_inventory(tmp_path) -> N
 
     assert {name: host["ssh"]["user"] for name, host in hosts_of(folder).items()} == expected
     assert len(set(expected.values())) == len(expected)
+
+
+def test_the_saved_output_of_a_dynamic_inventory_describes_the_cluster(tmp_path) -> None:
+    instances = {
+        "m": instance("master", "198.51.100.1", "192.0.2.1"),
+        "w": instance("worker", "198.51.100.2", "192.0.2.2"),
+    }
+    folder = write(tmp_path / "prod/group_vars/all.yml", "ansible_user: admin").parents[1]
+    save_hosts(instances, tmp_path / "sources", folder / "hosts.yaml", "--yaml")
+
+    assert [(host.address, host.ssh.address, host.ssh.user, len(host.roles)) for host in load(folder).hosts] == [
+        ("192.0.2.1", "198.51.100.1", "admin", 3),
+        ("192.0.2.2", "198.51.100.2", "admin", 1),
+    ]
+
+
+def test_other_forms_of_a_dynamic_inventory_are_rejected_with_the_command_that_saves_it(tmp_path) -> None:
+    listed = save_hosts({"m": instance("master", "198.51.100.1", "192.0.2.1")}, tmp_path / "in", tmp_path / "out.json")
+
+    for path in (listed, tmp_path / "in/1-cloud", tmp_path / "in/2-groups.yml"):
+        with pytest.raises(InvalidInventoryError, match="--list --yaml"):
+            read_inventory(path)
