@@ -47,6 +47,8 @@ class Copy(msgspec.Struct, frozen=True):
     """When it was taken, on the clock of that node. It has all that was written before."""
     space_percent: int = 0
     """Set if it is expendable."""
+    kept_until: Time | None = None
+    """Set if it is a local recovery point."""
 
 
 class Taken(msgspec.Struct, frozen=True):
@@ -63,6 +65,8 @@ class Listing(msgspec.Struct):
     """The complete ones, in the order in which the volume got them."""
     incomplete: str = ""
     """One of which the volume has received a part."""
+    slowdown: float = 1.0
+    """How many times as long the kubelet's work has lately taken, because it waited for a core."""
 
     @property
     def names(self) -> list[str]:
@@ -254,6 +258,11 @@ class InstantCopies:
         await self._change(
             "PUT", (await self._volume(claim)).path(name, "expendable"), dict, percent=str(space_percent)
         )
+
+    async def keep(self, claim: str, name: str, space_percent: int, seconds: int) -> None:
+        """Make a copy that a standby has too expendable. The kubelet keeps it for this long, if space is ample."""
+        path = (await self._volume(claim)).path(name, "keep")
+        await self._change("PUT", path, dict, percent=str(space_percent), seconds=str(seconds))
 
     async def drop(self, claim: str, name: str) -> None:
         await self._change("DELETE", (await self._volume(claim)).path(name), dict)

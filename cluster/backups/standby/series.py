@@ -8,6 +8,8 @@ from cluster.backups.standby.record import StandbyCopy
 MAX_POINTS = 56
 """A volume has room for these, and for the copies that are in use."""
 _GAP, _DENSE = dt.timedelta(minutes=1), dt.timedelta(minutes=15)
+LOCAL_TIME = _DENSE
+"""How long the source keeps a point too. Each one makes the kernel's count of the volume's space slower."""
 _QUARTERS = dt.timedelta(hours=2)
 _COARSE_POINTS, _ENDS = 12, 3
 

@@ -7,6 +7,7 @@ The API of the instant copies of Btrfs volumes, below /hanse. Its client is clus
     PUT    volumes/NAME/copies/COPY?source=NAME           share another volume's copy
     PUT    volumes/NAME/copies/COPY/activate?replace=yes  423 if a pod uses the volume, 412 if it has files
     PUT    volumes/NAME/copies/COPY/expendable?percent=N  keep it while all copies hold N % of the volume's size
+    PUT    volumes/NAME/copies/COPY/keep?percent=N&seconds=S  keep it for that long, while space is ample
     DELETE volumes/NAME/copies/COPY
     PUT    volumes/NAME/copies/COPY/interrupt             stop receiving it, and return {"base": …, "position": …}
     GET    volumes/NAME/copies/COPY/send?base=…&position=…  a WebSocket, see cluster/backups/instant/streams.py
@@ -26,6 +27,7 @@ from cluster.backups.instant.streams import KEEP_OPEN, NextStream
 from cluster.kubelet.server import copy_streams
 from cluster.kubelet.server.copy_streams import copy_name, volume_name
 from cluster.kubelet.server.request_options import query_of
+from cluster.kubelet.volumes.btrfs import local_points
 from cluster.kubelet.volumes.btrfs.checkpoints import Checkpoint
 from cluster.kubelet.volumes.btrfs.store import HasFiles, Missing
 from cluster.kubelet.volumes.btrfs.volumes import BtrfsVolumes
@@ -64,6 +66,9 @@ async def answer(volumes: BtrfsVolumes, request: web.BaseRequest, parts: list[st
             work = partial(
                 store.make_expendable, volume_name(volume), copy_name(name), _percent(query.get("percent", ""))
             )
+        case "PUT", ["volumes", volume, "copies", name, "keep"]:
+            limits = _percent(query.get("percent", "")), _seconds(query.get("seconds", ""))
+            work = partial(local_points.keep, store, volume_name(volume), copy_name(name), *limits)
         case "DELETE", ["volumes", volume, "copies", name]:
             work = partial(store.drop, volume_name(volume), copy_name(name))
         case "GET", ["volumes", _, "copies", _, "send" | "receive"]:
@@ -86,7 +91,11 @@ def _take(volumes: BtrfsVolumes, names: list[str], name: str) -> object:
 
 
 def _list(volumes: BtrfsVolumes, volume: str) -> object:
-    return {"copies": volumes.store.copies(volume), "incomplete": volumes.incomplete(volume)}
+    return {
+        "copies": volumes.store.copies(volume),
+        "incomplete": volumes.incomplete(volume),
+        "slowdown": volumes.cpu_waits.slowdown,
+    }
 
 
 def _survey(volumes: BtrfsVolumes, copies: list[tuple[str, str]]) -> object:
@@ -101,6 +110,12 @@ def _checkpoint(saved: Checkpoint | None) -> object:
 def _percent(text: str) -> int:
     if not re.fullmatch(r"[1-9][0-9]{0,2}", text):
         raise web.HTTPBadRequest(text="percent must be a number from 1 to 999\n")
+    return int(text)
+
+
+def _seconds(text: str) -> int:
+    if not re.fullmatch(r"[1-9][0-9]{0,5}", text):
+        raise web.HTTPBadRequest(text="seconds must be a number from 1 to 999999\n")
     return int(text)
 
 

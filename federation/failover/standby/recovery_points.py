@@ -3,13 +3,13 @@
 import contextlib
 import datetime as dt
 import logging
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
 from cluster.backups.copying.instant import STANDBY_PREFIX, InstantCopier
 from cluster.backups.errors import BackupError
-from cluster.backups.instant.copies import OLD_KUBELET
+from cluster.backups.instant.copies import OLD_KUBELET, InstantCopies
 from cluster.backups.standby.provision import Wanted, provide
 from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.standby.series import difference, replaced_in_points, with_point
@@ -19,6 +19,7 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.timestamps import format_time
 from federation.failover.records.state import Kind, Point
+from federation.failover.standby.local_points import keep_locally
 from federation.placement.policies import WarmStandby
 
 log = logging.getLogger(__name__)
@@ -34,6 +35,7 @@ def until_of(copy: StandbyCopy) -> str:
 
 
 async def record_copy(
+    source: InstantCopies,
     storage: StandbyStorage,
     copy: StandbyCopy,
     previous: StandbyCopy | None,
@@ -60,6 +62,9 @@ async def record_copy(
     with contextlib.suppress(BackupError):  # a node that is down may still have them
         wanted = await storage.existing(wanted)
     await storage.write(copy, wanted)
+    if previous is not None and settings is not None and previous.origin == copy.origin:
+        claims = [name for name in replaced if name in copy.claims]
+        await keep_locally(source, previous, claims, wanted, settings.recovery_percent)
     if elsewhere := [point for point in series if point not in wanted and point.volumes != copy.volumes]:
         await _drop(storage, elsewhere, wanted)
     return wanted
@@ -107,13 +112,16 @@ async def stage(
         raise BackupError(f"the standby no longer has that copy of claim {gone[0]}")
     wanted = Wanted(
         claims={name: _resized(claim, standby_claims[name]) for name, claim in point.claims.items()},
-        copies={name: _best_last(names[name], point.copy_of(name)) for name in names},
+        copies={name: _nearest_last(names[name], point.copy_of(name)) for name in names},
         pods=point.pods,
         standby_claims=staying,
         diverged=point.claims.keys() & staying.keys(),
         image=image,
     )
     claims, sent = await provide(target, wanted, may_move=False), 0
+    if not all(await for_each(map(name_of, claims.values()), target.copies.names)):
+        # The new claims may have needed the space of the local points. They can still begin with the newest copy.
+        claims = await provide(target, wanted, may_move=False)
     for copy in sorted(set(map(point.copy_of, claims))):
         pairs = {name_of(standby_claims[name]): name_of(claims[name]) for name in claims if point.copy_of(name) == copy}
         sent += await InstantCopier(standby.copies, target.copies, pairs, STANDBY_PREFIX).send(copy)
@@ -126,5 +134,7 @@ def _resized(claim: Object, standby_claim: Object) -> Object:
     return {**claim, "spec": {**claim["spec"], "resources": standby_claim["spec"]["resources"]}}
 
 
-def _best_last(names: Collection[str], best: str) -> list[str]:
-    return sorted(names, key=lambda name: name == best)
+def _nearest_last(names: Sequence[str], wanted: str) -> list[str]:
+    """Sort copies, which come oldest first, by their use as a base: the wanted one is best, and then the next one."""
+    index = names.index(wanted)
+    return [*names[:index], *reversed(names[index:])]

@@ -132,7 +132,7 @@ class Transfer:
         for name, standby_claim in standby_claims.items():
             if name in (last.claims if last else ()) and parts[name].volumes[name] != copy.volumes.get(name):
                 await storage.release(standby_claim, parts[name])
-        self.series[:] = await record_copy(storage, copy, last, self.series, self.situation.warm_standby)
+        self.series[:] = await record_copy(self.copies, storage, copy, last, self.series, self.situation.warm_standby)
         await on_complete(copy)
         await self._prune({name: name_of(targets[name]) for name in claims.keys() - copy.earlier.keys()}, {copy.name})
         if copy.volumes != (last.volumes if last else {}):

@@ -6,6 +6,7 @@ It replaces the requests to a node, so everything above them is real. Each one f
 
 import asyncio
 import contextlib
+import datetime as dt
 import pickle
 from collections.abc import AsyncIterable, AsyncIterator, Iterator
 from unittest import mock
@@ -18,7 +19,7 @@ from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import Files
 from cluster.backups.instant import streams
-from cluster.backups.instant.copies import InstantCopies
+from cluster.backups.instant.copies import InstantCopies, Unavailable
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.kubelet.volumes.btrfs.store import MAX_COPIES
@@ -41,13 +42,15 @@ DEFAULT_CLASS = {
     "parameters": {},
 }
 SEND_SECONDS = 0.5
-_FIELDS = ("id", "name", "time", "space_percent")
+_FIELDS = ("id", "name", "time", "space_percent", "kept_until")
 
 
 class Kubelets:
     def __init__(self, storage: Storage) -> None:
         self._storage, self._copies = storage, storage.instant_copies
         self._percents: dict[tuple[str, str], int] = {}
+        self._kept: dict[tuple[str, str], str] = {}
+        self.keeps_points, self.slowdown = True, 1.0
         self.surveys = 0
         self.transfers: list[tuple[str, str, int]] = []
         """The receiving node, the base and the bytes of files of each completed one."""
@@ -64,17 +67,16 @@ class Kubelets:
                 same = [each for each in present if self._get(*each)[1] == read_files(self._storage.volume(each[0]))]
                 return {"present": list(map("/".join, present)), "unchanged": list(map("/".join, same))}
             case "GET", ["volumes", volume, "copies"]:
-                listed = self._copies[volume].items()
-                entries = [(name, time, self._percents.get((volume, name), 0)) for name, (time, _) in listed]
-                return {"copies": [dict(zip(_FIELDS, (entry[0], *entry), strict=True)) for entry in entries]}
+                return {"copies": self._list(volume), "slowdown": self.slowdown}
             case "PUT", ["volumes", volume, "copies", name, "expendable"]:
                 self._get(volume, name)
                 self._percents[volume, name] = int(params["percent"])
+            case "PUT", ["volumes", volume, "copies", name, "keep"]:
+                self._keep(volume, name, int(params["percent"]), int(params["seconds"]))
             case "PUT", ["volumes", volume, "copies", name]:
                 self._copies[volume][name] = self._get(params["source"], name)
             case "DELETE", ["volumes", volume, "copies", name]:
-                self._copies[volume].pop(name, None)
-                self._percents.pop((volume, name), None)
+                self._drop(volume, name)
             case "PUT", ["volumes", volume, "copies", name, "activate"]:
                 self._activate(volume, self._get(volume, name)[1], replace=params["replace"] == "yes")
                 self._percents.pop((volume, name), None)
@@ -83,6 +85,31 @@ class Kubelets:
             case unknown:
                 raise AssertionError(unknown)
         return {}
+
+    def _list(self, volume: str) -> list[dict]:
+        self.expire_local_points(utc_now())
+        entries = [
+            (name, name, time, self._percents.get((volume, name), 0), self._kept.get((volume, name)))
+            for name, (time, _) in self._copies[volume].items()
+        ]
+        return [dict(zip(_FIELDS, entry, strict=True)) for entry in entries]
+
+    def _keep(self, volume: str, name: str, percent: int, seconds: int) -> None:
+        if not self.keeps_points:
+            raise Unavailable("the kubelet is too old")
+        self._get(volume, name)
+        self._percents[volume, name] = percent
+        self._kept[volume, name] = format_micro_time(utc_now() + dt.timedelta(seconds=seconds))
+
+    def expire_local_points(self, now: dt.datetime) -> None:
+        time = format_micro_time(now)
+        for key in [key for key, until in self._kept.items() if until <= time]:
+            self._drop(*key)
+
+    def _drop(self, volume: str, name: str) -> None:
+        self._copies[volume].pop(name, None)
+        self._percents.pop((volume, name), None)
+        self._kept.pop((volume, name), None)
 
     def _get(self, volume: str, name: str):
         if name not in self._copies[volume]:

@@ -39,6 +39,11 @@ def least_size(reserved: int) -> int:
     return _in_steps(reserved * 5 // 4) + _OVERHEAD if reserved else 0
 
 
+def largest_size(demand: Demand, extra: int = 0) -> int:
+    """Return the size beyond which the image does not grow."""
+    return _in_steps(MAX_GROWTH * demand.reserved + demand.excess + extra) + 2 * _OVERHEAD
+
+
 def reservable(size: int) -> int:
     """Return how much the volumes in an image of this size can reserve."""
     return max(size - _OVERHEAD, 0) // STEP * STEP * 4 // 5
@@ -51,8 +56,7 @@ def wanted_size(demand: Demand, fill: Fill, extra: int = 0) -> int:
         needed = max(needed, fill.allocated + _FOR_METADATA)
     ample = _in_steps(needed + demand.cushion // 2)
     if needed > fill.size:
-        most = _in_steps(MAX_GROWTH * demand.reserved + demand.excess + extra) + 2 * _OVERHEAD
-        return max(min(ample, most), fill.size, least_size(demand.reserved))
+        return max(min(ample, largest_size(demand, extra)), fill.size, least_size(demand.reserved))
     return max(min(ample, fill.size), least_size(demand.reserved))
 
 

@@ -118,6 +118,16 @@ class Space:
         self._unclaimed = monotonic() + _SHARED_SECONDS, self.spare() - credit
         return self.spare(volume)
 
+    def is_ample(self) -> bool:
+        """Return whether all volumes could fill their claims and rewrite all files, without any copy being deleted."""
+        if self._usage.disk().is_low:
+            return False
+        lacking = sum(map(self.limits.used, self._store.volumes())) - self.spare()
+        if lacking <= 0 or self._pool.is_native:
+            return lacking <= 0
+        growth = sizing.largest_size(self._demand()) - self._pool.size
+        return lacking <= min(growth, self._room_on_disk(self._available()))
+
     def is_short(self) -> bool:
         """Return whether an application would soon fail to write, or be evicted."""
         if self._pool.is_native:

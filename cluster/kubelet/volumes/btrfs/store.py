@@ -56,6 +56,8 @@ class Record(msgspec.Struct, frozen=True):
     """What the volume's copies held when last measured, plus what streams have written since. 0 in a local copy."""
     space_percent: int = 0
     """Makes the copy expendable: it is deleted before all copies hold more than this share of the volume's size."""
+    kept_until: Annotated[dt.datetime, msgspec.Meta(tz=True)] | None = None
+    """Set in an expendable copy that a standby has too. See local_points.py."""
 
 
 def link_to(volume: str) -> Path:
@@ -205,7 +207,7 @@ class Store:
                 return
             self.require_place(volume)
             order = 1 + max((each.order for each in self.copies(volume)), default=0)
-            _write(work, msgspec.structs.replace(record, order=order, space_percent=0))
+            _write(work, msgspec.structs.replace(record, order=order, space_percent=0, kept_until=None))
             copies = self._volume(volume) / "copies"
             self._records.pop(volume, None)
             work.rename(copies / record.name)
@@ -217,11 +219,11 @@ class Store:
             raise VolumeError(f"volume {volume} has another copy with the name {record.name}")
         return existing is not None
 
-    def make_expendable(self, volume: str, name: str, space_percent: int) -> None:
+    def make_expendable(self, volume: str, name: str, space_percent: int, until: dt.datetime | None = None) -> None:
         """With 0, the copy lasts again."""
         with self._lock:
-            if (record := self.record(volume, name)).space_percent != space_percent:
-                changed = msgspec.structs.replace(record, space_percent=space_percent)
+            record = self.record(volume, name)
+            if (changed := msgspec.structs.replace(record, space_percent=space_percent, kept_until=until)) != record:
                 self._records.pop(volume, None)
                 write_atomically(self.copy_files(volume, name).with_name(_RECORD), msgspec.json.encode(changed))
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from cluster.clock import monotonic
-from cluster.kubelet.volumes.btrfs import checkpoints, expendable, receiver, sizing, subvolumes, transfers
+from cluster.kubelet.volumes.btrfs import checkpoints, expendable, local_points, receiver, sizing, subvolumes, transfers
 from cluster.kubelet.volumes.btrfs.pool import Pool
 from cluster.kubelet.volumes.btrfs.scrubbing import Scrubbing
 from cluster.kubelet.volumes.btrfs.sending import Sender
@@ -20,6 +20,7 @@ from cluster.kubelet.volumes.local_copies import locked
 from cluster.kubelet.volumes.local_usage import LocalUsage
 from cluster.kubelet.volumes.volume import InUse, VolumeError
 from cluster.process.cancellation import run_uninterrupted
+from cluster.process.cpu_waits import CpuWaits
 
 log = logging.getLogger(__name__)
 
@@ -51,6 +52,7 @@ class BtrfsVolumes:
         self.snapshots = Snapshots(self.store, freezers)
         self.scrubbing = Scrubbing(self.store)
         self.sender = Sender(self.store)
+        self.cpu_waits = CpuWaits()
         self._receiving: dict[asyncio.Event, transfers.Transfer] = {}
         """By an event that is set when it has ended."""
         self._give_way_at = 0.0
@@ -65,6 +67,7 @@ class BtrfsVolumes:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._keep_space())
             tasks.create_task(self._repeat("maintain", partial(self._moving_chunks, self._maintain)))
+            tasks.create_task(self._repeat("expire the points of", partial(self._locked, self._expire_points)))
             tasks.create_task(self._repeat("shrink", self._shrink))
             tasks.create_task(self._repeat("scrub", self.scrubbing.run_if_due))
 
@@ -159,6 +162,11 @@ class BtrfsVolumes:
                 self.store.replace_checkpoint(volume, None)
             self.space.give_way()
         self.store.sweep()
+
+    def _expire_points(self) -> None:
+        self.cpu_waits.sample()
+        if self.store.pool.open():
+            local_points.expire(self.store, self.space.is_ample)
 
     def _maintain(self, may_move: bool) -> None:
         if self.store.pool.open() and not self.space.limits.status().is_enabled:

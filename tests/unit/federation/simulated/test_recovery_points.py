@@ -70,7 +70,7 @@ async def test_it_goes_back_twice_and_then_undoes_both(app, status):
     first = await app.operate("Restore", at=at)
 
     check_point(app, east, before, at, began)
-    assert all(base for _, base, _ in kubelets.transfers)
+    assert all(base and node.startswith("west") for node, base, _ in kubelets.transfers)
     assert not first["status"].get("finalBackup")
     kept = [numbers for name, numbers in east.claims().items() if name.startswith(f"{CLAIM}-before-")]
     assert [numbers[: len(before[CLAIM])] for numbers in kept] == [before[CLAIM]]
