@@ -93,6 +93,18 @@ async def test_a_test_message_has_a_result_for_each_receiver_even_if_the_record_
         assert listener.told() == [("firing", "Test", "")]
 
 
+async def test_commands_that_ask_for_a_test_message_together_each_get_a_result(stack):
+    async def request_after(seconds):
+        await asyncio.sleep(seconds)
+        return await request_test(stack.api, SYSTEM_NAMESPACE, FederateError)
+
+    async with serving() as listener:
+        await configure(stack.api, {"webhook": f"{listener.url}/hook"})
+        await stack.start_manager()
+
+        assert await asyncio.gather(*(request_after(number * 0.7) for number in range(20))) == [{"webhook": ""}] * 20
+
+
 class WithPrometheus(ApiClient):
     response = b""
 
