@@ -31,5 +31,6 @@ def with_current_copy(placement: Object, clusters: Iterable[Object]) -> Object:
     ]
     data = {**data, "standby": {**standby, "time": time}, "places": places}
     if "" < (data.get("measurements") or {}).get("point", "") < time and not standby.get("obstacle"):
-        data["measurements"] = {**data["measurements"], "point": time, "pointSource": FROM_COPY}
+        # The peak is the loss just before the last copy. It would otherwise stay until the application writes again.
+        data["measurements"] = {**data["measurements"], "point": time, "pointSource": FROM_COPY, "peakSeconds": 0}
     return {**placement, "spec": {**placement["spec"], "data": data}}
