@@ -49,6 +49,9 @@ async def keep_drill(
     if (situation.deleted_claims or state.deleted) and not has_workloads:  # as after `helm uninstall`
         await delete_drill(member, key)
         return not_possible("the application's workloads were deleted")
+    if not (has_workloads or state.claims or situation.peers):  # it was protected before its first deployment
+        await delete_drill(member, key)
+        return not_possible("the application has no workload yet")
     if len(packed) > _MAX_SECRET_BYTES:
         return not_possible("the application's objects exceed 1 MiB after compression")
     schedule = data.rendered(key, cluster)

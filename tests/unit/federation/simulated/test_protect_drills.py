@@ -79,3 +79,14 @@ async def test_no_drill_fails_while_the_application_is_uninstalled(tmp_path):
         (drill,) = history.status()["drills"]
         assert drill["lastTime"] > waiting["lastTime"]
         assert not drill["error"]
+
+
+async def test_no_drill_fails_before_the_application_is_deployed(tmp_path):
+    settings = {"names": NAMES[:2], "nodes": {"east": 1, "west": 1}, "pulls": False, "is_checked": False}
+    async with starting_application(tmp_path, manifests=(), **settings) as history:
+        await install(history, [])
+        await protect(history)
+        await asyncio.sleep(90)
+
+        (waiting,) = history.status()["drills"]
+        assert (waiting["error"], waiting["obstacle"]) == ("", "the application has no workload yet")
