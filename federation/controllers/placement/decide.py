@@ -48,7 +48,7 @@ from federation.placement.record import (
     Tombstone,
     labels_hash,
 )
-from federation.placement.reports import GONE, Report, are_ready, is_complete
+from federation.placement.reports import APPLIED, GONE, NO_REPORT, Report, are_ready, is_complete
 from federation.placement.rollout.job_limits import with_parallelism
 from federation.placement.rollout.strategies import strategy_of
 from federation.placement.status.passed_over import summarized
@@ -280,7 +280,8 @@ def _pending_tombstones(
     return tuple(
         tombstone
         for tombstone in record.tombstones
-        if tombstone.cluster in members and not is_tombstone_complete(tombstone, reports.get(tombstone.cluster))
+        if tombstone.cluster in members
+        and not _is_deleted(tombstone, record, reports.get(tombstone.cluster, NO_REPORT))
     )
 
 
@@ -297,8 +298,15 @@ def old_copies_of(record: Record, members: Collection[str], reports: Mapping[str
     )
 
 
-def is_tombstone_complete(tombstone: Tombstone, report: Report | None) -> bool:
-    return report is not None and report.state == GONE and report.uid == tombstone.uid
+def _is_deleted(tombstone: Tombstone, record: Record, report: Report) -> bool:
+    """
+    Return whether the member has deleted the copy.
+
+    A member has one report. If the template was created again, Applied can replace Gone before anyone has read that.
+    """
+    if report.uid == tombstone.uid:
+        return report.state == GONE
+    return report.state == APPLIED and report.uid == record.uid
 
 
 def merge_tombstones(old: Collection[Tombstone], new: Collection[Tombstone]) -> tuple[Tombstone, ...]:

@@ -128,6 +128,13 @@ def test_tombstones_are_removed_on_acknowledgement_or_with_the_member() -> None:
     assert [one.cluster for one in found.tombstones] == ["west"]
 
 
+def test_a_tombstone_is_removed_once_the_member_has_the_template_that_replaced_it() -> None:
+    stones = tuple(Tombstone(name, "u0", "Deleted", THEN) for name in ("east", "west"))
+    around = replace(INPUT, reports={"east": Report("Applied", "u1"), "west": Report("Applied", "earlier")})
+    found = decide(WEB, template(), held(EAST, tombstones=stones), Plan((EAST,)), DEFAULT_POLICY, around).record
+    assert [one.cluster for one in found.tombstones] == ["west"]
+
+
 def test_leaving_member_is_left_alone_until_it_is_removed() -> None:
     plan = Plan((structs.replace(EAST, replicas=4),), (Eviction("west", 2, "ClusterLeaving"),))
     around = replace(INPUT, reports={"east": runs(4)}, leaving={"west"})
