@@ -14,7 +14,9 @@ from cluster.process.systemd import notify_failing
 
 log = logging.getLogger(__name__)
 
-PERIOD = 1.0  # seconds between checks, and between attempts
+PERIOD = 1.0  # seconds between checks
+MAX_PAUSE, MAX_PAUSE_AFTER_CHANGE = 16, 3
+"""Checks between failing attempts. The second limit lets the rest of an item return while one part keeps failing."""
 DEBOUNCE = 0.02  # seconds to batch changes
 
 
@@ -41,11 +43,16 @@ class HostItem:
     async def keep(self, may_differ: Callable[[], bool] = lambda: True) -> None:
         """Run until cancelled. `may_differ` is a cheap test that saves an expensive comparison."""
         self.touch()
+        pause, waited, has_changed = 0, 0, False
         while True:
             is_expected = self._touched.is_set()
             self._touched.clear()
-            if may_differ() or is_expected or self._failure:
+            waited, has_changed = waited + 1, may_differ() or has_changed
+            is_due = waited >= min(pause, MAX_PAUSE_AFTER_CHANGE) if has_changed else 0 < pause <= waited
+            if is_due or is_expected:
                 await self._attempt(is_expected)
+                pause = min(2 * pause or 1, MAX_PAUSE) if self._failure else 0
+                waited, has_changed = 0, False
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(PERIOD):
                     await self._touched.wait()

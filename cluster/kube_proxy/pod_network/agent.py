@@ -69,8 +69,14 @@ class PodNetworkAgent:
 
     async def run(self) -> None:
         """Run until cancelled."""
-        with network_changes(routes=True, neighbours_of=DEVICE) as changed:
-            await self._item.keep(lambda: changed() or self._have_files_changed())
+
+        async def relax_filter() -> bool:
+            return links.relax_reverse_path_filter()
+
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(HostItem("the setting rp_filter", relax_filter).keep())
+            with network_changes(routes=True, neighbours_of=DEVICE) as changed:
+                await self._item.keep(lambda: changed() or self._have_files_changed())
 
     def _have_files_changed(self) -> bool:
         if self._configured_at is None:

@@ -27,6 +27,7 @@ from cluster.net.families import IPV4, IPV6, Family, family_of
 
 _SETTINGS = Path("/proc/sys/net")
 IP_FORWARD = {IPV4: _SETTINGS / "ipv4/ip_forward", IPV6: _SETTINGS / "ipv6/conf/all/forwarding"}
+_RP_FILTERS = (_SETTINGS / "ipv4/conf/all/rp_filter", _SETTINGS / "ipv4/conf/default/rp_filter")
 
 
 class PodNetworkError(Exception):
@@ -53,6 +54,18 @@ def is_forwarding(family: Family) -> bool:
         return IP_FORWARD[family].read_bytes() == b"1\n"
     except OSError:  # `check_forwarding` explains it
         return False
+
+
+def relax_reverse_path_filter() -> bool:
+    """
+    Turn off strict reverse path filtering, as `provision` does, and return whether it was on. Raises OSError.
+
+    It drops the packets of Pods whose replies take another route. Loose filtering does not, and stays.
+    """
+    strict = [switch for switch in _RP_FILTERS if switch.read_bytes() == b"1\n"]
+    for switch in strict:
+        switch.write_text("0\n")
+    return bool(strict)
 
 
 def check_forwarding(family: Family) -> None:
