@@ -30,6 +30,8 @@ class Problem(msgspec.Struct, frozen=True, omit_defaults=True):
     """Seconds that it must last to become an incident."""
     occurrence: str = ""
     """Tells apart problems with the same reason and subject, such as two failovers of one application."""
+    is_explained: bool = False
+    """Another problem has caused it, and says what to do. Statuses show it, but it opens no incident."""
 
     @property
     def key(self) -> tuple[str, str, str]:

@@ -64,7 +64,9 @@ def advance(
     incidents: Sequence[Incident], findings: Findings, receivers: Collection[str], now: float
 ) -> list[Incident]:
     """Return the incidents after a pass, oldest first."""
-    present = _limited(findings.problems, {incident.problem.key for incident in incidents if not incident.has_ended})
+    firing = {incident.problem.key for incident in incidents if incident.is_open and not incident.has_ended}
+    problems = [problem for problem in findings.problems if not problem.is_explained or problem.key in firing]
+    present = _limited(problems, {incident.problem.key for incident in incidents if not incident.has_ended})
     following: list[Incident] = []
     for incident in incidents:
         if incident.has_ended:

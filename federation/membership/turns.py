@@ -44,6 +44,8 @@ class Turn(msgspec.Struct, frozen=True, rename="camel"):
     """What it waits for. In the phase Granted, why no further host may reboot."""
     failure: str = ""
     is_moving: bool = False
+    affected: tuple[str, ...] = ()
+    """NAMESPACE/SCHEDULE of each application that had its data or a standby in the member when the turn began."""
 
     @property
     def is_active(self) -> bool:

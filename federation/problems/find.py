@@ -1,7 +1,8 @@
 """The one list of a federation's problems, for notifications, metrics and `federate status`. Pure."""
 
 import datetime as dt
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from types import MappingProxyType
 from typing import NamedTuple
 
 from cluster.acme.conditions import condition_in
@@ -23,7 +24,7 @@ from federation.membership.health import LEAVING, PENDING, READY, UNREACHABLE
 from federation.membership.isolation.holds import failover_holds
 from federation.membership.ownership.mark import HOLD_CONDITION
 from federation.placement.status.holds import holds_of
-from federation.problems.maintenance import delay_expected, of_maintenance
+from federation.problems.maintenance import of_maintenance, quiet_expected
 
 CERTIFICATES = certificates_in(GROUP)
 CRITICAL, WARNING, INFO = Severity.CRITICAL, Severity.WARNING, Severity.INFO
@@ -51,16 +52,24 @@ class Observed(NamedTuple):
     record_sets: Sequence[Object]
     certificates: Sequence[Object]
     deletions: Sequence[Deletion] = ()
+    silent_hosts: Mapping[str, dt.datetime] = MappingProxyType({})
+    """Since when each of these hosts of the federation has not responded."""
+    name: str = ""
+    """That of the federation."""
 
 
 def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
-    """Return the problems that the API's objects show, most urgent first."""
+    """Return the problems of what was observed, most urgent first."""
     lost = {name_of(cluster) for cluster in observed.clusters if _phase(cluster) == UNREACHABLE}
-    problems = [*_of_clusters(observed.clusters), *of_maintenance(observed.clusters, now)]
+    problems = [_lost_host(host, observed.name) for host in observed.silent_hosts]
+    problems += (*_of_clusters(observed.clusters), *of_maintenance(observed.clusters, now))
+    with_standby = set()
     for placement in observed.placements:
         if "data" in placement["spec"]:
             summary = data_summary(with_current_copy(placement, observed.clusters), now)
             problems += (*_of_data(summary, lost, now), *_of_preparedness(summary))
+            if {place["cluster"] for place in summary["places"]} - {summary["cluster"], *lost}:
+                with_standby.add(_key(summary))
     for deletion in observed.deletions:
         problems += _of_deletion(deletion, now)
     problems += _of_placements(observed.placements, lost)
@@ -68,10 +77,10 @@ def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
         problems += _of_record_set(record_set)
     for certificate in observed.certificates:
         problems += _of_certificate(certificate)
-    return most_urgent_first(delay_expected(problems, observed.clusters))
+    return most_urgent_first(quiet_expected(problems, observed.clusters, observed.silent_hosts, with_standby))
 
 
-def lost_host(name: str, federation: str) -> Problem:
+def _lost_host(name: str, federation: str) -> Problem:
     message = f"Host {name} of the federation does not respond."
     return Problem("HostDown", message, f"federate status {federation}", subject=name, severity=CRITICAL, delay=MINUTE)
 

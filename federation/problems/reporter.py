@@ -1,6 +1,7 @@
 """Exports the federation's problems as metrics, and sends them to the receivers. An error ends no other controller."""
 
 import asyncio
+import datetime as dt
 from collections import Counter
 from collections.abc import Mapping
 
@@ -21,8 +22,7 @@ from federation.controllers.member_sync.sources import Sources
 from federation.failover.deletions.record import deletions_in
 from federation.failover.status.groups import data_summaries
 from federation.failover.status.summary import PROTECTED
-from federation.problems.find import CERTIFICATES, Observed, find_problems, lost_host
-from federation.problems.maintenance import delay_expected
+from federation.problems.find import CERTIFICATES, Observed, find_problems
 
 METRICS_SECONDS = 30.0
 CONNECT_SECONDS = 3.0
@@ -91,6 +91,7 @@ class ProblemReporter:
         self._record_sets = Informer(self._reading, DNS_RECORD_SETS, keep=_conditions_only)
         self._certificates = Informer(self._reading, CERTIFICATES, keep=_conditions_only)
         self._exported: set[tuple[Gauge, tuple[str, ...]]] = set()
+        self._silent_since: dict[str, dt.datetime] = {}
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -110,9 +111,9 @@ class ProblemReporter:
         return Observed(sources.clusters.list(), placements, *own, deletions_in(self._secrets.list()))
 
     async def _find(self) -> Findings:
-        lost = [lost_host(name, self._name) for name in await silent_hosts(self._hosts)]
-        observed = self._observed()
-        return Findings([*delay_expected(lost, observed.clusters), *find_problems(observed, utc_now())])
+        silent, now = await silent_hosts(self._hosts), utc_now()
+        self._silent_since = {name: self._silent_since.get(name, now) for name in silent}
+        return Findings(find_problems(self._observed()._replace(silent_hosts=self._silent_since, name=self._name), now))
 
     async def _export(self) -> None:
         while True:

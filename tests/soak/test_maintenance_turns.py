@@ -5,10 +5,13 @@ from unittest import mock
 
 import pytest
 
+from cluster.api.resources import SECRETS
 from cluster.backups.kinds import SCHEDULES
 from cluster.clock import utc_now
 from cluster.machinery.objects import name_of
+from cluster.notifications import receivers
 from cluster.process.environment import collect_garbage_rarely
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTER_REMEDIES, PLACEMENTS
 from federation.failover.moves import steps
 from federation.host.protection.options import Options
@@ -18,6 +21,7 @@ from federation.membership.turns import Phase, turn_of
 from federation.migration.promote import Refused
 from federation.problems import reporter
 from federation.problems.find import Observed, find_problems
+from tests.fakes.notification_receiver import serving
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_generator import run_window_history
 from tests.federations.simulated.data_groups import FRONT, Group, front_end, install_in
@@ -75,6 +79,50 @@ async def test_the_application_leaves_and_returns_and_its_standby_waits_for_that
     await app.west.change(power=False)
     await app.keeps_running(app.east, 30)
     assert (await app.results(), app.has_all_writes(app.east)) == ([MOVED] * 2, True)
+
+
+@protected_scenario(*DATABASE, drills=False)
+async def test_a_site_that_does_not_boot_causes_one_message(app, before):
+    with mock.patch.object(reporter, "_accepts_connections", mock.AsyncMock(return_value=True)) as accepts:
+        await app.history.stack.stop_manager()
+        await app.history.stack.start_manager("--multicluster-services=false", "--other-host=h2=https://127.0.0.1:1")
+        async with serving() as listener:
+            await put(
+                app.api, SECRETS, SYSTEM_NAMESPACE, receivers.NAME, stringData={"webhook": f"{listener.url}/hook"}
+            )
+            window = await granted(app.east)
+
+            accepts.return_value = False
+            await app.east.change(power=False)
+            await app.keeps_running(app.west, 1000)
+
+            assert listener.told() == [("firing", "MemberLost", "east")], listener.bodies()
+            assert all(text in listener.bodies()[0]["message"] for text in ("previous kernel", "h2", "no standby"))
+            accepts.return_value = True
+            await app.east.change(power=True)
+            window.close()
+            await app.until(lambda _: not turn_of(east(app)))
+            await asyncio.sleep(45)
+            assert listener.told()[1:] == [("resolved", "MemberLost", "east")], listener.bodies()
+
+
+@protected_scenario(*DATABASE, drills=False)
+async def test_a_move_whose_application_does_not_become_ready_is_rolled_back(app, before):
+    [machine] = app.west.machines.values()
+    report = machine._report
+
+    def never_ready(uid, pod):
+        if uid in machine.processes and name_of(pod) == f"{NAME}-0":
+            machine.processes[uid].is_ready = False
+        report(uid, pod)
+
+    (window := Window(app.east)).open()
+    with mock.patch.object(machine, "_report", never_ready):
+        await app.until(lambda _: (turn := turn_of(east(app))) and turn.phase in (Phase.FAILED, Phase.GRANTED), 600)
+
+    assert "cannot move" in window.refusal
+    assert (await app.results(), app.writers()) == ([("Move", "RolledBack")], ["east"])
+    assert app.has_all_writes(app.east)
 
 
 @protected_scenario(*DATABASE, drills=False, recovery_seconds=120)

@@ -280,6 +280,10 @@ spec:
                   message: {type: string, maxLength: 1000, description: What the turn waits for.}
                   failure: {type: string, maxLength: 1000}
                   isMoving: {type: boolean, description: Set while a DataOperation of the turn runs.}
+                  affected:
+                    type: array
+                    description: NAMESPACE/SCHEDULE of each application that had its data or a standby in the member.
+                    items: {type: string, maxLength: 320}
                   applications:
                     type: array
                     description: The applications that ran in the member when the turn began.

@@ -100,7 +100,9 @@ def _begin(turn: Turn, facts: Facts) -> Turn:
         if why := application.why_immovable() if must_move else application.why_busy:
             return replace(turn, message=why)
         residents.append(Resident(*application.key, application.targets[0] if must_move else ""))
-    return replace(_enter(turn, Phase.LEAVING, facts), applications=tuple(residents))
+    users = (each for each in facts.applications.values() if facts.member in (each.cluster, *each.standbys))
+    affected = tuple(str(key) for application in users for key in application.parts)
+    return replace(_enter(turn, Phase.LEAVING, facts), applications=tuple(residents), affected=affected)
 
 
 def _leave(turn: Turn, facts: Facts) -> Step:

@@ -133,3 +133,9 @@ def test_a_certificate_is_a_problem_until_it_is_up_to_date(status, reason, expec
     condition = {"type": "UpToDate", "status": status, "reason": reason, "message": "x"}
     certificate = {"metadata": {"namespace": "shop", "name": "tls"}, "status": {"conditions": [condition]}}
     assert problems(certificates=[certificate]) == expected
+
+
+def test_an_explained_problem_neither_opens_nor_ends_an_incident():
+    explained = timeline("xxxxxx", msgspec.structs.replace(LOST, is_explained=True))
+    assert messages_of(explained) == []
+    assert [message[:2] for message in messages_of(timeline("x") + explained)] == [(0, False)]
