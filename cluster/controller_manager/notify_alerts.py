@@ -4,12 +4,13 @@ import asyncio
 
 import orjson
 
-from cluster.api.resources import SECRETS
+from cluster.api.resources import NODES, SECRETS
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.nodes.maintenance_window import WINDOW_KEY, window_informer
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError
-from cluster.maintenance.records import INCOMPLETE_REASON, STOPPED_REASON, problems_in
+from cluster.maintenance.alerts import interrupted_host, is_caused_by
+from cluster.maintenance.records import INCOMPLETE_REASON, STOPPED_REASON, problems_in, progress_in
 from cluster.notifications.notifier import Notifier
 from cluster.notifications.receivers import NAME
 from cluster.problems import Findings, Problem, Severity
@@ -19,7 +20,7 @@ UNAVAILABLE_SECONDS = 300.0
 _TIMEOUT = 10.0
 
 
-def problem_of(alert: Object) -> Problem:
+def problem_of(alert: Object, maintained_node: Object | None) -> Problem:
     """Convert an alert of Prometheus's API. The rule's `for` has already delayed it."""
     labels = dict(alert["labels"])
     kind, severity = labels.pop("alertname"), labels.pop("severity", "")
@@ -28,6 +29,7 @@ def problem_of(alert: Object) -> Problem:
         (alert.get("annotations") or {}).get("summary") or kind,
         subject=",".join(f"{name}={value}" for name, value in sorted(labels.items()) if name != "cluster"),
         severity=Severity(severity) if severity in list(Severity) else Severity.WARNING,
+        is_explained=maintained_node is not None and is_caused_by(maintained_node, alert["labels"]),
     )
 
 
@@ -35,14 +37,16 @@ class AlertNotifier(Notifier):
     def __init__(self, context: Context) -> None:
         secrets = context.informers.of(SECRETS, namespace=NAMESPACE, field_selector=f"metadata.name={NAME}")
         self._name, self._windows = context.settings.cluster_name, window_informer(context)
+        self._nodes = context.informers.of(NODES)
         super().__init__(context.client, secrets, NAMESPACE, f"cluster/{self._name}", self._problems)
 
     async def _problems(self) -> Findings:
-        alerts, window = await self._firing_alerts(), self._windows.get(WINDOW_KEY)
+        window = self._windows.get(WINDOW_KEY)
+        alerts = await self._firing_alerts(self._nodes.get(Key("", interrupted_host(progress_in(window or {})))))
         problems = [*alerts.problems, *(problems_in(window, self._name) if window else ())]
         return Findings(problems, alerts.is_complete, checked_reasons=(STOPPED_REASON, INCOMPLETE_REASON))
 
-    async def _firing_alerts(self) -> Findings:
+    async def _firing_alerts(self, maintained_node: Object | None) -> Findings:
         try:
             async with asyncio.timeout(_TIMEOUT):
                 response = await self._client.request("GET", "/prometheus/api/v1/alerts")
@@ -53,4 +57,4 @@ class AlertNotifier(Notifier):
             command = f"provision status {self._name}"
             problem = Problem("AlertsUnavailable", message, command, delay=UNAVAILABLE_SECONDS)
             return Findings([problem], is_complete=False)
-        return Findings([problem_of(alert) for alert in alerts if alert["state"] == "firing"])
+        return Findings([problem_of(alert, maintained_node) for alert in alerts if alert["state"] == "firing"])

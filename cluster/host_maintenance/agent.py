@@ -55,11 +55,11 @@ class Agent:
     async def _step(self) -> bool:
         if self._master:
             await relay(self._master, self._machine, self._config.hosts_without_node)
-        fault = await self._machine.fault()
-        progress = await self._channel.read()
-        if not progress.is_active:
+        if not (await self._channel.read()).is_active:
             self._has_turn = False
             return False
+        fault = await self._machine.fault()
+        progress = await self._channel.read()  # the checks can take seconds, in which the turn may have ended
         turn, is_free = progress.turn, self._machine.try_lock()
         self._has_turn = bool(is_free and turn and turn.host == self._config.host and turn.phase in _LOCKED_PHASES)
         if not self.is_busy:

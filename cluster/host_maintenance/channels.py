@@ -12,9 +12,10 @@ from cluster.api.resources import CONFIG_MAPS, NODES
 from cluster.client.rest import ApiClient
 from cluster.clock import unix_time
 from cluster.host_maintenance.machine import Machine
-from cluster.machinery.objects import Object, annotations_of
-from cluster.maintenance.permission import NAME, NAMESPACE, STOPPED
-from cluster.maintenance.records import MAX_AGE, RELAYED, REPORT, Progress, Report, decode, encode, progress_in, text_in
+from cluster.machinery.objects import Object
+from cluster.maintenance.decoding import decode, text_in
+from cluster.maintenance.permission import NAME, NAMESPACE
+from cluster.maintenance.records import MAX_AGE, RELAYED, REPORT, Progress, Report, encode, is_halted, progress_in
 
 _PROGRESS_KEY, _REPORT_PREFIX = "/hanse/maintenance/progress", "/hanse/maintenance/reports/"
 
@@ -59,7 +60,7 @@ async def relay(client: ApiClient, machine: Machine, hosts: Sequence[str]) -> No
 
 
 def _unless_stopped(config_map: Object) -> Progress:
-    return Progress() if STOPPED in annotations_of(config_map) else progress_in(config_map)
+    return Progress() if is_halted(config_map) else progress_in(config_map)
 
 
 async def _etcd(machine: Machine, *arguments: str) -> str:

@@ -12,12 +12,11 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic, unix_time, utc_now
 from cluster.fencing import maintenance as announcements
-from cluster.machinery.objects import Object, annotations_of, key_of, name_of
-from cluster.machinery.status_errors import ApiError
+from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.maintenance import drain, health
-from cluster.maintenance.decide import Observed, Stop, advance, finish, reboot_limit
+from cluster.maintenance.decide import Observed, Stop, advance, finish, halt, reboot_limit
 from cluster.maintenance.permission import NAME, NAMESPACE, REQUEST, STOPPED, Request, refusal_in
-from cluster.maintenance.records import PROGRESS, Phase, Progress, Turn, encode, progress_in, window_in
+from cluster.maintenance.records import PROGRESS, Phase, Progress, Turn, encode, is_halted, progress_in, window_in
 from cluster.maintenance.window import Window
 
 log = logging.getLogger(__name__)
@@ -55,14 +54,18 @@ class Coordinator:
         opened_at = opening.isoformat() if opening else ""
         if progress.turn != self._turn:
             self._turn, self._phase_since = progress.turn, monotonic()
-        if STOPPED in annotations_of(stored):
-            await self._save(stored, window, replace(progress, turn=None, waiting=""))
+        if is_halted(stored):
+            await self._save(stored, window, await self._announced(window, progress, halt(progress)))
+        elif progress.failed_host:  # a person has resumed the window
+            await self._save(stored, window, replace(progress, failed_host=""))
         elif progress.is_active:
             self._may_have_cordon = True
             seen = await self._act_and_observe(stored, window, is_open=opened_at == progress.opened_at)
             following = advance(progress, seen, secrets.token_hex(6))
             if isinstance(following, Stop):
-                await self._save(stored, window, replace(progress, turn=None, waiting=""), stop=following.why)
+                await self._save(
+                    stored, window, halt(replace(progress, failed_host=following.host)), stop=following.why
+                )
             else:
                 await self._save(stored, window, await self._announced(window, progress, following))
             return
@@ -88,8 +91,8 @@ class Coordinator:
         if host_fault or application_fault:
             self._healthy_since = monotonic()
         obstacle = ""
-        if is_open and not host_fault and phase in (Phase.CHECKING, Phase.DRAINING):
-            obstacle = await self._evict(host, dry_run=phase is Phase.CHECKING)
+        if is_open and not host_fault and phase is Phase.DRAINING:
+            obstacle = await drain.why_not_evictable(self._client, host) or await drain.evict_all(self._client, host)
         return Observed(
             window=window,
             is_open=is_open,
@@ -117,22 +120,6 @@ class Coordinator:
                     await drain.cordon_for(self._client, host, drain.FOR_WINDOW)
             elif annotations_of(node).get(drain.CORDONED_FOR) == drain.FOR_WINDOW:
                 await drain.undo_cordon(self._client, name_of(node))
-
-    async def _evict(self, host: str, *, dry_run: bool) -> str:
-        """Return what is in the way. Pods with claims go last, because they may be unable to run on another node."""
-        pods = await drain.pods_to_evict(self._client, host)
-        for pod in sorted(pods, key=_has_claim):
-            try:
-                why = (
-                    ""
-                    if pod["metadata"].get("deletionTimestamp")
-                    else await drain.evict(self._client, pod, dry_run=dry_run)
-                )
-            except ApiError as error:  # for example, the Pod has two budgets, or a webhook denies its eviction
-                why = str(error)
-            if why:
-                return f"Pod {key_of(pod)} cannot be evicted: {why}"
-        return f"Pod {key_of(pods[0])} is still terminating" if pods and not dry_run else ""
 
     async def _announced(self, window: Window, progress: Progress, following: Progress) -> Progress:
         """Return the progress to store. A drain waits until the federation knows of it, so that nothing fails over."""
@@ -163,10 +150,6 @@ class Coordinator:
         change = {"metadata": metadata, "data": {PROGRESS: encode(progress), REQUEST: request}}
         await self._client.patch(resources.CONFIG_MAPS, NAME, change, namespace=NAMESPACE)
         log.info("maintenance window: %s", stop or encode(progress))
-
-
-def _has_claim(pod: Object) -> bool:
-    return any("persistentVolumeClaim" in volume for volume in pod["spec"].get("volumes") or ())
 
 
 def _is_new(stored: Object) -> bool:

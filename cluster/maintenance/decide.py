@@ -30,7 +30,7 @@ class Observed:
     refusal: str
     """Why the federation does not allow a reboot."""
     eviction_obstacle: str
-    """Before a drain, which Pod cannot be evicted. During a drain, which Pod is left."""
+    """During a drain, which Pod is left."""
     seconds_in_phase: float
     seconds_healthy: float
 
@@ -48,6 +48,7 @@ class Observed:
 class Stop:
     """An update may have broken something, so no other host gets it until a person has looked."""
 
+    host: str
     why: str
 
 
@@ -92,7 +93,7 @@ def _installing(progress: Progress, turn: Turn, seen: Observed) -> Progress | St
         return replace(progress, turn=None)
     if report is None or report.installed_for != turn.id:
         is_late = seen.seconds_in_phase > INSTALL_SECONDS
-        return Stop(f"{turn.host} has not finished installing its updates") if is_late else progress
+        return Stop(turn.host, f"{turn.host} has not finished installing its updates") if is_late else progress
     if report.error:
         return finish(progress, f"The window ended at {turn.host}: {report.error}")
     if report.needs_reboot:
@@ -122,13 +123,13 @@ def _rebooting(progress: Progress, turn: Turn, seen: Observed) -> Progress | Sto
     if seen.seconds_in_phase <= limit:
         return progress
     if report:
-        return Stop(f"{turn.host} has not rebooted: {report.error or report.fault or 'see its journal'}")
-    return Stop(f"{turn.host} is not back {limit / 60:.0f} minutes after its reboot. Check its console")
+        return Stop(turn.host, f"{turn.host} has not rebooted: {report.error or report.fault or 'see its journal'}")
+    return Stop(turn.host, f"{turn.host} is not back {limit / 60:.0f} minutes after its reboot. Check its console")
 
 
 def _verifying(progress: Progress, turn: Turn, seen: Observed) -> Progress | Stop:
     if seen.fault and seen.seconds_in_phase > READY_SECONDS:
-        return Stop(f"after the update of {turn.host}, {seen.fault}")
+        return Stop(turn.host, f"after the update of {turn.host}, {seen.fault}")
     if seen.fault or min(seen.seconds_healthy, seen.seconds_in_phase) < STABLE_SECONDS:
         return replace(progress, waiting=seen.fault)
     return _end_turn(progress, turn)
@@ -141,6 +142,15 @@ def _enter(progress: Progress, turn: Turn, phase: Phase) -> Progress:
 def _end_turn(progress: Progress, turn: Turn, *undone: str) -> Progress:
     left_undone = (*progress.left_undone, *undone)[:_MAX_LEFT_UNDONE]
     return replace(progress, turn=None, done=(*progress.done, turn.host), waiting="", left_undone=left_undone)
+
+
+def halt(progress: Progress) -> Progress:
+    """
+    Return the progress of a window that is paused, or has stopped at a failure.
+
+    After a failure it keeps its request to the federation, so that no other member reboots with the same update.
+    """
+    return replace(progress, turn=None, waiting="", request=progress.request if progress.failed_host else "")
 
 
 def finish(progress: Progress, *undone: str) -> Progress:

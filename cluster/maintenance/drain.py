@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, key_of
-from cluster.machinery.status_errors import NotFound, TooManyRequests
+from cluster.machinery.status_errors import ApiError, NotFound, TooManyRequests
 
 CORDONED_FOR = "hanse.io/closed-for"
 """Marks a Node that Hanse has cordoned for a reboot, and will uncordon. Other cordons are kept."""
@@ -61,3 +61,34 @@ async def evict(client: ApiClient, pod: Object, *, dry_run: bool = False) -> str
     except TooManyRequests as rejection:
         return str(rejection)
     return ""
+
+
+async def why_not_evictable(client: ApiClient, node: str) -> str:
+    """
+    Return which Pod cannot be evicted, without evicting any, so that a drain which would fail stops nothing.
+
+    Cordon the Node first. Some database operators protect their primary with a budget, and switch over at a cordon.
+    """
+    return await _first_refusal(client, await pods_to_evict(client, node), dry_run=True)
+
+
+async def evict_all(client: ApiClient, node: str) -> str:
+    """Evict Pods until one is refused, and return which is left. Those with claims may need this node, and go last."""
+    pods = sorted(await pods_to_evict(client, node), key=_has_claim)
+    refusal = await _first_refusal(client, pods, dry_run=False)
+    return refusal or (f"Pod {key_of(pods[0])} is still terminating" if pods else "")
+
+
+async def _first_refusal(client: ApiClient, pods: Sequence[Object], *, dry_run: bool) -> str:
+    for pod in (pod for pod in pods if not pod["metadata"].get("deletionTimestamp")):
+        try:
+            why = await evict(client, pod, dry_run=dry_run)
+        except ApiError as error:  # for example, the Pod has two budgets, or a webhook denies its eviction
+            why = str(error)
+        if why:
+            return f"Pod {key_of(pod)} cannot be evicted: {why}"
+    return ""
+
+
+def _has_claim(pod: Object) -> bool:
+    return any("persistentVolumeClaim" in volume for volume in pod["spec"].get("volumes") or ())

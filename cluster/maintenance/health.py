@@ -3,7 +3,8 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from cluster.machinery.objects import Object, annotations_of, is_ready, key_of, labels_of, name_of
-from cluster.maintenance.records import MAX_AGE, RELAYED, REPORT, Report, decode, text_in
+from cluster.maintenance.decoding import decode, text_in
+from cluster.maintenance.records import MAX_AGE, RELAYED, REPORT, Report
 from cluster.pki import vouching
 
 IGNORED = "hanse.io/maintenance-ignores-readiness"

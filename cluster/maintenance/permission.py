@@ -10,6 +10,7 @@ from typing import Annotated
 import msgspec
 
 from cluster.machinery.objects import Object, annotations_of
+from cluster.maintenance.decoding import decode, text_in
 
 NAMESPACE, NAME = "kube-system", "hanse-maintenance-window"
 REQUEST = "request"
@@ -41,10 +42,7 @@ class Answer(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
 
 def request_in(config_map: Object) -> Request | None:
     """Return the member's request, or None if it has no valid one."""
-    try:
-        return msgspec.json.decode((config_map.get("data") or {}).get(REQUEST, ""), type=Request)
-    except msgspec.DecodeError:
-        return None
+    return decode(text_in(config_map, REQUEST), Request)
 
 
 def refusal_in(config_map: Object) -> str:

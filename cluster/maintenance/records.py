@@ -1,11 +1,12 @@
 """What the controller and the hosts tell each other during a maintenance window. Pure."""
 
 from enum import StrEnum
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 
 from cluster.machinery.objects import Object, annotations_of
+from cluster.maintenance.decoding import decode, text_in
 from cluster.maintenance.permission import NAME, NAMESPACE, STOPPED
 from cluster.maintenance.window import Window
 from cluster.problems import Problem, Severity
@@ -25,7 +26,6 @@ STOPPED_REASON, INCOMPLETE_REASON = "MaintenanceStopped", "MaintenanceIncomplete
 RESUME = f"kubectl -n {NAMESPACE} annotate configmap {NAME} {STOPPED}-"
 
 _Text = Annotated[str, msgspec.Meta(max_length=MAX_TEXT)]
-_Record = TypeVar("_Record")
 
 
 class Phase(StrEnum):
@@ -62,6 +62,8 @@ class Progress(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """What prevents the next step."""
     left_undone: tuple[str, ...] = ()
     """A sentence for each thing that the next window must try again."""
+    failed_host: str = ""
+    """The host whose update has stopped the window. Empty if a person has paused it."""
 
 
 class Report(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -83,18 +85,6 @@ def encode(record: object) -> str:
     return msgspec.json.encode(record).decode()
 
 
-def decode(text: str, kind: type[_Record]) -> _Record | None:
-    """Return None for a missing or invalid record. Both mean that its writer has said nothing."""
-    try:
-        return msgspec.json.decode(text, type=kind)
-    except msgspec.DecodeError:
-        return None
-
-
-def text_in(config_map: Object, key: str) -> str:
-    return str((config_map.get("data") or {}).get(key, ""))
-
-
 def window_in(config_map: Object) -> Window | None:
     return decode(text_in(config_map, WINDOW), Window)
 
@@ -103,15 +93,30 @@ def progress_in(config_map: Object) -> Progress:
     return decode(text_in(config_map, PROGRESS), Progress) or Progress()
 
 
+def is_halted(config_map: Object) -> bool:
+    """
+    Return whether the window is stopped or paused, and has no reboot to complete.
+
+    A pause ends the member's turn in its federation. That is safe only when the last reboot is known to have worked.
+    """
+    turn = progress_in(config_map).turn
+    return STOPPED in annotations_of(config_map) and not (turn and turn.phase in (Phase.REBOOTING, Phase.VERIFYING))
+
+
 def problems_in(config_map: Object, cluster: str) -> list[Problem]:
     """Return what notifications and `provision status` report about the window."""
+    progress = progress_in(config_map)
     if (why := annotations_of(config_map).get(STOPPED)) is not None:
+        if not progress.failed_host:
+            message = (
+                f"Maintenance is paused, and no host is updated until you resume it: {printable(why).rstrip('.')}."
+            )
+            return [Problem(STOPPED_REASON, message, RESUME, occurrence="paused")]
         message = (
             f"Maintenance has stopped, and no host is updated until you resume it: {printable(why).rstrip('.')}. "
             f"Repair what `provision status {cluster}` reports, and hold back any package that caused it. Then resume."
         )
         return [Problem(STOPPED_REASON, message, RESUME, severity=Severity.CRITICAL)]
-    progress = progress_in(config_map)
     if progress.is_active or not progress.left_undone:
         return []
     message = f"{printable(' '.join(progress.left_undone))} The next maintenance window tries again."

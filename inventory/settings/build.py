@@ -10,6 +10,11 @@ from inventory.settings import fields
 from inventory.settings_model import PLANE, Audit, ClusterSettings
 
 Given = Mapping[str, Any]
+_UNSUPPORTED = "this setting is not supported on a federation's hosts"
+_NO_WINDOW = (
+    f"{_UNSUPPORTED}, because a cluster's controller manager leads the window. "
+    "Update them with `provision os-update`, or let them share machines with members that have a window"
+)
 
 
 def reference_errors(cluster: Given, *, is_federation: bool) -> list[FieldError]:
@@ -34,7 +39,7 @@ def reference_errors(cluster: Given, *, is_federation: bool) -> list[FieldError]
         unsupported = {*fields.NODE, *fields.TOP_LEVEL} - {"proxy"}
         used = [(*path, key) for path, layer in layers for key in layer if key in unsupported]
         used += [("control_plane", key) for key in cluster.get("control_plane", {}) if key in fields.CONTROL_PLANE]
-        errors += [FieldError(path, "this setting is not supported on a federation's hosts") for path in used]
+        errors += [FieldError(path, _NO_WINDOW if path == ("maintenance_window",) else _UNSUPPORTED) for path in used]
     return errors
 
 

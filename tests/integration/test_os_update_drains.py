@@ -4,11 +4,13 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from cluster.api.resources import NODES, PODS, named
+from cluster.api.resources import NAMESPACES, NODES, PODS, named
 from cluster.client.rest import ApiClient
 from cluster.testing import control_plane
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.membership.ownership import mark
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.os_update.apply import OsState, UpdateOptions, plan_os_update
+from provisioner.actions.os_update.apply import OsState, UpdateOptions, is_federation_member, plan_os_update
 from provisioner.errors import ProvisionError
 from provisioner.execution.execute import Step
 from provisioner.operations import drain
@@ -35,6 +37,7 @@ async def test_the_only_node_keeps_its_pods_and_a_failed_drain_undoes_only_its_o
     spec = {"nodeName": NODE, "containers": [{"name": "db", "image": "db"}]}
     await client.create(PODS, {"metadata": {"name": "db", "labels": LABELS}, "spec": spec}, namespace="default")
     await client.patch(PODS, "db", {"status": {"phase": "Running"}}, namespace="default", subresource="status")
+    await client.create(PODS, {"metadata": {"name": "cache"}, "spec": spec}, namespace="default")
     budget = {"metadata": {"name": "db"}, "spec": {"minAvailable": 1, "selector": {"matchLabels": LABELS}}}
     await client.create(named("poddisruptionbudgets.policy"), budget, namespace="default")
 
@@ -48,8 +51,15 @@ async def test_the_only_node_keeps_its_pods_and_a_failed_drain_undoes_only_its_o
     with pytest.raises(ProvisionError, match="disruption budget"):
         await steps[f"{NODE}/drain"].do()
     assert not await drain.is_cordoned(client, NODE)
+    assert "deletionTimestamp" not in (await client.get(PODS, "cache", namespace="default"))["metadata"]
 
     await drain.cordon(client, NODE)
     with pytest.raises(ProvisionError, match="disruption budget"):
         await steps[f"{NODE}/drain"].do()
     assert await drain.is_cordoned(client, NODE)
+
+
+async def test_a_member_is_recognized_by_the_mark_of_its_federation(client: ApiClient) -> None:
+    assert not await is_federation_member(client)
+    await client.create(NAMESPACES, {"metadata": {"name": SYSTEM_NAMESPACE, "annotations": {mark.ID: "1"}}})
+    assert await is_federation_member(client)

@@ -53,7 +53,24 @@ async def list_updates(shell: Shell, *, dry: bool = False) -> tuple[Package, ...
 
 
 async def list_security_updates(shell: Shell) -> tuple[Package, ...]:
+    """Raises PackageError if there are updates, but no advisories that tell which of them are security fixes."""
+    if not await _check_update(shell):
+        return ()
+    done = await shell.run([*_DNF, "updateinfo", "list", "--all"])
+    if done.exit_code:
+        raise _failure(shell, "list the advisories", done)
+    if not covers_base_system(done.stdout):
+        raise PackageError(
+            "cannot find the security updates",
+            why="no repository has advisories for the kernel, the C library or systemd",
+            next_step="Use repositories that publish advisories, or set `maintenance_window.updates` to `all`.",
+        )
     return await _check_update(shell, "--security")
+
+
+def covers_base_system(advisories: str) -> bool:
+    """Read the output of `dnf updateinfo list`. An added repository can have advisories while the main one has none."""
+    return any(word.rsplit("-", 2)[0] in _NEED_REBOOT for word in advisories.split())
 
 
 async def _check_update(shell: Shell, *options: str) -> tuple[Package, ...]:

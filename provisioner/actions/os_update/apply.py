@@ -13,9 +13,19 @@ from functools import partial
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.maintenance.drain import CORDONED_FOR, FOR_COMMAND, cordon_for, is_only_node, pods_to_evict, undo_cordon
+from cluster.machinery.objects import annotations_of
+from cluster.maintenance.drain import (
+    CORDONED_FOR,
+    FOR_COMMAND,
+    cordon_for,
+    is_only_node,
+    pods_to_evict,
+    undo_cordon,
+    why_not_evictable,
+)
 from cluster.maintenance.packages.detect import package_manager_of
 from cluster.maintenance.packages.model import Package, PackageError, PackageManager, record_patched
+from cluster.waiting import Wait
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
 from provisioner.actions.admin_client import admin_client
@@ -31,12 +41,18 @@ from provisioner.execution.execute import Step, run_once
 from provisioner.execution.fan_out import for_each
 from provisioner.machines.base import MachineState
 from provisioner.operation_record import RunKind
-from provisioner.operations import drain, reboot
+from provisioner.operations import drain, etcd, reboot
 from provisioner.phases.connect import HostLocks, connect_hosts, disconnect
 from provisioner.phases.health_gate import wait_serving
 from provisioner.phases.maintenance_window import forget_undone_work
 from provisioner.run import Run
 from provisioner.transports.base import Transport
+
+_NO_TURN = (
+    "warning: this cluster belongs to a federation, and os-update neither waits for the other members nor moves "
+    "applications to their standbys. For that, first take a turn with a ClusterRemedy that has `downtimeSeconds`, "
+    "or set `maintenance_window` in the inventory."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +126,9 @@ async def update_os(run: Run, options: UpdateOptions, approve: Approval, *, dry:
         states = await _find_updates(run, dry=dry)
     async with HostLocks(run) as locks, admin_client(run) as client:
         builder = plan_os_update(run, client, locks, states, options)
+        may_reboot = options.reboot and any(state.packages or state.reboot_due for state in states.values())
+        if may_reboot and not run.spec.federation and await is_federation_member(client):
+            run.progress.line(_NO_TURN)
         if not approve(builder.plan):
             return None
         await locks.take(run.spec.hosts)
@@ -118,6 +137,11 @@ async def update_os(run: Run, options: UpdateOptions, approve: Approval, *, dry:
         if options.reboot and run.spec.settings.maintenance_window:
             await forget_undone_work(client)
     return builder.plan
+
+
+async def is_federation_member(client: ApiClient) -> bool:
+    namespace = await get_or_none(client, resources.NAMESPACES, "federation-system")
+    return "federation.hanse.io/federation-id" in annotations_of(namespace or {})
 
 
 def plan_os_update(
@@ -183,7 +207,14 @@ class _HostUpdate:
         async with packages_on(self._transport) as manager:
             return not await manager.reboot_due(self._transport)
 
+    async def _require_etcd_peers(self) -> None:
+        """Raise ProvisionError if another etcd member is unhealthy, because this reboot could then end the quorum."""
+        for peer in self._run.spec.with_role(Role.ETCD) if self._host.has(Role.ETCD) else ():
+            if peer.name != self._host.name:
+                await etcd.wait_healthy(self._run.transport(peer))
+
     async def _cordon(self) -> None:
+        await self._require_etcd_peers()
         await cordon_for(self._client, self._host.name, FOR_COMMAND)
 
     async def _is_cordoned(self) -> bool:
@@ -194,6 +225,12 @@ class _HostUpdate:
         if self._state.is_only_node:
             return
         try:
+            if why := await Wait(max_wait).last_obstacle(partial(why_not_evictable, self._client, self._host.name)):
+                raise ProvisionError(
+                    f"node {self._host.name} cannot be drained, so none of its Pods was evicted",
+                    why=why,
+                    next_step="Add replicas or change the disruption budget, then run again.",
+                )
             await drain.drain(self._client, self._host.name, max_wait)
         except ProvisionError:
             if not await self._is_uncordoned():
@@ -214,6 +251,7 @@ class _HostUpdate:
         return CORDONED_FOR not in (node["metadata"].get("annotations") or {})
 
     async def _reboot(self) -> None:
+        await self._require_etcd_peers()
         run, host, before = self._run, self._host, await reboot.boot_id(self._transport)
         await self._locks.let_go(host)
         await reboot.start(self._transport)

@@ -8,7 +8,7 @@ from cluster.machinery.objects import annotations_of
 from cluster.maintenance.packages.detect import package_manager_of
 from cluster.maintenance.packages.model import PATCHED, PackageError
 from cluster.maintenance.permission import NAME, NAMESPACE, STOPPED
-from cluster.maintenance.records import problems_in, progress_in, window_in
+from cluster.maintenance.records import is_halted, problems_in, progress_in, window_in
 from cluster.wording import printable
 from provisioner.actions.status.model import HostStatus, WindowStatus
 from provisioner.transports.base import Transport
@@ -30,7 +30,7 @@ async def read_window(client: ApiClient, cluster: str, now: dt.datetime) -> Wind
         return WindowStatus(problem=problem, command=f"provision cluster {cluster}")
     progress, is_stopped = progress_in(stored), STOPPED in annotations_of(stored)
     status = WindowStatus(f"{window.next_opening(now):%Y-%m-%dT%H:%M:%SZ}", is_stopped=is_stopped)
-    if progress.is_active and not is_stopped:
+    if progress.is_active and not is_halted(stored):
         status.is_active, status.waiting = True, printable(progress.waiting)
         if progress.turn:
             status.host, status.phase = progress.turn.host, progress.turn.phase.value

@@ -2,14 +2,19 @@
 
 import datetime as dt
 from dataclasses import asdict
+from unittest import mock
 
 import pytest
 
+from cluster.host_maintenance.agent import Agent
+from cluster.host_maintenance.machine import Machine
 from cluster.maintenance.packages import apt, dnf
 from cluster.maintenance.packages.model import WITH_PROXY, PackageError
+from cluster.maintenance.records import Progress
 from cluster.maintenance.window import Window
 from inventory.errors import InvalidInventoryError
 from inventory.load import load_cluster
+from inventory.model import FederationSettings
 from inventory.settings.proxy import ENVIRONMENT
 from provisioner.actions.status.model import ClusterStatus, HostStatus, WindowStatus
 from provisioner.actions.status.read import add_node_status
@@ -90,6 +95,34 @@ async def test_a_host_without_a_security_suite_does_not_count_as_patched():
     host.answers["env"] = lambda *_: CommandResult(0, " 500 http://mirror/debian bookworm/main amd64 Packages\n", "")
     with pytest.raises(PackageError, match="no package source"):
         await apt.list_security_updates(host)
+
+
+@pytest.mark.parametrize("advised", ["", "htop-3.3-1.el9.x86_64", "microcode_ctl-4:2-1.el9.noarch"])
+async def test_dnf_needs_advisories_for_the_base_system(advised):
+    def answer(argv, _):
+        if "updateinfo" in argv:
+            return CommandResult(0, advised and f"i RLSA-2026:1 Important/Sec. {advised}\n", "")
+        return CommandResult(0, "", "") if "--security" in argv else CommandResult(100, "glibc.x86_64 2-1 base\n", "")
+
+    host = FakeTransport()
+    host.answers |= {"env": answer, "rpm": lambda *_: CommandResult(0, "", "")}
+    if advised.startswith("microcode"):
+        assert await dnf.list_security_updates(host) == ()
+    else:
+        with pytest.raises(PackageError, match="no repository has advisories"):
+            await dnf.list_security_updates(host)
+
+
+def test_the_hosts_of_a_federation_reject_a_window_with_the_alternative():
+    text = f"hosts: [{{name: a, address: 192.0.2.1}}]\nmaintenance_window: {{{NIGHT}}}"
+    with pytest.raises(InvalidInventoryError, match="provision os-update"):
+        load_cluster(text, "hosts.yaml", name="c", federation=FederationSettings(zone="example.com"))
+
+
+async def test_a_host_checks_no_service_while_the_window_has_no_work():
+    machine, channel = mock.Mock(Machine), mock.Mock(read=mock.AsyncMock(return_value=Progress()))
+    assert not await Agent(mock.Mock(), machine, channel, None).step()
+    machine.fault.assert_not_called()
 
 
 async def test_dnf_upgrades_nothing_without_security_updates():

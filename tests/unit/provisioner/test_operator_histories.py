@@ -441,6 +441,18 @@ def test_a_maintenance_window_patches_every_host_after_each_fault(size, tmp_path
         check_inventory_is_applied(team)
 
 
+def test_os_update_reboots_no_master_while_another_etcd_member_is_down(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [], size=(3, 0))
+        first, _, last = site.offer_updates(team.hosts()).hosts
+        last.stop("etcd")
+        boots = first.boots
+        result = site.provision(0, ["os-update", "sim", "--json"])
+
+    assert (result.exit_code, first.has_update, first.boots) == (1, False, boots), result
+    assert result.events[-1]["what"].startswith("etcd is not healthy")
+
+
 def test_a_window_is_rejected_if_the_only_node_would_not_shut_down_gracefully(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=True) as site:
         team = run_history(site, 1, [], size=(1, 0))

@@ -1,20 +1,25 @@
 """Each incident is reported once, and a receiver's failures harm nothing."""
 
 import asyncio
+import base64
+import json
 import logging
 
 import pytest
 
-from cluster.api.resources import CONFIG_MAPS, SECRETS
+from cluster.api.resources import CONFIG_MAPS, NODES, SECRETS
 from cluster.cli_support.notification_test import request_test
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
 from cluster.controller_manager.notify_alerts import AlertNotifier
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
+from cluster.maintenance import permission
+from cluster.maintenance.records import PROGRESS, Progress, encode
 from cluster.notifications.receivers import NAME
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.errors import FederateError
 from federation.problems.reporter import DATA_PROTECTED
+from tests.fakes.fake_member import FakeMember
 from tests.fakes.notification_receiver import serving
 from tests.federations.simulated.data_history import running_application
 from tests.federations.simulated.data_sites import NAME as SCHEDULE, NAMESPACE
@@ -132,6 +137,25 @@ async def test_a_clusters_alert_does_not_end_while_prometheus_is_down(stack):
             client.response = b'{"data":{"alerts":[]}}'
             await asyncio.sleep(60)
         assert [status for status, _, _ in listener.told()[2:]] == ["resolved"] * 2
+
+
+async def test_a_worker_that_has_stopped_the_window_causes_no_other_message(stack):
+    alerts = [{"alertname": "KubeNodeNotReady", "node": node} for node in "ab"]
+    alerts += [{"alertname": "TargetDown", "job": job} for job in ("kubelet", "etcd")]
+    metadata = {"name": permission.NAME, "annotations": {permission.STOPPED: "a is not back"}}
+    window = {"metadata": metadata, "data": {PROGRESS: encode(Progress(failed_host="a"))}}
+    async with serving() as listener, FakeMember("site") as site, WithPrometheus(site.config) as client:
+        client.response = json.dumps({"data": {"alerts": [{"labels": each, "state": "firing"} for each in alerts]}})
+        site.put(NODES, {"metadata": {"name": "a"}})
+        site.put(CONFIG_MAPS, {**window, "metadata": {**metadata, "namespace": "kube-system"}})
+        receivers = {"webhook": base64.b64encode(f"{listener.url}/hook".encode()).decode()}
+        site.put(SECRETS, {"metadata": {"name": NAME, "namespace": "kube-system"}, "data": receivers})
+        context = Context(client, SharedInformers(client), ManagerSettings())
+        notifier = AlertNotifier(context)
+        async with background(context.informers.run()), background(notifier.run()):
+            await asyncio.sleep(30)
+    told = {(kind, subject) for _, kind, subject in listener.told()}
+    assert told == {("MaintenanceStopped", ""), ("KubeNodeNotReady", "node=b"), ("TargetDown", "job=etcd")}
 
 
 async def test_a_cluster_without_monitoring_says_so_with_the_rights_of_its_controller(stack):

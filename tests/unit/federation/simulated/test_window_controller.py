@@ -96,7 +96,7 @@ async def test_a_host_whose_budget_blocks_keeps_its_pods_and_the_other_is_patche
         await site.run(500)
 
         assert (site.rebooted, await site.cordoned()) == ([site.second], {site.second})
-        assert (site.first in site.cordons) == (replicas == 2)
+        assert site.first in site.cordons, "a cordon makes an operator move its primary"
         assert [pod["status"]["phase"] for pod in (await site.api.list(PODS))["items"]] == ["Running"] * replicas
         [problem] = problems_in(await site.stored(), "c")
         assert "disruption budget" in problem.message
@@ -157,6 +157,26 @@ async def test_a_window_that_ends_during_a_drain_uncordons_the_node(stack, end):
 
         await asyncio.sleep(10)
         assert not await site.cordoned()
+
+
+@pytest.mark.parametrize("phase", [Phase.ASKING, Phase.REBOOTING])
+async def test_a_pause_gives_up_the_turn_in_the_federation_once_no_reboot_is_unfinished(stack, phase):
+    async with open_site() as site:
+        await site.annotate(ANSWER, encode(Answer()) if phase is Phase.ASKING else None)
+        await site.run(100, until=phase)
+        first = request_in(await site.stored())
+
+        await site.annotate(STOPPED, "release week")
+        await asyncio.sleep(10)
+        assert bool(request_in(await site.stored())) == (phase is Phase.REBOOTING)
+        assert (await NodeChannel(site.api, site.first).read()).is_active == (phase is Phase.REBOOTING)
+        await site.run(70)
+
+        assert (request_in(await site.stored()), site.rebooted) == (None, [site.first] * (phase is Phase.REBOOTING))
+        assert "is paused" in problems_in(await site.stored(), "c")[0].message
+        await site.annotate(STOPPED, None)
+        await site.run(100, until=phase)
+        assert request_in(await site.stored()) not in (None, first)
 
 
 async def test_a_node_can_neither_give_orders_nor_report_for_another(stack):
