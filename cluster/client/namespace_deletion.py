@@ -7,6 +7,7 @@ Source: kube-controller-manager, pkg/controller/namespace/deletion.
 
 import asyncio
 import datetime
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -18,6 +19,8 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import ApiError, MethodNotAllowed, NotFound
 from cluster.machinery.timestamps import format_time
+
+log = logging.getLogger(__name__)
 
 FINALIZER = "kubernetes"
 CONCURRENT_LISTS = 16
@@ -126,6 +129,8 @@ class EmptyNamespaces:
         if FINALIZER not in (namespace["spec"].get("finalizers") or ()):
             return Remains()
         remains = await self.empty(namespace["metadata"]["name"])
+        for failure in remains.delete_failed:
+            log.warning("cannot empty namespace %s: %s", namespace["metadata"]["name"], failure)
         namespace = await self._write_conditions(namespace, remains)
         if remains.empty:
             await self.let_go(namespace)
@@ -145,7 +150,7 @@ class EmptyNamespaces:
                 stages.setdefault(stage, []).append(resource)
         for stage in sorted(stages):
             await asyncio.gather(*(self._delete_all(resource, namespace, remains) for resource in stages[stage]))
-            if remains.counts:
+            if remains.counts or remains.delete_failed:
                 return remains
         await asyncio.gather(*(self._count(resource, namespace, remains) for resource in others))
         return remains

@@ -355,3 +355,23 @@ async def test_a_restore_says_so_if_the_application_does_not_start(app, before):
 
     assert "has not started in east yet" in note
     assert "web" in note
+
+
+@long_run
+@protected()
+async def test_a_namespace_keeps_its_policy_while_a_template_cannot_be_deleted(app, before):
+    """Without its policy, the template would be placed in every member."""
+    validate = KeptDeletions.validate
+
+    async def refuse_schedules(plugin, request):
+        if request.operation == "DELETE" and request.resource.kind == SCHEDULES.kind:
+            raise Conflict("it has changed")
+        await validate(plugin, request)
+
+    with mock.patch.object(KeptDeletions, "validate", refuse_schedules):
+        await app.api.delete(NAMESPACES, NAMESPACE)
+        await asyncio.sleep(10)
+        assert await get_or_none(app.api, PROPAGATION_POLICIES, NAME, NAMESPACE)
+
+    await asyncio.sleep(30)
+    assert not await get_or_none(app.api, NAMESPACES, NAMESPACE)
