@@ -276,7 +276,7 @@ POOL = {
     "maintenance-window": _machines(25, "8_window"),
     "maintenance-window-small": _machines(18, "8_window_small"),
     "repair-in-namespaces": _soak(2, "repair_in_namespaces"),
-    "maintenance-turns": _soak(6, "maintenance_turns"),
+    "maintenance-turns": _soak(8, "maintenance_turns"),
     "maintained-sites": _soak(12, "maintained_sites", on_hosts=True),
     "emptied-bucket": _soak(3, "emptied_bucket", on_hosts=True),
     "fencing": _soak(15, "fencing", on_hosts=True),
