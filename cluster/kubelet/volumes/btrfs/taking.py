@@ -24,6 +24,7 @@ Freezers = Callable[[Path], list[Path]]
 """Returns the freezer files of the Pods that have this directory mounted."""
 _SURVEYED_ENTRIES = 3000
 _ATTEMPTS = 3
+_SYNCED_SECONDS = 0.25
 
 
 class Taken(NamedTuple):
@@ -36,6 +37,7 @@ class Snapshots:
     def __init__(self, store: Store, freezers: Freezers) -> None:
         self._store, self._freezers = store, freezers
         self._lock = threading.Lock()
+        self._synced_until = 0.0
 
     def take(self, volumes: Sequence[str], name: str) -> Taken:
         """Give each volume the copy `name`, unless all have it. Raises VolumeError or OSError."""
@@ -87,15 +89,23 @@ class Snapshots:
         for _ in range(_ATTEMPTS):
             works = [stack.enter_context(self._store.working()) for _ in sources]
             if freezers := users():
-                subvolumes.sync(self._store.pool.path)  # so that little is left to write during the pause
+                self._sync()
             now, began = utc_now(), monotonic()
             # Concurrent snapshots share a transaction.
             with frozen(freezers), ThreadPoolExecutor(len(sources)) as threads:
-                list(threads.map(snapshot, sources, works))
+                others = threads.map(snapshot, sources[1:], works[1:])
+                snapshot(sources[0], works[0])
+                list(others)
             pause = monotonic() - began if freezers else 0
             if users() <= freezers:
                 return Taken(now, pause), works
         raise VolumeError("Pods kept starting on the volumes during the copy")
+
+    def _sync(self) -> None:
+        """Write all volumes to disk, so that little is left for the pause. Copies in quick succession share that."""
+        if monotonic() >= self._synced_until:
+            subvolumes.sync(self._store.pool.path)
+            self._synced_until = monotonic() + _SYNCED_SECONDS
 
 
 def _survey(root: Path) -> Files:

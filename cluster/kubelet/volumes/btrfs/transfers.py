@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import socket
-import sys
 from collections.abc import AsyncGenerator, AsyncIterable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,15 +13,13 @@ from cluster.clock import monotonic
 from cluster.kubelet.volumes.btrfs import checkpoints, frames, receiver, subvolumes
 from cluster.kubelet.volumes.btrfs.budget import Budget, Room
 from cluster.kubelet.volumes.btrfs.checkpoints import Checkpoint, Position
+from cluster.kubelet.volumes.btrfs.launching import running_receiver
 from cluster.kubelet.volumes.btrfs.store import FILES, Record, Store, writable_copy
 from cluster.kubelet.volumes.volume import VolumeError
 from cluster.process.cancellation import run_uninterrupted
 
 CHECKPOINT_BYTES, CHECKPOINT_SECONDS = 256 * 2**20, 30.0
 """What a kill of the kubelet may lose of a stream."""
-_RUN = "import sys; sys.path.append(sys.argv[1]); import receiver; sys.exit(receiver.main(*sys.argv[2:]))"
-_RECEIVER = sys.executable, "-ISBc", _RUN, str(Path(receiver.__file__).parent)
-"""Python would compile a script each time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,9 +103,12 @@ class _Receiving:
 
     async def run(self, contents: AsyncIterable[bytes]) -> None:
         store = self._store
-        await asyncio.to_thread(store.require_place, self._transfer.volume)
-        base = await asyncio.to_thread(base_files, store, self._transfer)
-        work = await asyncio.to_thread(store.begin)
+
+        def begin() -> tuple[Path | None, Path]:
+            store.require_place(self._transfer.volume)
+            return base_files(store, self._transfer), store.begin()
+
+        base, work = await asyncio.to_thread(begin)
         try:
             received = await run_uninterrupted(asyncio.to_thread(self._prepare, work / FILES, base))
             await self._budget.begin(received)
@@ -149,37 +149,26 @@ class _Receiving:
         self._store.replace_checkpoint(self._transfer.volume, None)
 
     async def _apply(self, contents: AsyncIterable[bytes], files: Path, base: Path | None) -> None:
-        command = [*_RECEIVER, str(files), str(base or ""), *map(str, self._progress)]
-        pipe, (ours, theirs) = asyncio.subprocess.PIPE, socket.socketpair()
-        with ours:
-            with theirs:
-                process = await asyncio.create_subprocess_exec(
-                    *command, stdin=pipe, stdout=theirs.fileno(), stderr=pipe
-                )
-            assert process.stdin is not None  # noqa: S101 - it is a pipe
+        async with running_receiver([str(files), str(base or ""), *map(str, self._progress)]) as process:
             feeding = asyncio.create_task(_feed(contents, process.stdin, self._transfer.stop))
-            granting = asyncio.create_task(self._grant(ours, files))
+            granting = asyncio.create_task(self._grant(process.requests, files))
             try:
                 is_whole, _ = await asyncio.gather(feeding, granting)
-                _, reported = await process.communicate()
-                if not is_whole and process.returncode in (0, receiver.INCOMPLETE):
-                    if process.returncode:
-                        await self._save(files)
-                    raise Interrupted("the stream ended early")
-                if process.returncode:
-                    raise VolumeError(reported.decode(errors="replace").strip()[-500:] or "the receiver was killed")
             finally:
-                process.stdin.close()
-                if process.returncode is None:
-                    process.kill()
                 feeding.cancel()
                 granting.cancel()
-                await run_uninterrupted(asyncio.gather(process.wait(), feeding, granting, return_exceptions=True))
+                await run_uninterrupted(asyncio.gather(feeding, granting, return_exceptions=True))
+        code, error = process.exit.result()
+        if not is_whole and code in (0, receiver.INCOMPLETE):
+            if code:
+                await self._save(files)
+            raise Interrupted("the stream ended early")
+        if code:
+            raise VolumeError(error)
 
     async def _grant(self, connection: socket.socket, files: Path) -> None:
         """Answer the receiver until it exits."""
         loop = asyncio.get_running_loop()
-        connection.setblocking(False)
         while request := await loop.sock_recv(connection, receiver.REQUEST_BYTES):
             spent, *progress = map(int, request.split())
             self._progress = tuple(progress)
@@ -202,6 +191,8 @@ async def _feed(contents: AsyncIterable[bytes], stdin: asyncio.StreamWriter, sto
     async def write() -> None:
         with contextlib.suppress(ConnectionError):  # the receiver has failed, and says why
             async for data in contents:
+                if stdin.is_closing():
+                    return
                 stdin.write(data)
                 await stdin.drain()
 
