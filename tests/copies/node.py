@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 
 import msgspec
+import uvloop
 from aiohttp import web
 
 from cluster.kubelet.server import local_volumes
@@ -45,4 +46,4 @@ async def main(root, port, *freezers):
 if __name__ == "__main__":
     volumes.CARE_SECONDS, space.SHRINK_AFTER_SECONDS, scrubbing.AFTER_DAMAGE_SECONDS = 1, 10, 1
     local_watch.IDLE_SECONDS = local_watch.QUIET_SECONDS = 1
-    asyncio.run(main(*sys.argv[1:]))
+    uvloop.run(main(*sys.argv[1:]))

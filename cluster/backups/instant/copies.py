@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterable, Collection, Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from http import HTTPStatus
 from typing import TypeVar
 
@@ -23,19 +24,20 @@ from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import Files, is_lost
 from cluster.backups.history.lines import Time
 from cluster.backups.instant import streams
-from cluster.backups.instant.exchanges import Exchanges, Survey
+from cluster.backups.instant.batches import Call, Reply
+from cluster.backups.instant.exchanges import Exchanges, Failure
 from cluster.backups.kinds import CLAIMS, COPY_FIRST
 from cluster.backups.waiting import for_each
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import annotations_of, is_ready, name_of
-from cluster.machinery.status_errors import ApiError, Forbidden, NotFound, ServiceUnavailable
+from cluster.machinery.status_errors import ApiError, Forbidden, NotFound, ServiceUnavailable, from_status
 from cluster.machinery.url_paths import url_path
 
 T = TypeVar("T")
 USE_BTRFS = "a StorageClass of local.hanse.io with the parameter backing: btrfs"
-_REQUEST_SECONDS, _LISTING_SECONDS = 120, 2.0
+_REQUEST_SECONDS, _LISTING_SECONDS = 120, 10.0
 _REASONS = {HTTPStatus.LOCKED: Reason.CLAIM_IN_USE, HTTPStatus.PRECONDITION_FAILED: Reason.EXISTING_DATA}
 
 
@@ -81,6 +83,14 @@ class Checkpoint(msgspec.Struct, frozen=True):
     """Empty if it must begin again."""
 
 
+class _Survey(msgspec.Struct, frozen=True):
+    """Each entry is VOLUME/COPY."""
+
+    present: frozenset[str]
+    unchanged: frozenset[str]
+    """Those whose volume had not been written when the request began."""
+
+
 class _Disk(msgspec.Struct):
     btrfs: bool = False
 
@@ -94,6 +104,9 @@ class _Volume:
     def path(self, *parts: str) -> str:
         return _path(self.node, "volumes", self.name, "copies", *parts)
 
+    def call(self, method: str, *parts: str, **params: str) -> Call:
+        return Call(method, ("volumes", self.name, "copies", *parts), params)
+
 
 class Unavailable(BackupError):
     """A claim cannot have instant copies."""
@@ -101,6 +114,7 @@ class Unavailable(BackupError):
 
 OLD_KUBELET = for_releases_until("0.3.0")(Unavailable)
 """What a survey, or a request to make a copy expendable, raises if the kubelet does not know it."""
+_NO_BATCHES = for_releases_until("0.4.0")(Unavailable)
 
 
 class Unreachable(BackupError):
@@ -117,6 +131,7 @@ class InstantCopies:
         """`exchanges` is for a routine update. That also remembers each listing for a moment, until it changes it."""
         self._client, self._namespace, self._exchanges = client, namespace, exchanges
         self._listings: dict[str, tuple[float, Listing]] = {}
+        self._has_received = False
 
     async def why_unavailable(self, claims: Iterable[str]) -> str:
         """Return why one of the claims cannot have instant copies, or "". A node that is down is an error."""
@@ -152,11 +167,17 @@ class InstantCopies:
             by_node.setdefault(volume.node, {})[volume.name] = claim
 
         async def on_node(node: str) -> Taken:
-            return await self._change("PUT", _path(node, "copies", name), Taken, volumes=",".join(by_node[node]))
+            params = {"volumes": ",".join(by_node[node])}
+            if len(by_node) > 1:  # in batches, the instants of the nodes would be further apart
+                return await self._change("PUT", _path(node, "copies", name), Taken, **params)
+            return await self._call(node, Call("PUT", ("copies", name), params), Taken, is_slow=True)
 
         results: dict[str, Taken] = {}
-        for nodes in _nodes_in_order(volumes):
-            results.update(zip(nodes, await for_each(nodes, on_node), strict=True))
+        async with contextlib.AsyncExitStack() as stack:
+            if self._exchanges is not None and len(by_node) > 1:
+                await stack.enter_async_context(self._exchanges.separately(self._client, self._namespace))
+            for nodes in _nodes_in_order(volumes):
+                results.update(zip(nodes, await for_each(nodes, on_node), strict=True))
         if not results:
             raise BackupError("there is no claim to copy")
         return Taken(
@@ -176,7 +197,8 @@ class InstantCopies:
         if (known := self._listings.get(claim)) is not None and monotonic() < known[0]:
             return known[1]
         listings, began = self._listings, monotonic()
-        listing = await self._request("GET", (await self._volume(claim)).path(), Listing)
+        volume = await self._volume(claim)
+        listing = await self._call(volume.node, volume.call("GET"), Listing)
         if self._exchanges is not None:
             listings[claim] = began + _LISTING_SECONDS, listing
         return listing
@@ -189,7 +211,8 @@ class InstantCopies:
         return [copy.name for copy in await self.copies(claim)]
 
     async def has(self, claim: str, name: str) -> bool:
-        if self._exchanges is not None and (surveyed := await self._survey(self._exchanges, claim, name)):
+        exchanges = None if self._has_received else self._exchanges  # after a transfer, the listing is needed anyway
+        if exchanges is not None and (surveyed := await self._survey(exchanges, claim, name)):
             return surveyed[0]
         return name in await self.names(claim)
 
@@ -201,14 +224,14 @@ class InstantCopies:
     async def _survey(self, exchanges: Exchanges, claim: str, name: str) -> tuple[bool, bool] | None:
         volume = await self._volume(claim)
 
-        async def request(entries: Sequence[str]) -> Survey:
-            return await self._request("GET", _path(volume.node, "survey"), Survey, copies=",".join(entries))
+        async def request(entries: Sequence[str]) -> list[tuple[bool, bool]]:
+            survey = await self._request("GET", _path(volume.node, "survey"), _Survey, copies=",".join(entries))
+            return [(entry in survey.present, entry in survey.unchanged) for entry in entries]
 
         try:
-            survey = await exchanges.ask((self._client, volume.node), entry := f"{volume.name}/{name}", request)
+            return await exchanges.ask((self._client, volume.node, "survey"), f"{volume.name}/{name}", request)
         except OLD_KUBELET:
             return None
-        return entry in survey.present, entry in survey.unchanged
 
     async def complete(self, claims: Iterable[str]) -> list[Copy]:
         """Return the copies that all claims have, oldest first. An interrupted update leaves others."""
@@ -235,7 +258,7 @@ class InstantCopies:
         try:
             await streams.upload(self._client, (await self._volume(claim)).path(name, "receive"), base, key, chunks)
         finally:
-            self._listings = {}
+            self._listings, self._has_received = {}, True
 
     async def activate(self, claim: str, name: str, *, replace: bool = False) -> None:
         """
@@ -265,7 +288,8 @@ class InstantCopies:
         await self._change("PUT", path, dict, percent=str(space_percent), seconds=str(seconds))
 
     async def drop(self, claim: str, name: str) -> None:
-        await self._change("DELETE", (await self._volume(claim)).path(name), dict)
+        volume = await self._volume(claim)
+        await self._call(volume.node, volume.call("DELETE", name), dict)
 
     async def prune(
         self, claims: Iterable[str], prefix: str, keep: Collection[str] = (), points: Collection[str] = ()
@@ -315,11 +339,47 @@ class InstantCopies:
         finally:
             self._listings = {}
 
-    async def _request(self, method: str, path: str, kind: type[T], **params: str) -> T:
+    async def _call(self, node: str, call: Call, kind: type[T], *, is_slow: bool = False) -> T:
+        """Make a request that routine updates share with the others that are due."""
+        path = _path(node, *call.parts)  # an invalid name must not fail the calls of other applications
+        try:
+            if self._exchanges is None:
+                return await self._request(call.method, path, kind, **call.params)
+            subject, request = (self._client, node, is_slow), partial(self._batch, node)
+            return msgspec.convert(await self._exchanges.ask(subject, call, request, is_slow=is_slow), kind)
+        except msgspec.ValidationError as error:
+            raise BackupError(f"node {node} sent an invalid response: {error}") from error
+        finally:
+            if call.method != "GET":
+                self._listings = {}
+
+    async def _batch(self, node: str, calls: Sequence[Call]) -> list[object | Failure]:
+        async def separately(call: Call) -> object | Failure:
+            try:
+                return await self._request(call.method, _path(node, *call.parts), object, **call.params)
+            except Unreachable:
+                raise
+            except BackupError as error:
+                return error
+
+        if len(calls) > 1:
+            with contextlib.suppress(_NO_BATCHES):
+                replies = await self._request("PUT", _path(node, "batch"), list[Reply], msgspec.json.encode(calls))
+                if len(replies) != len(calls):
+                    raise BackupError(f"node {node} has answered {len(replies)} of {len(calls)} requests")
+                return [
+                    each.body if each.code == HTTPStatus.OK else _failure(node, from_status(each.body, each.code))
+                    for each in replies
+                ]
+        return await for_each(calls, separately)
+
+    async def _request(self, method: str, path: str, kind: type[T], body: bytes | None = None, /, **params: str) -> T:
         node = path.split("/")[4]
         try:
             async with asyncio.timeout(_REQUEST_SECONDS):
-                return msgspec.json.decode(await self._client.request(method, path, params=params), type=kind)
+                return msgspec.json.decode(
+                    await self._client.request(method, path, params=params, body=body), type=kind
+                )
         except TimeoutError:
             raise ServiceUnavailable(f"node {node} did not respond within {_REQUEST_SECONDS} s") from None
         except msgspec.DecodeError as error:
@@ -327,10 +387,14 @@ class InstantCopies:
         except Forbidden:
             raise
         except ApiError as error:
-            if "404 page not found" in str(error):
-                raise Unavailable(f"the kubelet of node {node} is too old for instant copies") from error
-            failure = Unreachable if isinstance(error, ServiceUnavailable) else BackupError
-            raise failure(f"node {node}: {str(error).strip()}", reason=_reason(error)) from error
+            raise _failure(node, error) from error
+
+
+def _failure(node: str, error: ApiError) -> BackupError:
+    if "404 page not found" in str(error):
+        return Unavailable(f"the kubelet of node {node} is too old for instant copies")
+    failure = Unreachable if isinstance(error, ServiceUnavailable) else BackupError
+    return failure(f"node {node}: {str(error).strip()}", reason=_reason(error))
 
 
 def _nodes_in_order(volumes: Iterable[_Volume]) -> list[list[str]]:

@@ -12,6 +12,7 @@ The API of the instant copies of Btrfs volumes, below /hanse. Its client is clus
     PUT    volumes/NAME/copies/COPY/interrupt             stop receiving it, and return {"base": …, "position": …}
     GET    volumes/NAME/copies/COPY/send?base=…&position=…  a WebSocket, see cluster/backups/instant/streams.py
     GET    volumes/NAME/copies/COPY/receive?base=COPY     the same
+    PUT    batch                                          several requests, see cluster/backups/instant/batches.py
 """
 
 import asyncio
@@ -23,6 +24,7 @@ from http import HTTPStatus
 import msgspec
 from aiohttp import web
 
+from cluster.backups.instant.batches import Batch, Call, Reply
 from cluster.backups.instant.streams import KEEP_OPEN, NextStream
 from cluster.kubelet.server import copy_streams
 from cluster.kubelet.server.copy_streams import copy_name, volume_name
@@ -43,17 +45,53 @@ _CODES: dict[type, HTTPStatus] = {
 
 async def answer(volumes: BtrfsVolumes, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
     """Raises HTTPException."""
-    query, store = query_of(request), volumes.store
-    work: Callable[[], object]
+    query = query_of(request)
     match request.method, parts:
+        case "GET", ["volumes", _, "copies", _, "send" | "receive"]:
+            first = NextStream("/".join(parts), query.get("base", ""), query.get("position", ""))
+            return await copy_streams.serve(volumes, request, first, keeps_open=query.get(KEEP_OPEN) == "yes")
+        case "PUT", ["volumes", volume, "copies", name, "interrupt"]:
+            return _json(_checkpoint(await volumes.interrupt(volume_name(volume), copy_name(name))) or {})
+        case "PUT", ["batch"]:
+            try:
+                calls = msgspec.json.decode(await request.read(), type=Batch)
+            except msgspec.DecodeError as error:
+                raise web.HTTPBadRequest(text=f"the body is not a list of requests: {error}\n") from error
+            return _json(await _run(volumes, calls))
+    (reply,) = await _run(volumes, [Call(request.method, tuple(parts), dict(query))])
+    return _json(reply.body, reply.code)
+
+
+async def _run(volumes: BtrfsVolumes, calls: list[Call]) -> list[Reply]:
+    """Run the calls one after another. One that fails does not affect the others."""
+    try:
+        return await run_uninterrupted(asyncio.to_thread(lambda: [_reply(volumes, call) for call in calls]))
+    finally:
+        if any(call.method != "GET" for call in calls):
+            volumes.changed.set()
+
+
+def _reply(volumes: BtrfsVolumes, call: Call) -> Reply:
+    try:
+        return Reply(HTTPStatus.OK, _work(volumes, call)() or {})
+    except web.HTTPException as rejection:
+        return Reply(rejection.status, {"kind": "Status", "message": rejection.text})
+    except (InUse, VolumeError, OSError) as error:
+        code = _CODES.get(type(error), HTTPStatus.INTERNAL_SERVER_ERROR)
+        return Reply(code, {"kind": "Status", "message": str(error)})
+
+
+def _work(volumes: BtrfsVolumes, call: Call) -> Callable[[], object]:
+    """Check a call, and return its blocking work. Raises HTTPException."""
+    query, store = call.params, volumes.store
+    work: Callable[[], object]
+    match call.method, call.parts:
         case "PUT", ["copies", name]:
             names = sorted({volume_name(each) for each in query.get("volumes", "").split(",")})
             work = partial(_take, volumes, names, copy_name(name))
         case "GET", ["survey"]:
             pairs = (each.partition("/") for each in query.get("copies", "").split(","))
             work = partial(_survey, volumes, [(volume_name(volume), copy_name(name)) for volume, _, name in pairs])
-        case "PUT", ["volumes", volume, "copies", name, "interrupt"]:
-            work = partial(_checkpoint, await volumes.interrupt(volume_name(volume), copy_name(name)))
         case "GET", ["volumes", volume, "copies"]:
             work = partial(_list, volumes, volume_name(volume))
         case "PUT", ["volumes", volume, "copies", name]:
@@ -71,19 +109,9 @@ async def answer(volumes: BtrfsVolumes, request: web.BaseRequest, parts: list[st
             work = partial(local_points.keep, store, volume_name(volume), copy_name(name), *limits)
         case "DELETE", ["volumes", volume, "copies", name]:
             work = partial(store.drop, volume_name(volume), copy_name(name))
-        case "GET", ["volumes", _, "copies", _, "send" | "receive"]:
-            first = NextStream("/".join(parts), query.get("base", ""), query.get("position", ""))
-            return await copy_streams.serve(volumes, request, first, keeps_open=query.get(KEEP_OPEN) == "yes")
         case _:
             raise web.HTTPNotFound(text="404 page not found\n")
-    try:
-        return _json(await run_uninterrupted(asyncio.to_thread(work)) or {})
-    except (InUse, VolumeError, OSError) as error:
-        code = _CODES.get(type(error), HTTPStatus.INTERNAL_SERVER_ERROR)
-        return _json({"kind": "Status", "message": str(error)}, code)
-    finally:
-        if request.method != "GET":
-            volumes.changed.set()
+    return work
 
 
 def _take(volumes: BtrfsVolumes, names: list[str], name: str) -> object:

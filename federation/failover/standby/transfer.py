@@ -1,5 +1,6 @@
 """One update of a warm standby. See federation/decisions/0041-warm-standby.md."""
 
+import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass
@@ -11,16 +12,17 @@ from cluster.backups.errors import BackupError
 from cluster.backups.expected_pods import MAX_PODS
 from cluster.backups.history.contents import contents_of, was_emptied
 from cluster.backups.instant.copies import InstantCopies, Taken, common_base
-from cluster.backups.kinds import MAY_BE_EMPTIED
+from cluster.backups.kinds import CLAIMS, MAY_BE_EMPTIED
 from cluster.backups.objects import cleaned
 from cluster.backups.saved_objects import SavedObjects
+from cluster.backups.selection import list_all
 from cluster.backups.standby.provision import Wanted, provide
 from cluster.backups.standby.record import StandbyCopy, standby_name
 from cluster.backups.standby.storage import StandbyStorage
 from cluster.backups.waiting import for_each
 from cluster.backups.writers import KEYED_KINDS
 from cluster.client.rest import ApiClient
-from cluster.clock import utc_now
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import Forbidden
@@ -29,6 +31,7 @@ from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.records.state import DataState, ReportedBackup
 from federation.failover.standby.leftovers import dispose_of_leftovers, retire
+from federation.failover.standby.passes import Lane
 from federation.failover.standby.recovery_points import record_copy, reduce_to_points
 from federation.failover.standby.source import (
     SourceClaims,
@@ -60,6 +63,8 @@ class Transfer:
     """The recovery points. The update changes them."""
     emptied: dict[str, set[tuple[int, str]]]
     """For each claim that seems emptied: the number and time of each last backup since then. It outlasts the update."""
+    lane: Lane | None = None
+    """Where the new copy waits before it is sent."""
 
     async def has_same_files(self, last: StandbyCopy) -> bool:
         """Return whether the claims and the saved custom resources are unchanged. No cache shows a change in them."""
@@ -122,7 +127,7 @@ class Transfer:
         except BackupError as error:
             raise BackupError(f"in {self.cluster}, {error}") from error
         copy = await self._send(wanted, targets, parts)
-        if (await self._read(self.uncached_source, parts)).identities != source.identities:
+        if not await self._has_same_claims(source, parts):
             raise BackupError(f"the claims in {state.cluster} have changed during the copy")
         for name in (claims.keys() - copy.claims.keys()) | source.broken.keys():
             copy = copy.with_earlier(parts[name])
@@ -190,6 +195,13 @@ class Transfer:
         current = {name: part for name, part in parts.items() if part.origin == state.origin}
         return sort_claims(inventory, state, situation, current)
 
+    async def _has_same_claims(self, source: SourceClaims, parts: Mapping[str, StandbyCopy]) -> bool:
+        """Ask the API server whether the application still has these claims. Its Pods matter only if others exist."""
+        listed = await list_all(self.uncached_source, CLAIMS, self.situation.key.namespace)
+        if {name_of(claim): claim for claim in listed} == source.intact:
+            return True
+        return (await self._read(self.uncached_source, parts)).identities == source.identities
+
     def _require_copies(self, broken: Mapping[str, str], parts: Mapping[str, StandbyCopy]) -> None:
         for name, why in broken.items():
             if name not in parts or parts[name].origin != self.state.origin:
@@ -206,13 +218,18 @@ class Transfer:
             rate = settings.bytes_per_second if settings else None
             return InstantCopier(self.copies, self.storage.copies, pairs, _prefix(state), rate)
 
+        began = monotonic()
         name, taken = await copier(wanted.claims).take()
         until, emptied = utc_now(), self._record_emptied(wanted, parts, taken)
         claims = {name: claim for name, claim in wanted.claims.items() if name not in emptied}
         if not claims:
             advice = f"If the application replaces them all, set its annotation {MAY_BE_EMPTIED} to true."
             raise BackupError(f"claim {emptied[0]} no longer has the files that it had", advice)
-        sent = await copier(claims).send(name)
+        async with contextlib.AsyncExitStack() as stack:
+            if self.lane is not None:
+                await for_each(claims, self.copies.listing)  # the relay needs them, and the pass is still together
+                await stack.enter_async_context(self.lane.slot(self.storage.namespace, began))
+            sent = await copier(claims).send(name)
         log.debug("sent %d bytes to the standby of %s, after a pause of %.3f s", sent, self.situation.key, taken.pause)
         return StandbyCopy(
             name=name,

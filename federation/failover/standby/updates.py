@@ -6,7 +6,6 @@ or an operation begins. See federation/decisions/0041-warm-standby.md.
 """
 
 import asyncio
-import contextlib
 import dataclasses
 import logging
 from collections import defaultdict
@@ -17,7 +16,7 @@ import msgspec
 from cluster.backups.copying.instant import MOVE_PREFIX, STANDBY_PREFIX
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import is_lost
-from cluster.backups.instant.copies import InstantCopies
+from cluster.backups.instant.copies import InstantCopies, Unreachable
 from cluster.backups.instant.exchanges import Exchanges
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.selection import list_all
@@ -26,9 +25,8 @@ from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.standby.storage import Fitness, StandbyStorage
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key, Object, name_of
+from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.machinery.timestamps import format_time, parse_time
-from cluster.shares.limits import ROUTINE_COPIES
-from cluster.shares.turns import Slots
 from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.choice.standby import warm_cluster
@@ -36,6 +34,7 @@ from federation.failover.members.access import FAILURES, Members, describe_failu
 from federation.failover.records.state import DataState, Standby
 from federation.failover.standby.confirmations import Confirmations
 from federation.failover.standby.leftovers import retire
+from federation.failover.standby.passes import LARGE_BYTES, Lane, stretched, until_next_pass
 from federation.failover.standby.recovery_points import as_point, reduce_to_points, until_of
 from federation.failover.standby.source import describe_missing_backup, sort_claims
 from federation.failover.standby.transfer import Transfer
@@ -54,8 +53,10 @@ class WarmStandbys:
     def __init__(self, data: ApplicationData, members: Members, confirmations: Confirmations) -> None:
         self._data, self._members, self._confirmations = data, members, confirmations
         self._exchanges = Exchanges()
-        self._slots: dict[str, Slots] = defaultdict(lambda: Slots(ROUTINE_COPIES, 3, longest=10.0))
-        """If all busy applications were copied concurrently, probes and leases would wait behind them."""
+        self._small: dict[str, Lane] = defaultdict(lambda: Lane(6, longest=2.0))
+        self._large: dict[str, Lane] = defaultdict(lambda: Lane(3, longest=10.0))
+        self._sent: dict[Key, int] = {}
+        """The bytes of the last update, if that has succeeded."""
         self._locks: dict[tuple[Key, str], asyncio.Lock] = defaultdict(asyncio.Lock)
         self._emptied: dict[Key, dict[str, set[tuple[int, str]]]] = defaultdict(dict)
         self._fitness: dict[Key, tuple[str, Fitness, float]] = {}
@@ -95,18 +96,37 @@ class WarmStandbys:
         try:
             async with self.lock(key, cluster):
                 transfer = self._transfer(cluster, state, situation, cached=is_routine)
-                if is_routine and await self._confirm_if_current(transfer):
-                    # All such applications ask at the same time, so that each node gets one request.
-                    return settings.interval_seconds - monotonic() % settings.interval_seconds
-                async with self._slots[cluster].slot(key.namespace) if is_routine else contextlib.nullcontext():
+                if not is_routine:
                     await self._update(transfer)
+                    return max(0.0, began + settings.interval_seconds - monotonic())
+                if await self._confirm_if_current(transfer):
+                    return until_next_pass(monotonic(), settings.interval_seconds)
+                lane = await self._update_in_pass(transfer)
         except FAILURES as error:
             message = _describe(error)
             if before is None or before.message != message:
                 log.info("cannot update the standby of %s in %s: %s", key, cluster, message)
             await self._report_fitness(key, cluster, state, message)
+            if isinstance(error, ServiceUnavailable | Unreachable):
+                return RETRY
             return RETRY + min(CLEAN_SECONDS, monotonic() - began)  # a full disk fails only after a whole transfer
-        return max(0.0, began + settings.interval_seconds - monotonic())
+        limits = situation.max_age_seconds, situation.objectives.loss_seconds if situation.objectives else None
+        return until_next_pass(began, stretched(settings.interval_seconds, lane.wait_before(began), limits))
+
+    async def _update_in_pass(self, transfer: Transfer) -> Lane:
+        """
+        Run a routine update, and return its lane.
+
+        Small updates take their copies together, and then wait to send them. Any other one waits before it begins,
+        because its queue can be long, and its copy would age there.
+        """
+        key, cluster = transfer.situation.key, transfer.cluster
+        if self._sent.pop(key, LARGE_BYTES) < LARGE_BYTES:
+            await self._update(dataclasses.replace(transfer, lane=self._small[cluster]))
+            return self._small[cluster]
+        async with self._large[cluster].slot(key.namespace, monotonic()):
+            await self._update(transfer)
+        return self._large[cluster]
 
     def _transfer(self, cluster: str, state: DataState, situation: Situation, *, cached: bool) -> Transfer:
         source = self._members.client(state.cluster, cached=cached)
@@ -176,6 +196,7 @@ class WarmStandbys:
         async def on_complete(copy: StandbyCopy) -> None:
             examiner.cancel()
             self._series[key] = copy.name, series
+            self._sent[key] = copy.sent_bytes - (last.sent_bytes if last else 0)
             self._report_points(key, cluster, series, copy)
             await self._report_fitness(key, cluster, state, copy=copy, storage=storage)
 
@@ -334,6 +355,7 @@ class WarmStandbys:
         await self._remove_points(key, self._with_points.get(key, set()) | {source})
         for known in (self._with_points, self._sites, self._emptied, self._fitness, self._series, self._compared):
             known.pop(key, None)
+        self._sent.pop(key, None)
 
 
 def _describe(error: Exception) -> str:

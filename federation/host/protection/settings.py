@@ -10,13 +10,13 @@ from typing import NamedTuple
 import msgspec
 
 from cluster.machinery.objects import Object, annotations_of
+from federation.failover.standby.passes import longest_interval
 from federation.placement.waits import FROM_OBJECTIVE, SHORTEST_RECOVERY
 
 BASIS = "federation.hanse.io/protection-basis"
 COPY_SECONDS = 5
 WARM_MINIMUM_LOSS, COLD_MINIMUM_LOSS = 15, 60
 """The lowest limits in seconds. The loss counts until the federation notices that a site is silent."""
-_NOTICE_SECONDS = 10
 _WARM_LOSS_SECONDS, _COLD_LOSS_SECONDS = 60, 900
 _WARM_BACKUP_SECONDS = 900
 _SNAPSHOT_LOSS_SECONDS = 3 * 3600
@@ -65,7 +65,7 @@ def _settings(basis: Basis | None) -> _Settings:
     return _Settings(
         limit=limit or None,
         loss=loss,
-        copy_interval=max(1, min(COPY_SECONDS, (limit - _NOTICE_SECONDS) // 3)) if limit and basis.warm else None,
+        copy_interval=max(1, min(COPY_SECONDS, longest_interval(limit))) if limit and basis.warm else None,
         recovery=basis.max_downtime_seconds or (SHORTEST_RECOVERY if basis.warm and basis.fencing else None),
         schedule=f"@every {seconds}s" if seconds % 60 else f"@every {seconds // 60}m",
     )

@@ -19,6 +19,7 @@ from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import Files
 from cluster.backups.instant import streams
+from cluster.backups.instant.batches import Batch, Reply
 from cluster.backups.instant.copies import InstantCopies, Unavailable
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
@@ -51,7 +52,8 @@ class Kubelets:
         self._percents: dict[tuple[str, str], int] = {}
         self._kept: dict[tuple[str, str], str] = {}
         self.keeps_points, self.slowdown = True, 1.0
-        self.surveys = 0
+        self.surveys = self.requests = 0
+        self.has_batches = True
         self.transfers: list[tuple[str, str, int]] = []
         """The receiving node, the base and the bytes of files of each completed one."""
 
@@ -85,6 +87,18 @@ class Kubelets:
             case unknown:
                 raise AssertionError(unknown)
         return {}
+
+    async def batch(self, client: ApiClient, path: str, calls: Batch) -> list[Reply]:
+        if not self.has_batches:
+            raise Unavailable("the kubelet is too old")
+        replies = []
+        for call in calls:
+            try:
+                own = path.removesuffix("batch") + "/".join(call.parts)
+                replies.append(Reply(200, await self.request(client, call.method, own, call.params)))
+            except BackupError as error:
+                replies.append(Reply(500, {"kind": "Status", "message": error.why}))
+        return replies
 
     def _list(self, volume: str) -> list[dict]:
         self.expire_local_points(utc_now())
@@ -171,9 +185,13 @@ class Kubelets:
 def simulated_kubelets(storage: Storage) -> Iterator[Kubelets]:
     kubelets = Kubelets(storage)
 
-    async def request(copies: InstantCopies, method: str, path: str, kind: type, /, **params: str):
+    async def request(copies: InstantCopies, method: str, path: str, kind: type, body=None, /, **params: str):
         try:
-            response = await kubelets.request(copies._client, method, path, params)
+            kubelets.requests += 1
+            if path.endswith("/batch"):
+                response = await kubelets.batch(copies._client, path, msgspec.json.decode(body, type=Batch))
+            else:
+                response = await kubelets.request(copies._client, method, path, params)
         except ServiceUnavailable as error:
             raise BackupError(f"node {path.split('/')[4]}: {error}") from error
         return msgspec.json.decode(msgspec.json.encode(response), type=kind)

@@ -49,7 +49,7 @@ def _run(program: Program, arguments: Sequence[str], descriptors: Sequence[int])
         result = program(*arguments) or 0
         error, code = (result, 1) if isinstance(result, str) else ("", result)
         os.write(2, b"%b%b%d" % (error.encode(errors="replace"), SEPARATOR, code))
-    except Exception as error:  # noqa: BLE001 - the kubelet reports it
+    except Exception as error:
         os.write(2, f"the receiver has failed: {error!r}".encode())
     finally:
         os._exit(0)
