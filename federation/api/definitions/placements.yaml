@@ -433,6 +433,7 @@ spec:
                       lossless: {type: boolean, description: Whether the backup was taken after the application had stopped.}
                       lostSince: {type: string, format: date-time, description: All earlier writes are in the backup.}
                       deletedClaims: {type: array, items: {type: string}, description: The claims that came back although a user had deleted them.}
+                      omittedClaims: {type: array, items: {type: string}, description: The claims of the chosen backup that were not restored.}
                       emptyClaims: {type: array, items: {type: string}, description: The claims that the backup lacked.}
                       replicaTime: {type: string, format: date-time, description: When the promoted replica was last fresh.}
                       copyTime: {type: string, format: date-time, description: Set if the data began with the warm standby's copy.}

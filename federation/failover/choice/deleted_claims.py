@@ -106,3 +106,17 @@ def with_returned_claims(restored: Restored, before: DataState, backup_contents:
     names = {each.name for each in before.deleted if each.is_gone and contents.get(each.name) == each.contents}
     is_restored = (name for name in names if restored.copy_time or not before.claims or matches(name, before.claims))
     return replace(restored, deleted_claims=tuple(sorted(is_restored)))
+
+
+def was_spawned(claim: str, state: DataState, situation: Situation) -> bool:
+    """Return whether a claim of an earlier backup or copy is one that a program had added, and that has left since."""
+    declared = situation.declared
+    had_manifest = matches(claim, situation.deleted_claims) or any(each.name == claim for each in state.deleted)
+    return declared.is_whole_namespace and not (declared.operated or had_manifest or matches(claim, state.claims))
+
+
+def may_bring_back(claim: str, state: DataState, situation: Situation) -> bool:
+    """Return whether such a claim is known to be deleted. One that was only excluded must keep its files."""
+    source = situation.source(state)
+    is_deleted = source is not None and not source.error and claim not in source.present
+    return is_deleted and was_spawned(claim, state, situation)

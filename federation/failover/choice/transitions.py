@@ -16,6 +16,7 @@ from cluster.machinery.timestamps import format_time, parse_time
 from federation.failover.choice.availability import has_lost_node, waits_for_node, with_inventory
 from federation.failover.choice.deleted_claims import (
     has_only_deleted_data,
+    was_spawned,
     with_deleted_claims,
     with_returned_claims,
     without_acceptance,
@@ -206,6 +207,10 @@ def _switched(state: DataState, operation: Operation, switch: Switch, situation:
     choice = operation.status.choice
     stale = {*restored.lost_claims, *(choice.earlier if choice else ())} if restored and not operation.goes_back else ()
     state = replace(_begun(state, switch.cluster, situation.now), restored=restored, stale_claims=tuple(sorted(stale)))
+    if operation.goes_back and restored is not None and switch.backup is not None:
+        names = set(operation.spec.claims or switch.backup.claims).difference(restored.omitted_claims)
+        returned = {name for name in names if was_spawned(name, before, situation)}  # no Pod may mount them for long
+        state = replace(state, spawned_claims=tuple(sorted(returned.union(state.spawned_claims))))
     left = {before.cluster} if before.cluster else set(situation.selected)
     left |= set(situation.with_claims) - {switch.cluster}
     if switch.backup and (not before.cluster or (before.takes_over and switch.backup.origin != before.origin)):

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time
 from cluster.problems import Problem
+from federation.failover.choice.deleted_claims import may_bring_back
 from federation.failover.inventory.patterns import missing_claims
 from federation.failover.operations.decider import Decider
 from federation.failover.operations.table import Event, Outcome
@@ -41,6 +42,9 @@ def next_attempt(
     is_own = known is not None and known.origin == state.origin
     backup = backup or operation.backup or final or (known.name if known and known.must_be_named and not skip else "")
     wanted = operation.spec.claims or [name for name in state.claims if not (promotes and name in state.replicated)]
+    if wanted and operation.goes_back and known is not None and is_whole:
+        begun = missing_claims(before.claims, wanted) if before else ()  # an earlier attempt may have created them
+        wanted = [*wanted, *(name for name in known.claims if name in begun or may_bring_back(name, state, situation))]
     wanted = () if _has_changing_names(decider) else wanted
     number = int(before.origin.rpartition("-")[2]) + 1 if before is not None else 1
     is_saved = bool(final) and backup == final and not (operation.status.choice and operation.status.choice.earlier)

@@ -9,6 +9,7 @@ from cluster.backups.standby.record import StandbyCopy
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
 from federation.failover.choice.availability import node_hold, why_cannot_stop
+from federation.failover.choice.deleted_claims import may_bring_back
 from federation.failover.choice.gate import Replacement, why_not_restore, why_not_switch
 from federation.failover.choice.groups import outside_group, why_splits
 from federation.failover.choice.places import (
@@ -198,7 +199,8 @@ class Decider:
             return "" if state.cluster else "no cluster has the data"
         if spec.target and spec.target not in situation.selected:
             return f"the policy selects no cluster {spec.target!r}"
-        if unknown := [name for name in spec.claims if not matches(name, state.claims)]:
+        others_named = (name for name in spec.claims if not matches(name, state.claims))
+        if unknown := [name for name in others_named if not may_bring_back(name, state, situation)]:
             return f"the application has no claim {unknown[0]}; its claims are {', '.join(state.claims) or 'not known'}"
         if spec.claims and not self.targets():
             return f"single claims can be restored only beside the others, while {state.cluster} is healthy"

@@ -46,6 +46,8 @@ def restored_from_backup(decider: Decider, report: RestoreReport, backup: Report
     time = min((since if is_ahead else backup.time, *earlier))
     age = age_at(operation.status.last_contact or operation.status.start_time, time, state)
     restored = replace(restored, age_seconds=age, previous_data=report.previous_data)
+    if operation.goes_back and not operation.spec.claims and (whole := operation.status.backup):
+        restored = replace(restored, omitted_claims=tuple(sorted(set(whole.claims).difference(backup.claims))))
     if operation.spec.force or is_last:
         return restored
     if missing := missing_claims(operation.spec.claims or situation.required.difference(replicated), backup.claims):

@@ -181,6 +181,8 @@ class Restored(Stored, frozen=True):
     """Set if only these claims lack writes, because the others were saved after the application had stopped."""
     deleted_claims: tuple[str, ...] = ()
     """These claims have come back with files that a user had deleted."""
+    omitted_claims: tuple[str, ...] = ()
+    """The backup that a person has chosen has these claims too, but the application no longer does."""
     is_in_place: bool = False
     requested_time: str = ""
     """Set if a person has asked to go back to this time."""

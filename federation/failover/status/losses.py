@@ -58,6 +58,8 @@ def describe_restore(restored: Restored) -> str:
     text += f"; these claims began empty: {', '.join(restored.empty_claims)}" if restored.empty_claims else ""
     if restored.deleted_claims:
         text += f"; these claims have the files from before their deletion: {', '.join(restored.deleted_claims)}"
+    if omitted := ", ".join(restored.omitted_claims):
+        text += f"; these claims of the backup were not restored, because the application no longer has them: {omitted}"
     if restored.undo:
         text += f"; to undo this, run `{restored.undo}`"
     elif restored.requested_time and restored.is_in_place and not restored.previous_data:

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from cluster.api.resources import NAMESPACES, PODS
-from cluster.backups.kinds import CLAIMS
+from cluster.backups.kinds import CLAIMS, EXCLUDE
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key, name_of
 from cluster.machinery.timestamps import format_time
@@ -18,6 +18,7 @@ from tests.federations.simulated.data_history import MOVED
 from tests.federations.simulated.data_protection import HOME, NOTEBOOK, create_notebook, lasting_pods
 from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
+from tests.long_runs import long_run
 
 
 async def spawn(app, site):
@@ -122,3 +123,48 @@ async def test_a_dead_node_with_only_a_users_claim_is_reported_and_the_standby_k
     await app.operate("Restore", to="west")
     assert app.west.numbers(CLAIM)[: len(east.volume)] == east.volume
     assert len(app.west.numbers(HOME)) >= len(east.numbers(HOME)) - 10 > 0
+
+
+async def end_notebook(app, *, is_warm):
+    """Let the notebook write and end. Return a time at which a backup, and any standby, has its claim."""
+    await create_notebook(app.history, "east", is_warm=is_warm)
+    await asyncio.sleep(30)
+    await app.history.commands.members["east"].delete(PODS, NOTEBOOK, namespace=NAMESPACE)
+    await asyncio.sleep(60)
+    return format_time(utc_now())
+
+
+@long_run
+@pytest.mark.parametrize(("source", "claims"), [("Backup", []), ("Backup", [HOME]), ("Copy", [])])
+def test_going_back_brings_back_a_users_deleted_claim_and_protects_it(tmp_path, source, claims):
+    @protected_scenario(manifests.stateful_set(NAME), drills=False, warm=source == "Copy")
+    async def live(app, first):
+        east, at = app.east, await end_notebook(app, is_warm=source == "Copy")
+        before = east.numbers(HOME)
+        await app.history.commands.members["east"].delete(CLAIMS, HOME, namespace=NAMESPACE)
+        await asyncio.sleep(15)
+
+        operation = await app.operate("Restore", at=at, claims=claims)
+
+        assert operation["status"]["point"]["source"] == source
+        restored = east.numbers(HOME)
+        assert restored == before[: len(restored)] != ()
+        await asyncio.sleep(15)
+        await app.protected()
+        state = await read_state(app.api, Key(NAMESPACE, NAMESPACE))
+        assert HOME in state.backup.claims
+
+    live(tmp_path)
+
+
+@long_run
+@protected_scenario(manifests.stateful_set(NAME), drills=False, warm=False)
+async def test_going_back_names_a_claim_that_was_excluded_since_and_leaves_it_alone(app, first):
+    at, patch = await end_notebook(app, is_warm=False), {"metadata": {"labels": {EXCLUDE: "true"}}}
+    claim = await app.history.commands.members["east"].patch(CLAIMS, HOME, patch, namespace=NAMESPACE)
+    await asyncio.sleep(15)
+
+    operation = await app.operate("Restore", at=at)
+
+    assert f"the application no longer has them: {HOME}" in operation["status"]["message"]
+    assert app.east.claim(HOME)["metadata"]["uid"] == claim["metadata"]["uid"]
