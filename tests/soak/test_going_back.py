@@ -80,6 +80,8 @@ def test_one_command_brings_the_table_back(accident):
     assert in_files(accident, "cat /data/note") == "old"
     claims = accident.sites.east.kubectl("get", "pvc", IN_NAMESPACE, "-oname")
     assert "data-db-0-before-" in claims
+    logs = accident.sites.federation.kubeconfig.parent.rglob("*controller*.log")
+    assert any(f"has sent 0 bytes to {accident.sites.east.name}" in log.read_text() for log in logs)
 
 
 def test_the_restore_is_undone(accident):

@@ -1,13 +1,16 @@
 """
-Benchmark bringing back a dropped table of PostgreSQL, from the warm standby's recovery points and from the bucket.
+Benchmark bringing back a dropped table of PostgreSQL, three times from a recovery point. `--full` adds the bucket.
 
-HANSE_DATABASE_GB is the size of the database, by default 5. That needs 35 GB besides the 15 % of the disk that a
+HANSE_DATABASE_GB is the size of the database, by default 5. That needs 45 GB besides the 15 % of the disk that a
 kubelet keeps free. On a large disk that is nearly full, run it through tests/machines/scratch_disk.py.
 """
 
+import itertools
 import json
 import os
+import re
 import shlex
+import statistics
 import time
 
 from cluster.machinery.timestamps import parse_time
@@ -18,19 +21,45 @@ from tests.bench.recovery.sites import NAME, Sites, application, running_sites, 
 
 NAMESPACE = "bank"
 IN_NAMESPACE = f"--namespace={NAMESPACE}"
-NOTICED_SECONDS = 300
+NOTICED_SECONDS, REPEATED_SECONDS = 300, 45
 
 
 def measure(figures: Figures) -> None:
     gigabytes = float(os.environ.get("HANSE_DATABASE_GB", "5"))
     with running_sites() as sites:
         accident = Accident(sites, gigabytes)
-        accident.drop_table(NOTICED_SECONDS)
-        figures.add(f"{gigabytes:g} GB: from a recovery point", accident.restore("--at", accident.time), "s")
-        figures.add(f"{gigabytes:g} GB: writes lost before the drop", accident.lost_seconds(), "s")
-        backup = accident.back_up()
-        accident.schedule_backups("@every 24h")
-        figures.add(f"{gigabytes:g} GB: from the bucket", accident.restore("--backup", backup), "s")
+        measure_points(figures, accident, f"{gigabytes:g} GB")
+        if figures.full:
+            for claim in sites.east.kubectl("get", "pvc", IN_NAMESPACE, "-oname").split():
+                if "-before-" in claim:
+                    sites.east.kubectl("delete", claim, IN_NAMESPACE)
+            backup = accident.back_up()
+            accident.schedule_backups("@every 24h")
+            figures.add(f"{gigabytes:g} GB: from the bucket", accident.restore("--backup", backup), "s")
+
+
+def measure_points(figures: Figures, accident: "Accident", title: str) -> None:
+    """Go back to one point three times. The client writes before each, so the stop and the last copy have work."""
+    accident.drop_table(NOTICED_SECONDS)
+    runs = [measure_restore(figures, accident, f"{title}, run 1")]
+    figures.add(f"{title}: writes lost before the drop", accident.lost_seconds(), "s")
+    for run in (2, 3):
+        accident.drop_table_again(REPEATED_SECONDS)
+        runs.append(measure_restore(figures, accident, f"{title}, run {run}"))
+    figures.add(f"{title}: from a recovery point, median", statistics.median(runs), "s")
+
+
+def measure_restore(figures: Figures, accident: "Accident", title: str) -> float:
+    """Add the duration, its estimate and that of each stage. Return the duration."""
+    with accident.sites.watching(NAMESPACE) as states:
+        seconds = accident.restore("--at", accident.time)
+    figures.add(f"{title}: from a recovery point", seconds, "s")
+    figures.add(f"{title}: estimate", int(re.search(r"takes about (\d+) s", accident.output)[1]), "s")
+    stages = itertools.groupby([*states, (time.time(), {})], lambda each: each[1].get("operation", {}).get("stage"))
+    for (stage, began), (_, ended) in itertools.pairwise((stage, next(seen)[0]) for stage, seen in stages):
+        if stage:
+            figures.add(f"{title}: stage {stage}", ended - began, "s")
+    return seconds
 
 
 class Accident:
@@ -92,6 +121,11 @@ class Accident:
             self._dropped = int(time.time())
             self.time = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(self._dropped))
             query(self.endpoint, "DROP TABLE orders")
+            time.sleep(noticed_seconds)
+
+    def drop_table_again(self, noticed_seconds: float) -> None:
+        query(self.endpoint, "DROP TABLE orders")
+        with database.writing(self._rows, self.endpoint):
             time.sleep(noticed_seconds)
 
     def restore(self, *options: str) -> float:

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from cluster.api.resources import PODS
 from cluster.backups.kinds import CLAIMS
+from cluster.backups.standby.series import LOCAL_TIME
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key
 from cluster.machinery.timestamps import format_time
@@ -173,6 +174,9 @@ class Disasters(BucketEvents, Deletions):
         """A user's mistake is undone. The application may be too young for that."""
         age = dt.timedelta(seconds=int(seconds or self._chance.choice((3, 10, 30, 70))))
         at, claims = format_time(utc_now() - age), [claim] if claim else self._chance.choice(([], [], [CLAIM]))
+        if self._history.kubelets is not None and len(self._history.writes) % 2:
+            self._tell("* the kubelets delete their local recovery points")
+            self._history.kubelets.expire_local_points(utc_now() + LOCAL_TIME)
         await self._operate(f"restore --at {at} {claims}", type="Restore", at=at, claims=claims)
 
     async def _operate(self, title: str, **spec: object) -> None:
