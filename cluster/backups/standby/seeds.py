@@ -32,6 +32,11 @@ class Seed:
     node: str
 
 
+def may_have_copies_of(other: str, claim: str) -> bool:
+    """Return whether `other` names the claim itself, one of its earlier volumes, or its standby."""
+    return claim in (other, other.rpartition("-before-")[0]) or other in standby_names(claim)
+
+
 async def find_seeds(client: ApiClient, namespace: str, wanted: Mapping[str, Sequence[str]]) -> dict[str, Seed]:
     """
     Find the newest of the `wanted` copies of each claim in the claim's earlier volumes, or in its standby.
@@ -44,7 +49,7 @@ async def find_seeds(client: ApiClient, namespace: str, wanted: Mapping[str, Seq
     for name, names in wanted.items():
         found = []
         for other in present if names else ():
-            if name in (other, other.rpartition("-before-")[0]) or other in standby_names(name):
+            if may_have_copies_of(other, name):
                 with contextlib.suppress(BackupError):  # it has no instant copies, or its node is down
                     if base := common_base(names, await _patiently(partial(copies.names, other))):
                         found.append(Seed(other, base, await copies.node_of(other)))

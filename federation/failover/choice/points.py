@@ -1,6 +1,6 @@
 """Lists the times that an application can go back to, as copies and backups together, and chooses one. Pure."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 import msgspec
 from msgspec.structs import replace
@@ -10,8 +10,13 @@ from cluster.machinery.timestamps import format_time
 from federation.failover.choice.situation import Situation
 from federation.failover.records.state import DataState, ImageChange, Kind, ListedBackup, Point
 
-START_SECONDS, BYTES_PER_SECOND = 20, 50 * 10**6
+START_SECONDS, BYTES_PER_SECOND = 8, 50 * 10**6
 """What an estimate assumes where no drill has measured it."""
+_SWITCH_SECONDS = 7
+"""Stopping Pods that end promptly, the last copy, and exchanging the claims. A drill does none of these."""
+_DIFFERENCE_BYTES_PER_SECOND = 8 * 10**6
+"""A difference is counted after its compression, and mostly consists of scattered pages."""
+_QUIET_SLOWDOWN, _MAX_SLOWDOWN, _SLOWDOWN_STEP = 2.0, 20.0, 1.4
 _REPOSITORY_SECONDS = 40
 """Checking the backup, taking a last one and restoring each start a Pod."""
 _MAX_IMAGE_CHANGES, _MAX_IMAGE_TEXT = 20, 512
@@ -19,9 +24,9 @@ _MAX_IMAGE_CHANGES, _MAX_IMAGE_TEXT = 20, 512
 
 def with_points(state: DataState, situation: Situation) -> DataState:
     """The list outlasts the clusters that have reported its entries."""
-    standby, reported = state.standby, situation.checks.points
+    standby, checks, reported = state.standby, situation.checks, situation.checks.points
     copies = [point for point in state.points if point.source == Kind.COPY and point.cluster not in reported]
-    copies += [point for points in reported.values() for point in points]
+    copies += [point for points in reported.values() for point in _with_transfers(points, checks.remote_points)]
     points = [point for point in copies if standby and point.cluster in (standby.cluster, *situation.reachable)]
     if "backups" in situation.status:
         listed = msgspec.convert(situation.status["backups"], list[ListedBackup])
@@ -29,7 +34,7 @@ def with_points(state: DataState, situation: Situation) -> DataState:
         state = replace(state, unlisted_backups=max(0, situation.status.get("backupCount", 0) - len(listed)))
     else:
         points += [point for point in state.points if point.source == Kind.BACKUP]
-    timed = (replace(point, seconds=_seconds(point, state)) for point in points)
+    timed = (replace(point, seconds=round(_seconds(point, state) * checks.slowdown)) for point in points)
     return _with_images(replace(state, points=tuple(sorted(timed, key=_order))), situation)
 
 
@@ -41,8 +46,28 @@ def _seconds(point: Point, state: DataState) -> int:
     drilled = {each.recovery.source: each.recovery.seconds for each in state.drills if each.recovery}
     if point.source == Kind.BACKUP and FROM_BACKUP in drilled:
         return drilled[FROM_BACKUP] + _REPOSITORY_SECONDS
-    start = drilled.get(FROM_COPY, START_SECONDS)
-    return start + point.bytes // BYTES_PER_SECOND + _REPOSITORY_SECONDS * (point.source == Kind.BACKUP)
+    start = _SWITCH_SECONDS + drilled.get(FROM_COPY, START_SECONDS)
+    if point.source == Kind.BACKUP:
+        return start + point.bytes // BYTES_PER_SECOND + _REPOSITORY_SECONDS
+    return start + point.bytes // _DIFFERENCE_BYTES_PER_SECOND
+
+
+def _with_transfers(points: Sequence[Point], remote: Collection[str] | None) -> Iterator[Point]:
+    """Yield the points with their difference from the next one that the source has, and not from the current copy."""
+    base = 0
+    for point in reversed(points):
+        base = base if remote is None or point.name in remote else point.bytes
+        yield replace(point, bytes=max(0, point.bytes - base))
+
+
+def next_slowdown(before: float, measured: float) -> float:
+    """
+    Return the factor for the estimates, from what a kubelet has `measured` of its own waits for a core.
+
+    Those are not zero on a quiet machine. Small changes are ignored, because each change rewrites the Placement.
+    """
+    factor = min(max(measured / _QUIET_SLOWDOWN, 1.0), _MAX_SLOWDOWN)
+    return factor if max(factor / before, before / factor) >= _SLOWDOWN_STEP else before
 
 
 def all_points(state: DataState) -> list[Point]:
@@ -50,7 +75,8 @@ def all_points(state: DataState) -> list[Point]:
     points = list(state.points)
     if (standby := state.standby) and standby.until and standby.time:
         current = Point(Kind.COPY, "", standby.time, standby.until, cluster=standby.cluster)
-        points.append(replace(current, seconds=_seconds(current, state)))
+        slowdown = max((1, *(point.seconds / _seconds(point, state) for point in points[-1:])))
+        points.append(replace(current, seconds=round(_seconds(current, state) * slowdown)))
     return sorted(points, key=_order)
 
 

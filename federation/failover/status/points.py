@@ -14,7 +14,7 @@ from federation.failover.choice.points import (
 )
 from federation.failover.records.state import DataState, Kind, Point
 
-_ESTIMATE_LIMITS = "plus the time that the Pods need to stop, and several times as long on busy machines"
+_ESTIMATE_LIMITS = "plus the grace period of any Pod that does not stop promptly"
 
 
 def point_fields(point: Point) -> Object:
@@ -37,7 +37,7 @@ def list_notes(state: DataState) -> Iterator[str]:
     if all_points(state):
         yield (
             f"Restore times are estimates. Where no drill has measured them, they assume {START_SECONDS} s for the "
-            f"start and {BYTES_PER_SECOND // 10**6} MB/s."
+            f"start and {BYTES_PER_SECOND // 10**6} MB/s for a backup."
         )
 
 

@@ -12,8 +12,7 @@ TIME = "2026-12-30T14:03:52Z"
 def test_the_estimate_says_what_it_leaves_out():
     point = Point(Kind.COPY, "copy", TIME, TIME, cluster="west", seconds=20)
     [estimate] = [line for line in restore_plan(DataState(), point, "", ()) if "about 20 s" in line]
-    assert "need to stop" in estimate
-    assert "busy machines" in estimate
+    assert "grace period" in estimate
 
 
 def test_a_restore_without_a_last_copy_says_where_the_later_writes_are():
