@@ -7,6 +7,7 @@ import ipaddress
 import os
 import re
 import socket
+import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -15,7 +16,8 @@ import aiohttp
 from aiohttp.abc import ResolveResult
 from yarl import URL
 
-from cluster.machinery.memo import KIB, Memo
+from cluster.clock import monotonic
+from cluster.machinery.memo import KIB, MIB, Memo
 from cluster.net.buckets import REGION
 from cluster.net.connection_errors import why
 from cluster.net.destinations import may_contact
@@ -44,6 +46,9 @@ _Question = tuple[str, int, socket.AddressFamily]
 _addresses: Memo[_Question, list[ResolveResult]] = Memo("bucket_addresses", 256 * KIB, expires=False)
 _lookups: dict[tuple[asyncio.AbstractEventLoop, _Question], asyncio.Task[list[ResolveResult] | OSError]] = {}
 """Each occupies a thread, so a name has only one at a time."""
+_contexts: Memo[str, tuple[float, ssl.SSLContext]] = Memo("bucket_tls_contexts", 16 * MIB, entry_limit=8 * MIB)
+_CONTEXT_SECONDS = 60.0
+"""A change of the system's CAs takes effect after this time."""
 
 
 class BucketError(Exception):
@@ -142,6 +147,17 @@ async def request(method: str, url: str, ca: str, body: bytes = b"", *, stamped:
     return response.content + stamp.encode(errors="replace") if stamped else response.content
 
 
+async def _tls_context(ca: str) -> ssl.SSLContext:
+    """Return one that all requests share, because loading the system's CAs costs far more than a request."""
+    size = 64 * KIB + 8 * len(ca) if ca else MIB
+    if known := _contexts.get(ca):
+        if monotonic() < known[0]:
+            return known[1]
+        _contexts.put(ca, (monotonic() + TIMEOUT, known[1]), size)  # only this request loads the next one
+    context = await asyncio.to_thread(verifying_context, cadata=ca)
+    return _contexts.put(ca, (monotonic() + _CONTEXT_SECONDS, context), size)[1]
+
+
 async def send(
     method: str, url: str, ca: str, body: bytes = b"", headers: Mapping[str, str] | None = None, most: int = MAX_BYTES
 ) -> Response:
@@ -152,7 +168,7 @@ async def send(
         # Amazon rejects this header unless it is signed.
         if "content-md5" in target.query.get("X-Amz-SignedHeaders", ""):
             headers["content-md5"] = content_md5(body)
-        tls = await asyncio.to_thread(verifying_context, cadata=ca) if target.scheme == "https" else True
+        tls = await _tls_context(ca) if target.scheme == "https" else True
         proxy = proxy_for(url, os.environ)
         connector = connector_through(proxy, ssl=tls, force_close=True, resolver=None if proxy else _Resolver())
         async with (

@@ -647,6 +647,16 @@ def _bucket_addresses(patch):
     return Workload(use, lambda: setattr(server, "address", "192.0.2.2"))
 
 
+@fills("bucket_tls_contexts")
+def _bucket_tls_contexts(_):
+    bundles = {name: make_authority(name, now=dt.datetime.now(dt.UTC)).certificate_pem.decode() for name in NAMES}
+
+    async def use(name):
+        return [ca["subject"] for ca in (await bucket._tls_context(bundles[name])).get_ca_certs()]
+
+    return Workload(use)
+
+
 @fills("dns_forwarded")
 def _forwarder(patch):
     clock = Clock()
