@@ -248,21 +248,20 @@ class ClusterStatusController:
         except MemberError as error:
             miss = Miss(str(error), CREDENTIALS_MISSING)
         if miss is not None:
-            self._record_missed_probe(name, miss)
+            self._record_missed_probe(name, miss, health.PROBES_UNTIL_UNREACHABLE)
         else:
             self._record_answer(name, requested)
 
     def _record_answer(self, name: str, time: float) -> None:
         self._set_health(name, health.after_answer(self._health.get(name, Health()), time), "")
 
-    def _record_missed_probe(self, name: str, miss: Miss) -> None:
+    def _record_missed_probe(self, name: str, miss: Miss, least: int = health.MISSES) -> None:
         """Record a missed probe, taking other agents' probe results into account."""
         others = peer_votes(name, self.clusters.list(), self._health)
         message = f"{miss.message}; {others}" if str(others) else miss.message
         before, now = self._health.get(name, Health()), self._clock()
-        self._set_health(
-            name, health.after_miss(before, now, message, reason=miss.reason, vouched=others.vouched), message
-        )
+        after = health.after_miss(before, now, message, reason=miss.reason, vouched=others.vouched, least=least)
+        self._set_health(name, after, message)
 
     def _check_heartbeat(self, name: str, *, arriving: bool) -> None:
         before, now = self._health.get(name, Health()), self._clock()

@@ -15,6 +15,8 @@ from typing import NamedTuple
 PROBE_INTERVAL = 2.0
 """Seconds between probes. A probe that takes longer is a miss, and its late response still makes the member Ready."""
 MISSES = 2
+PROBES_UNTIL_UNREACHABLE = 3
+"""So many fit into UNREACHABLE_AFTER. A busy federation sends fewer, and its own delay says nothing about a member."""
 UNREACHABLE_AFTER = 7.5
 """Seconds since the last response. Just under eight, because the deciding probe is sometimes slightly early."""
 WINDOW = 10.0
@@ -55,17 +57,19 @@ def after_answer(health: Health, now: float) -> Health:
     return replace(health, phase=READY, answered=now, misses=0, since=since, doubted=None, message="", reason="")
 
 
-def after_miss(health: Health, now: float, message: str, *, reason: str = "", vouched: bool = False) -> Health:
+def after_miss(
+    health: Health, now: float, message: str, *, reason: str = "", vouched: bool = False, least: int = MISSES
+) -> Health:
     """
     Return the health after a missed probe. If other agents reach the member (`vouched`), it stays Suspect.
 
     For a member that has not responded since startup, time counts from the first probe, so a controller restart does
-    not immediately mark it Unreachable.
+    not immediately mark it Unreachable. That phase also needs `least` misses.
     """
     first = health.first_probe if health.first_probe is not None else now
     missed = replace(health, misses=health.misses + 1, message=message, reason=reason, first_probe=first)
     last = health.answered if health.answered is not None else first
-    if now - last >= UNREACHABLE_AFTER and missed.misses >= MISSES and not vouched:
+    if now - last >= UNREACHABLE_AFTER and missed.misses >= least and not vouched:
         phase = UNREACHABLE
     elif missed.misses >= MISSES and health.phase != UNREACHABLE:
         phase = SUSPECT

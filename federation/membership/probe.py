@@ -1,9 +1,10 @@
 """Probes the API servers of members. health.py interprets the results."""
 
 import asyncio
-from collections.abc import Callable, Collection
+from collections.abc import Awaitable, Callable, Collection
 from typing import Self
 
+from cluster.api.resources import NAMESPACES
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError, Forbidden, Unauthorized
 from federation.membership.health import CREDENTIALS_REJECTED, PROBE_INTERVAL, Miss
@@ -12,10 +13,20 @@ LATE_SECONDS = 10.0
 """How long a probe that has counted as a miss still waits for its response."""
 
 
-async def _ask(client: ApiClient) -> Miss | None:
+async def _get_readiness(client: ApiClient) -> None:
+    await client.request("GET", "/readyz")
+
+
+async def _read_from_store(client: ApiClient) -> None:
+    """Check the same as /readyz, which gives etcd only two seconds and so fails on a busy host that still serves."""
+    await client.get(NAMESPACES, "default")
+    await client.request("GET", "/readyz?exclude=etcd&exclude=etcd-readiness")
+
+
+async def _ask(client: ApiClient, check: Callable[[ApiClient], Awaitable[None]]) -> Miss | None:
     try:
         async with asyncio.timeout(LATE_SECONDS):
-            await client.request("GET", "/readyz")
+            await check(client)
     except TimeoutError:
         return Miss(f"no response to GET /readyz within {LATE_SECONDS:g} s")
     except (Unauthorized, Forbidden) as error:
@@ -43,19 +54,25 @@ class Prober:
 
     async def probe(self, client: ApiClient, on_late_response: Callable[[], None]) -> Miss | None:
         """Return why the member has not responded in time, or None if it is healthy."""
-        request = asyncio.create_task(_ask(client), name="probe")
-        self._requests[request] = client
-        request.add_done_callback(self._requests.pop)
+        request = self._start(client, _get_readiness)
         if (await asyncio.wait([request], timeout=PROBE_INTERVAL))[0] and not request.cancelled():
             return request.result()
         client.pass_over()  # a dead host never responds, so try another master next time
 
-        def report_if_healthy(_: object) -> None:
-            if not request.cancelled() and request.result() is None:
+        def report_if_healthy(late: asyncio.Task[Miss | None]) -> None:
+            if not late.cancelled() and late.result() is None:
                 on_late_response()
 
         request.add_done_callback(report_if_healthy)
+        if not request.cancelled():  # otherwise the client is being closed
+            self._start(client, _read_from_store).add_done_callback(report_if_healthy)
         return Miss(f"no response to GET /readyz within {PROBE_INTERVAL:g} s")
+
+    def _start(self, client: ApiClient, check: Callable[[ApiClient], Awaitable[None]]) -> asyncio.Task[Miss | None]:
+        request = asyncio.create_task(_ask(client, check), name="probe")
+        self._requests[request] = client
+        request.add_done_callback(self._requests.pop)
+        return request
 
     async def cancel_others(self, clients: Collection[ApiClient]) -> None:
         """Cancel the requests of all other clients. Call it before closing those, or a retry would open them again."""
