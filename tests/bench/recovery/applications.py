@@ -1,5 +1,5 @@
 """
-Benchmark what the protection of many applications costs, idle and writing, and how long they take to fail over.
+Benchmark what the protection of many applications costs, idle and writing.
 
 Each is one Pod with one claim, under `federate protect` without its weekly drill.
 HANSE_APPLICATIONS has the numbers, by default "1 5 50".
@@ -54,7 +54,6 @@ def measure(figures: Figures) -> None:
     with running_sites() as sites:
         applications = Applications(sites, counts[-1])
         names = applications.namespaces
-        figures.add(f"{len(names)}: starting the Pods by itself", applications.restart(), "s")
         all_writing, _ = applications.cost(names)
         idle, idle_writes = applications.cost([])
         writing = (all_writing - idle) / len(names)
@@ -69,23 +68,26 @@ def measure(figures: Figures) -> None:
             figures.add(f"{count} writing: CPU for each", (cpu - idle) / count - writing, "% of a core")
         operations = sites.federation.get("dataoperations", "--all-namespaces")["items"]
         figures.add(f"{done}: failovers that began without need", len(operations), "")
-        first, last, lost = applications.lose_power()
-        figures.add(f"{done}: from a power loss to the first Pod", first, "s")
-        figures.add(f"{done}: from a power loss to the last Pod", last, "s")
-        figures.add(f"{done}: writes lost by the one that writes", lost, "s")
 
 
 class Applications:
     """They begin in `east`, and write nothing."""
 
     def __init__(self, sites: Sites, count: int) -> None:
-        self.sites, self.namespaces = sites, [f"app-{number}" for number in range(count)]
+        self.sites, self.namespaces = sites, []
         self.source, self.standby = sites.east, sites.west
         os.environ.update(ENVIRONMENT)
-        namespaces = ({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": each}} for each in self.namespaces)
-        for manifests in (map(json.dumps, namespaces), map(_manifest, self.namespaces)):
-            sites.east.kubectl("create", "-f-", stdin="\n".join(manifests))
-        self._wait_for_pods(sites.east)
+        self.deploy(count)
+
+    def deploy(self, count: int) -> list[str]:
+        """Start more applications beside the others, and return their namespaces."""
+        names = [f"app-{len(self.namespaces) + number}" for number in range(count)]
+        self.namespaces += names
+        namespaces = ({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": each}} for each in names)
+        for manifests in (map(json.dumps, namespaces), map(_manifest, names)):
+            self.source.kubectl("create", "-f-", stdin="\n".join(manifests))
+        self._wait_for_pods(self.source)
+        return names
 
     def containers(self, site: Site) -> list[dict]:
         """Return the status of each running container, without those of drills."""
@@ -110,10 +112,10 @@ class Applications:
         east.kubectl("create", "-f-", stdin="\n".join(map(_manifest, self.namespaces)))
         return max(self._wait_for_pods(east)) - began
 
-    def protect(self, namespaces: Sequence[str]) -> None:
+    def protect(self, namespaces: Sequence[str], *options: str) -> None:
         def protect(namespace: str) -> None:
             bucket = f"--bucket={self.sites.repository}"
-            self.sites.federate("protect", namespace, bucket, f"--federation={NAME}", "--no-drill")
+            self.sites.federate("protect", namespace, bucket, f"--federation={NAME}", "--no-drill", *options)
 
         protect(namespaces[0])
         with concurrent.futures.ThreadPoolExecutor(4) as pool:
@@ -153,6 +155,10 @@ class Applications:
         """Return the seconds until the first and the last Pod run, and those of writes that the first one loses."""
         self.set_writing(self.namespaces[:1], "touch")
         time.sleep(3 * SETTLE_SECONDS)
+        return self.fail_over(machine)
+
+    def fail_over(self, machine: int = 1) -> tuple[float, float, float]:
+        """Like `lose_power`, when the first application is writing already."""
         self.sites.power("kill", self.source, machine)
         ended = time.time()
         self.source, self.standby = self.standby, self.source
