@@ -63,6 +63,8 @@ from cluster.wording import pluralize
 
 Report = Callable[[str], None]
 WARNING = "warning: "
+_QUICK_CHECK_BYTES = 2**30
+"""The check of a repository whose backups have more would delay the report of the new one."""
 _VOLUMES_WITHOUT_DATA = {"name", "configMap", "secret", "projected", "downwardAPI", "emptyDir", "ephemeral", "image"}
 
 
@@ -92,6 +94,8 @@ class BackupRequest:
     confirms: str = ""
     """The schedule's last backup, if that may stand for a new one that would only repeat it."""
     cache: ResticCache | None = None
+    checks: bool = False
+    """Whether to check a small repository too, which saves a second Pod."""
 
     def names(self, obj: Object) -> bool:
         return (kind_of(obj) == CLAIMS.kind and name_of(obj) in self.claims) or self.saved.includes(obj)
@@ -123,6 +127,8 @@ class Taken:
     """All that the repository has after the retention, in order."""
     confirmed_at: dt.datetime | None = None
     """If set, `backup` is not new. It has all data that was written before this time."""
+    is_checked: bool = False
+    """Whether the repository has passed a check."""
 
 
 async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> Taken:
@@ -187,7 +193,12 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
             await request.cache.copy_from(copy.volumes.restic)
         line, is_only = current_line(backups, request.schedule), len(backups) == 1 and not repeated
         left = [entry for entry in backups if entry.name not in deleted]
-        return Taken(backup, unrelated, breaks, line, available.problem, spared, is_only, left, confirmed_at)
+        taken = Taken(backup, unrelated, breaks, line, available.problem, spared, is_only, left, confirmed_at)
+        if request.checks and sum(entry.bytes for entry in left) <= _QUICK_CHECK_BYTES:
+            with contextlib.suppress(BackupError):  # the schedule then repeats the check, and reports its error
+                await copy.volumes.restic.run("check", "--no-lock")
+                return replace(taken, is_checked=True)
+        return taken
 
 
 async def _consistency(

@@ -14,6 +14,10 @@ class OperationIndex:
         self._informer = operations
         self._unfinished: dict[str, dict[str, Operation]] = {}
 
+    def __len__(self) -> int:
+        """Return the number of namespaces that have an unfinished operation."""
+        return len(self._unfinished)
+
     async def start(self, enqueue: Callable[[Ref], None]) -> None:
         """Wait for the informer, and then enqueue every object that an operation names or has named."""
 

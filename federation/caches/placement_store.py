@@ -11,6 +11,7 @@ from cluster.client.informer import Informer
 from cluster.client.metrics import Counter
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import AlreadyExists, Conflict, Invalid, NotFound
 from federation.api.refs import Ref, outliving_key, placement_key
@@ -45,6 +46,8 @@ class PlacementStore:
         """The last written specs, kept until their watch event arrives."""
         self._parsed: dict[Key, tuple[Object, Record]] = {}
         """The Placements of applications with data, which several loops read every second."""
+        self._validated: dict[Key, tuple[object, dict[str, Report]]] = {}
+        """The last reports on their BackupSchedules. Each lists up to a hundred backups, and rarely changes."""
         for informer in (placements, cluster_placements):
             informer.add_handler(self._on_observed, lambda _, new: self._on_observed(new), self._on_deleted)
 
@@ -82,7 +85,7 @@ class PlacementStore:
 
     def reports(self, stored: Object) -> dict[str, Report]:
         """Return the member reports, omitting Gone reports about an earlier tombstone for the same copy."""
-        reported, stale = reports_of(stored), self._stale_reports.get(key_of(stored))
+        reported, stale = self._reports_of(stored), self._stale_reports.get(key_of(stored))
         if not stale:
             return reported
         now = self._clock()
@@ -91,6 +94,14 @@ class PlacementStore:
             for cluster, report in reported.items()
             if report.state != GONE or stale.get((cluster, report.uid), 0.0) < now
         }
+
+    def _reports_of(self, stored: Object) -> dict[str, Report]:
+        if "data" not in stored["spec"] or self._get_cached(key := key_of(stored)) is None:
+            return reports_of(stored)
+        entries, known = (stored.get("status") or {}).get("clusters"), self._validated.get(key)
+        reports = known[1] if known and (known[0] is entries or json_equal(known[0], entries)) else reports_of(stored)
+        self._validated[key] = entries, reports
+        return dict(reports)
 
     def has_stale_reports(self, ref: Ref) -> bool:
         """Return whether a report is being ignored temporarily."""
@@ -203,6 +214,7 @@ class PlacementStore:
         self._stale_reports.pop(key, None)
         self._decided.pop(key, None)
         self._parsed.pop(key, None)
+        self._validated.pop(key, None)
         if self._deleted.get(key) == placement["metadata"]["uid"]:
             del self._deleted[key]
         newest = self._newest.get(key)

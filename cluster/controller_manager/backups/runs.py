@@ -56,11 +56,13 @@ class Shares:
         self.polls = Rate(limits.BACKUP_POLLS, 1)
         self.restores = Slots(limits.RUNNING_RESTORES, _RUNNING)
         self._backups, self._rate = Slots(limits.RUNNING_BACKUPS, _RUNNING), Rate(limits.BACKUPS_PER_MINUTE, 60)
+        self._starts = Slots(limits.STARTING_BACKUPS, 3, longest=20.0)
         self._drills = Slots(limits.RUNNING_DRILLS, _RUNNING_DRILLS)
         self.restic_archives = new_archives()
         self.drill_namespaces: set[str] = set()
         """Those that a run uses."""
         self._arriving, self._have_started = 0, asyncio.Event()
+        self._have_started.set()
 
     async def after_arrivals(self, own_start: Awaitable[None]) -> None:
         """Wait until the applications that a move or a failover has brought here run, so that no backup slows them."""
@@ -74,6 +76,10 @@ class Shares:
             self._arriving -= 1
             if not self._arriving:
                 self._have_started.set()
+        await self._wait_for_arrivals()
+
+    async def _wait_for_arrivals(self) -> None:
+        """Wait until no application that a move or a failover has brought here is starting, for a limited time."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_ARRIVALS_SECONDS):
                 await self._have_started.wait()
@@ -82,6 +88,7 @@ class Shares:
     async def drill(self, namespace: str, *temporary: str) -> AsyncIterator[None]:
         """Reserve the temporary namespaces. The drill of a group that a namespace has just left may still have one."""
         async with self._drills.slot(namespace):
+            await self._wait_for_arrivals()
             while not self.drill_namespaces.isdisjoint(temporary):  # noqa: ASYNC110 - that run ends within seconds
                 await asyncio.sleep(1)
             self.drill_namespaces.update(temporary)
@@ -91,8 +98,12 @@ class Shares:
                 self.drill_namespaces.difference_update(temporary)
 
     @contextlib.asynccontextmanager
-    async def backup(self, namespace: str) -> AsyncIterator[None]:
-        async with self._backups.slot(namespace):
+    async def backup(self, namespace: str, *, is_first: bool = False) -> AsyncIterator[None]:
+        """Wait for a turn. After a failover or a power loss, the first backups of all schedules are due together."""
+        async with (
+            self._starts.slot(namespace) if is_first else contextlib.nullcontext(),
+            self._backups.slot(namespace),
+        ):
             await self._rate.wait(namespace)
             yield
 

@@ -89,6 +89,8 @@ CHECK_FAILED = Gauge("hanse_backup_check_failed", "1 if the last check or prunin
 
 class ScheduleRun(Run):
     _retry = FIRST_RETRY
+    _is_catching_up = False
+    """Whether it does the work that was already due when it began."""
     _checked: str | None = None
     """Like status.lastCheckTime, which is dropped until an upgrade has updated the CRD."""
     _protection_checked: str | None = None
@@ -160,6 +162,7 @@ class ScheduleRun(Run):
             await self._wait_for_workloads()
             if self._spec.get("generation", 0) > 1:
                 await self._shares.after_arrivals(self._wait_for_pods())
+        self._is_catching_up = True
         while True:
             try:
                 seconds = (self._due() - utc_now()).total_seconds()
@@ -171,6 +174,7 @@ class ScheduleRun(Run):
             elif self._is_protection_due():
                 await self._set_conditions(*await self._check_protection())
             elif seconds > 0:
+                self._is_catching_up = False
                 await asyncio.sleep(min(seconds, _WATCH_SECONDS))  # the clock can be set meanwhile
                 if seconds > _WATCH_SECONDS and await self._have_claims_changed(await self._watch_claims()):
                     await self._wait_for_new_claims()
@@ -178,16 +182,19 @@ class ScheduleRun(Run):
                 continue
             if seconds <= 0:
                 await self._attempt()
+                self._is_catching_up = self._is_catching_up and self._is_check_due()
 
     async def _attempt(self, *, is_extra: bool = False) -> None:
         """An extra backup, for a new claim, makes no other one expire."""
         try:
             await self._wait_for_restores()
-            async with self._shares.backup(self._namespace):
+            async with self._shares.backup(self._namespace, is_first=self._is_catching_up):
                 # A change of an annotation does not begin a new run.
                 schedule = await self._client.get(self._kind, self._name, namespace=self._namespace)
                 request, scope = await self._request(), annotations_of(schedule).get(RETENTION_SCOPE, "")
                 request = replace(request, whole_history=scope == WHOLE_HISTORY, confirms=self._confirmable(schedule))
+                is_unchecked = not (self._checked or self._status.get("lastCheckTime") or request.final)
+                request = replace(request, checks=is_unchecked)
                 taken = await back_up(
                     self._client, replace(request, retention={}) if is_extra else request, self._report
                 )
@@ -233,6 +240,9 @@ class ScheduleRun(Run):
         if taken.is_only and (last := self._status.get("lastBackup")):
             fields["lastCheckTime"] = self._checked = format_time(utc_now())  # a check would find nothing wrong
             entries.append(_emptied(last, self._spec["repository"]["url"]))
+        elif taken.is_checked:
+            fields["lastCheckTime"] = fields["lastPruneTime"] = self._checked = format_time(utc_now())
+            entries += [_condition(INTACT, "Checked"), *await self._check_protection()]
         await self._set_conditions(
             self._ready(None),
             *entries,
@@ -342,7 +352,7 @@ class ScheduleRun(Run):
             repository = (await self._repository()).of(self._namespace)
             # With this Lease, the next backup removes the lock of a killed prune.
             async with (
-                self._shares.backup(self._namespace),
+                self._shares.backup(self._namespace, is_first=self._is_catching_up),
                 open_session(self._client, self._namespace) as session,
                 session.watching_nodes(),
             ):

@@ -6,7 +6,7 @@ Only the placement controller calls this. It supplies the TemplateInfo and write
 
 import datetime as dt
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from msgspec import structs
 
@@ -33,6 +33,7 @@ from federation.controllers.placement.roles.finder import RoleFinder
 from federation.controllers.placement.rollouts.held_dependencies import clusters_that_need, recovered_template
 from federation.controllers.placement.unready_pods import UnreadyPods
 from federation.failover.applications.data import ApplicationData, is_data_schedule
+from federation.failover.applications.progress_plans import ProgressPlans
 from federation.failover.choice.planning import follower_plan, follower_policy, with_unmerged_tombstones
 from federation.failover.records.state import Following
 from federation.placement import finished_jobs
@@ -73,13 +74,14 @@ class Planning:
     template: Callable[[Ref], Object | None]
     now: Callable[[], dt.datetime]
     clock: Callable[[], float]
+    _progress: ProgressPlans = field(default_factory=ProgressPlans)
 
     def waits(self, info: TemplateInfo) -> float | None:
-        """Return the seconds to postpone planning a new object until its role and its members' capacity are known."""
+        """Return the seconds to postpone a plan. A new object waits for its role and its members' capacity."""
         if (seconds := self.roles.waits(info)) is not None:
             return seconds
         if info.before is not None and info.before.clusters:
-            return None
+            return self._progress.delay(self.data, info.ref, info.before.data) if info.before.data else None
         if not is_divided(info.template) and group_kind(info.template) != AUTOSCALER and not is_data_schedule(info):
             return None
         policy = with_annotations(info.policy, info.template)

@@ -118,9 +118,11 @@ class Continuation:
 
     async def _continue_from(self, decider: Decider, place: Place) -> Verdict:
         status, context = decider.operation.status, self._context
-        if not decider.has_last_writes:
-            await context.save(choice=place)
-        await context.save(target=place.cluster, is_decided=status.is_decided or decider.operation.spec.force)
+        await context.save(
+            choice=status.choice if decider.has_last_writes else place,
+            target=place.cluster,
+            is_decided=status.is_decided or decider.operation.spec.force,
+        )
         if place.cluster != decider.state.cluster:
             await self._end_preview(place.cluster)
         if decider.state.is_stateless and (backup := decider.state.backup):

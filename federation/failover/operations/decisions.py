@@ -3,6 +3,7 @@
 import asyncio
 import dataclasses
 import logging
+import math
 
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import StandbyCopy
@@ -11,6 +12,7 @@ from cluster.clock import monotonic
 from cluster.machinery.objects import Key, Object, name_of
 from cluster.problems import Problem
 from federation.failover.applications.data import ApplicationData
+from federation.failover.choice.pacing import shared_pause
 from federation.failover.choice.places import Findings
 from federation.failover.members.access import FAILURES, PRIORITY_CLASSES, READ_TIMEOUT, Members, describe_failure
 from federation.failover.operations.context import Context, Refusal
@@ -37,8 +39,13 @@ class Decisions:
         """Those of the group's other parts."""
         self.is_ready = False
         """Nothing but the end of its lease stands before this part's switch."""
-        self._surveyed = -SURVEY_SECONDS
+        self._surveyed = -math.inf
         self._surveyed_targets: set[str] = set()
+
+    @property
+    def shared_pause(self) -> float:
+        """The seconds between repetitions of a step that all unfinished operations repeat."""
+        return shared_pause(len(self.data.operations))
 
     def now(self) -> Decider:
         """Raises Refusal."""
@@ -66,11 +73,20 @@ class Decisions:
         await asyncio.sleep(POLL_SECONDS)
 
     async def surveyed(self, *, afresh: bool = False) -> Decider:
-        """Read what each cluster that could take the application has and lacks, unless that was just done."""
-        afresh = afresh or not self._surveyed_targets.issuperset(self._alone().targets())  # one has just returned
-        if afresh or monotonic() >= self._surveyed + SURVEY_SECONDS:
-            decider, is_repeated = self._alone(), not afresh and self._surveyed > -SURVEY_SECONDS
-            await for_each(decider.targets(), lambda cluster: self._survey(decider, cluster, cached=is_repeated))
+        """
+        Read what each cluster that could take the application has and lacks, unless that was just done.
+
+        The failovers from a lost site share the cached reads of the standby, so they read its Nodes and Pods once.
+        Nothing has changed their copies since the loss, and a promotion reads the claims afresh.
+        """
+        decider = self._alone()
+        is_shared = decider.is_automatic and decider.state.cluster not in decider.situation.reachable
+        is_shared = is_shared and len(self.data.operations) > 1
+        has_new_target = not self._surveyed_targets.issuperset(decider.targets())  # one has just returned
+        afresh = has_new_target or (afresh and not is_shared)
+        if afresh or monotonic() >= self._surveyed + max(SURVEY_SECONDS, self.shared_pause):
+            cached = is_shared or (not afresh and self._surveyed > -math.inf)
+            await for_each(decider.targets(), lambda cluster: self._survey(decider, cluster, cached=cached))
             self._surveyed, self._surveyed_targets = monotonic(), set(decider.targets())
         return self.now()
 

@@ -10,7 +10,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from cluster.backups.waiting import for_each
-from cluster.clock import utc_now
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
@@ -142,6 +142,7 @@ class _Steps:
         """Wait until the application is ready. The message stays that of the switch."""
         switched = self._context.operation.status.message
         until = parse_time(max(part.context.operation.status.switch_time for part in self._parts)) + START_TIME
+        shown = monotonic()
         while True:
             waits: dict[_Part, Problem] = {}
             for part in self._parts:
@@ -150,8 +151,10 @@ class _Steps:
                 waits |= {part: verdict} if verdict else {}
             if not waits:
                 return Outcome(Event.DONE, switched)
-            for part in self._parts:
-                await part.context.save(holds=(waits[part],) if part in waits else ())
+            if monotonic() >= shown + self._parts[0].decisions.shared_pause:
+                shown = monotonic()
+                for part in self._parts:
+                    await part.context.save(holds=(waits[part],) if part in waits else ())
             await self._context.save(message=switched)
             await asyncio.sleep(POLL_SECONDS)
 

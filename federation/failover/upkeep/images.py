@@ -20,12 +20,16 @@ IMAGE_SECONDS, PULL_SECONDS = 300.0, 6 * 3600.0
 class PullImages(Job):
     """Keeps the application's images on the nodes that have the warm standby's claims."""
 
-    gives_way = True
+    gives_way = can_wait = True
 
     def __init__(self, tools: Tools, key: Key, cluster: str) -> None:
         super().__init__(tools, key, cluster)
         self._pulled: dict[tuple[str, str], float] = {}
         """When each node has pulled an image. A Node lists only its largest ones."""
+
+    @property
+    def takes_turns(self) -> bool:
+        return not self.is_routine
 
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:

@@ -29,6 +29,8 @@ class Job:
     """Whether it runs while a cluster has the data, or while none has."""
     gives_way: ClassVar[bool] = False
     """Whether its routine runs wait for the moves and failovers of other applications."""
+    can_wait: ClassVar[bool] = False
+    """Whether all its runs wait until the other applications that fail over to its cluster run."""
 
     def __init__(self, tools: Tools, key: Key, cluster: str) -> None:
         self.tools, self.data, self.key, self.cluster = tools, tools.data, key, cluster
@@ -49,6 +51,11 @@ class Job:
 
     async def clean_up(self) -> None:
         """Remove what it has created, after the application's deletion. Raises one of FAILURES."""
+
+    @property
+    def takes_turns(self) -> bool:
+        """Whether the next run is so costly that a cluster gets only a few of its kind at a time."""
+        return False
 
     @property
     def checks(self) -> Checks:

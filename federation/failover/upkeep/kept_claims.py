@@ -12,6 +12,7 @@ from cluster.backups.selection import list_all
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import Conflict, NotFound
 from federation.api.refs import Ref
+from federation.failover.choice.pacing import shared_pause
 from federation.failover.choice.situation import Checks, Kept, Situation
 from federation.failover.inventory.patterns import matches
 from federation.failover.members.access import READ_TIMEOUT
@@ -32,6 +33,10 @@ class MarkKeptClaims(Job):
     """Reads every selected cluster, also one without an entry, because marks outlast the federation's record."""
 
     _has_no_drill = False
+
+    @property
+    def takes_turns(self) -> bool:
+        return True
 
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
@@ -63,7 +68,7 @@ class MarkKeptClaims(Job):
             origin=state.origin, claims=tuple(marked), times=marked, is_unused=is_unused, is_complete=is_open
         )
         if is_open and not has_dead_nodes:
-            return TICK
+            return max(TICK, shared_pause(len(self.data.schedules())))
         return CLAIMS_SECONDS if entry or self.cluster == state.cluster else STANDBY_SECONDS
 
     async def _mark_unmerged(

@@ -5,14 +5,19 @@ The results are not stored, and no failover waits for them, except for the readi
 """
 
 import asyncio
+import contextlib
 import copy
 import dataclasses
 import logging
+from collections import defaultdict
 from typing import NamedTuple
 
 from cluster.machinery.objects import Key
+from cluster.shares.limits import UPKEEP_JOBS
+from cluster.shares.turns import Slots
 from federation.failover.choice.situation import Situation
 from federation.failover.members.access import FAILURES, READ_TIMEOUT
+from federation.failover.records.state import DataState
 from federation.failover.upkeep.conversions import RecordConversions
 from federation.failover.upkeep.images import PullImages
 from federation.failover.upkeep.job import RETRY, TICK, Job, Tools
@@ -43,6 +48,8 @@ class Upkeep:
 
     def __init__(self, tools: Tools) -> None:
         self._tools, self._data, self._precedence = tools, tools.data, Precedence()
+        self._slots: dict[tuple[type[Job], str], Slots] = defaultdict(lambda: Slots(UPKEEP_JOBS, 3, longest=15.0))
+        """When a site returns or the federation starts, the same job is due for all applications."""
 
     async def run(self) -> None:
         running: dict[_Name, _Running] = {}
@@ -79,26 +86,33 @@ class Upkeep:
         }
 
     async def _repeat(self, job: Job) -> None:
-        job.is_routine = False
+        job.is_routine, namespace, slots = False, job.key.namespace, self._slots[type(job), job.cluster]
         while True:
-            seconds, situation = RETRY, None
-            if (state := self._data.state_of(job.key)) and (situation := self._data.situation(job.key)):
-                checks = situation.checks
-                before = {field.name: copy.copy(getattr(checks, field.name)) for field in dataclasses.fields(checks)}
-                job.is_routine &= not situation.operations
-                try:
-                    seconds = await job.run(state, situation)
-                    job.is_routine = not situation.operations
-                except FAILURES as error:
-                    log.info("cannot check the data of %s in %s: %s", job.key, job.cluster, error)
-                    seconds = READ_TIMEOUT
-                except Exception:
-                    log.exception("cannot check the data of %s in %s", job.key, job.cluster)
-                if any(getattr(checks, name) != value for name, value in before.items()):
-                    self._data.replan(job.key)
+            if job.can_wait:
+                await self._precedence.wait_for_failovers(namespace, job.cluster)
+            async with slots.slot(namespace) if job.takes_turns else contextlib.nullcontext():
+                state, situation = self._data.state_of(job.key), self._data.situation(job.key)
+                seconds = await self._run(job, state, situation) if state and situation else RETRY
             await asyncio.sleep(seconds)
             if job.gives_way and job.is_routine and state and situation:
                 await self._precedence.give_way(situation, state.cluster, job.cluster)
+
+    async def _run(self, job: Job, state: DataState, situation: Situation) -> float:
+        """Run the job once, replan the application if it has found anything new, and return the seconds to pause."""
+        seconds, checks = RETRY, situation.checks
+        before = {field.name: copy.copy(getattr(checks, field.name)) for field in dataclasses.fields(checks)}
+        job.is_routine &= not situation.operations
+        try:
+            seconds = await job.run(state, situation)
+            job.is_routine = not situation.operations
+        except FAILURES as error:
+            log.info("cannot check the data of %s in %s: %s", job.key, job.cluster, error)
+            seconds = READ_TIMEOUT
+        except Exception:
+            log.exception("cannot check the data of %s in %s", job.key, job.cluster)
+        if any(getattr(checks, name) != value for name, value in before.items()):
+            self._data.replan(job.key)
+        return seconds
 
 
 async def _clean_up(job: Job) -> None:

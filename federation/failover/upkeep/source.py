@@ -16,6 +16,7 @@ from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import parse_time
 from cluster.settings import CONTROL_PLANE_LABEL
+from federation.failover.choice.pacing import shared_pause
 from federation.failover.choice.situation import Checks, Inspection, Situation
 from federation.failover.inventory.local_pods import claims_of_local_pods
 from federation.failover.inventory.patterns import claims_of, matches, may_have_data
@@ -92,7 +93,8 @@ class ReadSource(Job):
             if source.needs.pods or not state.operated:  # a stopped application still needs nodes for its Pods
                 self.checks.needs = source.needs
         self.checks.source = source
-        return TICK if any(operation.is_starting for operation in situation.operations) else CLAIMS_SECONDS
+        is_starting = any(operation.is_starting for operation in situation.operations)
+        return max(TICK, shared_pause(len(self.data.operations))) if is_starting else CLAIMS_SECONDS
 
     async def _read_and_unmark(self, state: DataState, situation: Situation) -> Source:
         """Read the application, and remove the mark of unmerged writes from the claims that it uses again."""

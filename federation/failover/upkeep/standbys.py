@@ -36,6 +36,10 @@ class CheckStandby(Job):
         super().__init__(tools, key, cluster)
         self._admission = Admission(tools.data, tools.members, key, cluster)
 
+    @property
+    def takes_turns(self) -> bool:
+        return not self.is_routine
+
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
         trigger = situation.checks.needs, situation.declared, situation.source(state) is None, state.is_busy
@@ -62,16 +66,22 @@ class CheckStandby(Job):
 class CheckRepository(Job):
     """Lets the standby open the repository, which takes a Pod."""
 
-    gives_way = True
+    gives_way = can_wait = True
+
+    @property
+    def takes_turns(self) -> bool:
+        return True
 
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
         if state.is_stateless:  # a failover restores nothing
             return []
         repository, has_claims = situation.schedule["spec"]["repository"], bool(state.backup and state.backup.claims)
+        # A busy standby that misses a probe keeps its result. Otherwise it would get a Pod for each application.
+        slow = situation.checks.repositories.keys() - {state.cluster, *situation.healthy, *situation.silent}
         return [
             (name, (repository, has_claims, situation.has_no_claims, name in situation.with_nodes))
-            for name in _standbys(state, situation)
+            for name in (*_standbys(state, situation), *sorted(slow))
         ]
 
     async def run(self, state: DataState, situation: Situation) -> float:
@@ -140,6 +150,10 @@ def _has_source(state: DataState, situation: Situation) -> bool:
 class UpdateStandby(Job):
     gives_way = True
 
+    @property
+    def takes_turns(self) -> bool:
+        return not self.is_routine
+
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
         warm = warm_cluster(state, situation) if _has_source(state, situation) else ""
@@ -154,14 +168,19 @@ class UpdateStandby(Job):
             return bool(may_wait) and operation.status.stage in (None, Stage.PLANNING, Stage.WAITING)
 
         is_free = warm and all(map(leaves_standby, situation.acting))
-        return [(warm, (state.origin, situation.warm_standby))] if is_free else []
+        # A request to a node that has died ends only at its timeout, and the other claims must not wait for that.
+        return [(warm, (state.origin, situation.warm_standby, state.stranded_claims))] if is_free else []
 
     async def run(self, state: DataState, situation: Situation) -> float:
         return await self.tools.standbys.update(self.key, self.cluster, state, situation, is_routine=self.is_routine)
 
 
 class CleanStandby(Job):
-    gives_way = True
+    gives_way = can_wait = True
+
+    @property
+    def takes_turns(self) -> bool:
+        return True
 
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
