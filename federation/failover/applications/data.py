@@ -115,6 +115,14 @@ def _followed(data: Object | None) -> object:
     return [data.get(name) for name in _FOLLOWED], (data.get("backup") or {}).get("claims"), replicas
 
 
+def _planned_from(placement: Object | None) -> object:
+    """Identify what a plan reads. That excludes `observedGeneration`, which changes after each write of the spec."""
+    if placement is None:
+        return None
+    versions = [placement["metadata"].get(name) for name in ("uid", "generation", "annotations")]
+    return versions, placement["spec"], (placement.get("status") or {}).get("clusters")
+
+
 def _without_copies(failover: Failover) -> Failover:
     """Return the settings while there is no claim. The standby and the limits of the loss apply to claims."""
     objectives = failover.objectives and replace(failover.objectives, loss_seconds=None)
@@ -163,7 +171,7 @@ class ApplicationData:
 
     def _changed(self, old: Object | None, new: Object | None = None) -> None:
         before, after = (placement["spec"].get("data") if placement else None for placement in (old, new))
-        if (placement := new or old) is None:
+        if (placement := new or old) is None or _planned_from(old) == _planned_from(new):
             return
         ref = ref_of_template(placement)
         if follows := placement["spec"].get("follows"):
@@ -252,8 +260,7 @@ class ApplicationData:
         )
 
     def _basis(self, schedule: Object) -> object:
-        placement = self.store.get(ref_of(schedule)) or {"metadata": {}}
-        return schedule["metadata"], placement["metadata"].get("resourceVersion"), list(self.fleet.members.values())
+        return schedule["metadata"], _planned_from(self.store.get(ref_of(schedule))), list(self.fleet.members.values())
 
     def rendered(self, schedule: Key, cluster: str) -> Object:
         """Return a schedule with the overrides that a member would have with the data. Raises BackupError."""
