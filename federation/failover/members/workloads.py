@@ -86,6 +86,11 @@ class Workloads:
         )
 
 
+def without_stranded(pods: Iterable[Object], claims: Collection[str]) -> list[Object]:
+    """Leave out the unscheduled Pods that need these claims of a dead node. That of a CronJob's Job would never end."""
+    return [pod for pod in pods if node_of(pod) or not is_using(pod, claims)]
+
+
 def why_written(pods: Iterable[Object], patterns: Collection[str], dead_nodes: Collection[str] = ()) -> str:
     """Name a Pod on a living node that can write to a matching claim. Without patterns, every claim matches."""
     for pod in (pod for pod in pods if not is_terminal(pod) and node_of(pod) not in dead_nodes):

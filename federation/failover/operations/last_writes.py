@@ -17,7 +17,7 @@ from federation.failover.choice.availability import describe_node
 from federation.failover.choice.points import undoing_cluster
 from federation.failover.members.access import FAILURES, describe_failure
 from federation.failover.members.site import Site
-from federation.failover.members.workloads import Workloads, why_written
+from federation.failover.members.workloads import Workloads, why_written, without_stranded
 from federation.failover.operations.decider import Decider
 from federation.failover.operations.decisions import Decisions
 from federation.failover.operations.table import DONE, Event, Outcome
@@ -71,7 +71,8 @@ class LastWrites:
             refs = [Ref(resource.group, resource.kind, namespace, name) for resource, name, _ in workloads]
             await site.delete_stuck_pods(running, refs)
             await site.delete_spawned_pods(running, state.claim_nodes)
-            return unstopped or why_written(running.listed, state.claims or state.claim_nodes, dead_nodes)
+            pods = without_stranded(running.listed, state.stranded_claims if dead_nodes else ())
+            return unstopped or why_written(pods, state.claims or state.claim_nodes, dead_nodes)
         except (ApiError, MemberError):  # its agent may have no tunnel
             return self._data.why_not_reported_stopped(self._key, state.cluster)
 
