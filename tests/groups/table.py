@@ -111,7 +111,7 @@ _ONLY_IN_POOL = {
     "simulated-takeovers": _simulated(3, "takeover spawned_pods"),
     "simulated-limits": _simulated(2, "protection_limits silent_members"),
     "simulated-refusals": _simulated(2, "dry_runs standby_refusals"),
-    "simulated-node-losses": _simulated(3, "node_losses", "standby_passes"),
+    "simulated-node-losses": _simulated(3, "node_losses standby_passes"),
     "simulated-lost-sites": _simulated(3, "lost_sites"),
     "simulated-groups": _simulated(4, "groups"),
     "simulated-keys": _simulated(2, "key_replacement"),
