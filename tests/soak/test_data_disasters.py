@@ -131,3 +131,25 @@ def test_a_property_fails_without_its_safeguard(safeguard):
 )
 def test_larger_volumes_and_shared_claims_survive_the_loss_of_a_site(shape):
     run_disaster(0, ["expand", "wait 20", "lose_site"], shape)
+
+
+@pytest.mark.parametrize("seed", [2, 8], ids=["backup", "copy"])
+def test_an_application_goes_back_to_before_a_scale_up(seed):
+    collect_garbage_rarely()
+    story = run_disaster(seed, ["scale", "go_back 10", "go_back 30", "lose_site"])
+    assert any("data-db-1-before-" in line for line in story)
+
+
+def test_a_restore_of_one_claim_names_the_later_claim_of_its_operator_that_it_sets_aside():
+    collect_garbage_rarely()
+    shape = Shape(
+        has_operator=True,
+        has_kind_rule=True,
+        cache="apart",
+        web="anywhere",
+        files="1Gi",
+        has_job=True,
+        schedule="@every 5m",
+    )
+    story = run_disaster(4, ["wait 20", "scale", "wait 10", "go_back 20 data-db-0", "lose_site"], shape)
+    assert any("began empty: data-db-1" in line and "--claim data-db-0 --claim data-db-1" in line for line in story)

@@ -18,6 +18,7 @@ from cluster.backups.history.contents import (
 )
 from cluster.backups.history.lines import Backup
 from cluster.backups.kinds import CONTENTS, RESTORED, RESTORING
+from cluster.backups.operated_claims import custom_owner
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, name_of
 
@@ -85,7 +86,30 @@ def breaks_with(
             breaks[name] = Break.EMPTIED
         elif not _continues(current[name], parent, known) and not _was_restored(claims[name], parent):
             breaks[name] = _change_of(claims[name])
-    return breaks
+    intact = [current[name] for name in parent.claims if name in current and name not in breaks]
+    owners = {name: owner.identity for name, claim in claims.items() if (owner := custom_owner(claim))}
+
+    def is_later(name: str) -> bool:
+        """The claims of an operator's resource can go back without the application's other ones."""
+        peers = [entry for entry in intact if name not in owners or owners.get(entry.claim) == owners[name]]
+        return name in _added_since_restored(parent, peers, known, backups)
+
+    return {name: why for name, why in breaks.items() if why is Break.EMPTIED or not is_later(name)}
+
+
+def _added_since_restored(
+    parent: Backup, intact: Sequence[Contents], known: Collection[str], backups: Sequence[Backup]
+) -> set[str]:
+    """
+    Return the claims of the parent that did not exist at the time to which all the `intact` ones have just gone back.
+
+    After a restore to before a scale-up, for example, the later replica rightly begins with an empty claim.
+    """
+    sequences = {entry.ancestors[0][1] if entry.ancestors and entry.id not in known else WHOLE for entry in intact}
+    restored = [entry for entry in backups if {entry.sequence} == sequences and entry.sequence and entry.is_good]
+    if not restored or restored[0].schedule != parent.schedule:
+        return set()
+    return set(parent.claims).difference(restored[0].claims, (entry.claim for entry in parent.earlier))
 
 
 def without_accepted(

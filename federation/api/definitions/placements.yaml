@@ -554,6 +554,7 @@ spec:
                         phase: {type: string, maxLength: 253}
                         reason: {type: string, maxLength: 253}
                         previousData: {type: string, maxLength: 512}
+                        setAside: {type: array, items: {type: string, maxLength: 253}}
                         backup:
                           type: object
                           required: [name, time]

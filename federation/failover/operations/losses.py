@@ -46,7 +46,13 @@ def restored_from_backup(decider: Decider, report: RestoreReport, backup: Report
     time = min((since if is_ahead else backup.time, *earlier))
     age = age_at(operation.status.last_contact or operation.status.start_time, time, state)
     restored = replace(restored, age_seconds=age, previous_data=report.previous_data)
-    if operation.goes_back and not operation.spec.claims and (whole := operation.status.backup):
+    # With all claims that an operator had then, a member also sets aside those that it has added since.
+    if named := operation.spec.claims:
+        emptied = tuple(sorted({name.rpartition("-before-")[0] for name in report.set_aside}.difference(named)))
+        restored = replace(restored, lost_claims=(*restored.lost_claims, *emptied), empty_claims=emptied)
+        if emptied and restored.undo:
+            restored = replace(restored, undo=" --claim ".join((restored.undo, *emptied)))
+    elif operation.goes_back and (whole := operation.status.backup):
         restored = replace(restored, omitted_claims=tuple(sorted(set(whole.claims).difference(backup.claims))))
     if operation.spec.force or is_last:
         return restored

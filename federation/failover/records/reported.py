@@ -127,6 +127,8 @@ def _fault(value: object, kind: object) -> str:
                 fault = fault_in_summary(names=names, times=map(parse_time, texts), numbers=sizes)
                 if not fault and any(format_time(parse_time(text)) != text for text in texts):
                     fault = "a time is not in UTC and whole seconds"
+            case RestoreReport() as report:
+                fault, value = fault_in_summary(claims=report.set_aside), report.set_aside
             case Line() as line:
                 origins = (line.origin, *line.rivals)
                 fault = fault_in_summary(names=filter(None, [line.backup]), origins=origins, numbers=[line.generation])

@@ -553,3 +553,4 @@ class RestoreReport(Stored, frozen=True):
     backup: ReportedBackup | None = None
     previous_data: str = ""
     current_line: Line | None = None
+    set_aside: tuple[str, ...] = ()
