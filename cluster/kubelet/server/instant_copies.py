@@ -58,8 +58,9 @@ async def answer(volumes: BtrfsVolumes, request: web.BaseRequest, parts: list[st
             except msgspec.DecodeError as error:
                 raise web.HTTPBadRequest(text=f"the body is not a list of requests: {error}\n") from error
             return _json(await _run(volumes, calls))
-    (reply,) = await _run(volumes, [Call(request.method, tuple(parts), dict(query))])
-    return _json(reply.body, reply.code)
+        case _:
+            (reply,) = await _run(volumes, [Call(request.method, tuple(parts), dict(query))])
+            return _json(reply.body, reply.code)
 
 
 async def _run(volumes: BtrfsVolumes, calls: list[Call]) -> list[Reply]:
