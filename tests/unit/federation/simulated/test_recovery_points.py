@@ -9,6 +9,8 @@ import pytest
 
 from cluster.api.resources import NAMESPACES, SECRETS
 from cluster.backups.kinds import CLAIMS
+from cluster.backups.standby import provision
+from cluster.backups.standby.series import LOCAL_TIME
 from cluster.backups.standby.storage import StandbyStorage
 from cluster.clock import unix_time, utc_now
 from cluster.machinery.objects import Key, name_of
@@ -317,3 +319,50 @@ async def test_a_preview_has_the_earlier_data_and_ends_by_itself(app, status):
     now = await app.status()
     assert (now["state"], now["origin"], now["standby"]["ageSeconds"] < 10) == ("Protected", status["origin"], True)
     await app.until(lambda _: not west.member.get(NAMESPACES, namespace), 90)
+
+
+def bases_sent_to_east(app):
+    return [base for node, base, _ in app.history.kubelets.transfers if node.startswith("east")]
+
+
+@long_run
+@scenario(**WARM)
+async def test_a_point_from_before_the_kubelets_upgrade_comes_as_a_difference_from_the_next_local_one(app, status):
+    kubelets = app.history.kubelets
+    kubelets.keeps_points = False
+    await asyncio.sleep(130)
+    at = ago(10)
+    kubelets.keeps_points = True
+    await asyncio.sleep(160)
+    state = await state_of(app)
+    point = chosen_point(state, at, "")
+    following, *later = [each for each in state.points if each.time > point.time and not each.bytes]
+    assert point.bytes
+    assert later
+
+    kubelets.slowdown = 6.0
+    await asyncio.sleep(35)
+    assert {chosen_point(await state_of(app), time, "").seconds for time in (at, ago(-5))} == {3 * point.seconds}
+
+    before, began = snapshot(app.east), unix_time()
+    await app.operate("Restore", at=at)
+
+    check_point(app, app.east, before, at, began)
+    assert bases_sent_to_east(app) == [following.name] * 2
+
+
+@long_run
+@scenario(**WARM)
+async def test_a_local_point_that_gives_way_to_the_new_claims_costs_only_a_difference(app, status):
+    async def begin_too_late(*arguments):
+        app.history.kubelets.expire_local_points(utc_now() + LOCAL_TIME)
+        await begin_with(*arguments)
+
+    await asyncio.sleep(100)
+    before, began, at, begin_with = snapshot(app.east), unix_time(), ago(30), provision.begin_with
+
+    with mock.patch.object(provision, "begin_with", begin_too_late):
+        await app.operate("Restore", at=at)
+
+    check_point(app, app.east, before, at, began)
+    assert list(map(bool, bases_sent_to_east(app))) == [True, True]
