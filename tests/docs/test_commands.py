@@ -17,8 +17,9 @@ HIDDEN = {(name, word) for name, program in PROGRAMS.items() for word, row in pr
 
 
 def commands(page: pathlib.Path) -> list[str]:
-    """Return the commands in `sh` blocks and in inline code."""
-    blocks = [block for blocks in shell_blocks(page.read_text()).values() for block in blocks]
+    """Return the commands in `sh` blocks, also those inside a list, and in inline code."""
+    unindented = re.sub(r"^ +", "", page.read_text(), flags=re.M)
+    blocks = [block for blocks in shell_blocks(unindented).values() for block in blocks]
     lines = [line for block in blocks for line in block.replace("\\\n", " ").splitlines()]
     return [
         line for line in [*lines, *re.findall(r"`([^`]+)`", prose(page))] if re.match("(provision|federate) ", line)
