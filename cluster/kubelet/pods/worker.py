@@ -14,7 +14,7 @@ from cluster.clock import monotonic
 from cluster.kubelet import series
 from cluster.kubelet.backoff import BackOff
 from cluster.kubelet.containers.probes import PodProbes
-from cluster.kubelet.containers.start import ContainerStart, StartFailed
+from cluster.kubelet.containers.start import FENCED_SECONDS, ContainerStart, StartFailed
 from cluster.kubelet.containers.stop import stop_all, stop_container
 from cluster.kubelet.pods.accessors import (
     crash_key,
@@ -470,6 +470,8 @@ class PodWorker:
         elif any(kill.for_resize for kill in plan.kill):
             await asyncio.to_thread(self.node.cgroups.ensure, self.pod)
         now = self.node.clock()
+        if plan.new_sandbox and self._waits_without_sandbox(plan):
+            return bool(self.observed.running)
         due = [s for s in plan.start if self._retry_at.get(s.container.name, 0) <= now]
         if not due and not plan.new_sandbox:
             return bool(plan.kill or plan.resize or plan.reset)
@@ -484,6 +486,21 @@ class PodWorker:
         starter = ContainerStart(self.node, self.pod, pod_resources)
         for start in due:
             await self._start_one(starter, start)
+        return True
+
+    def _waits_without_sandbox(self, plan: PodPlan) -> bool:
+        """
+        Report the containers as waiting, and return True, if the pod has lost its sandbox and may not start.
+
+        A site that returns after a failover would otherwise create a sandbox for each fenced pod, only to delete it.
+        The first sandbox of a new pod is created, because its lease usually arrives meanwhile.
+        """
+        if self.observed.sandbox is None or not plan.start or (refusal := self.node.refusal(self.pod)) is None:
+            return False
+        for start in plan.start:
+            self._waiting[start.container.name] = Waiting(*refusal)
+            self._retry_at[start.container.name] = self.node.clock() + FENCED_SECONDS
+        self._report()
         return True
 
     async def _restart_all(self) -> None:

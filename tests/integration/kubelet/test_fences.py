@@ -35,6 +35,23 @@ def has_readiness(is_ready: bool):
     return lambda pod: [status["ready"] for status in pod["status"].get("containerStatuses", ())] == [is_ready]
 
 
+async def test_a_fenced_pod_gets_no_new_sandbox_until_it_has_the_lease(api, host, monkeypatch):
+    await api.namespace("returned")
+    async with running_node(api, host, "returned") as node, CriRuntime(host.endpoint) as runtime:
+        uid = (await node.create("db", SLEEPER))["metadata"]["uid"]
+
+        async def ready_sandboxes() -> list[str]:
+            return [each.id for each in await runtime.list_sandboxes() if each.uid == uid and each.ready]
+
+        await node.until("db", is_running)
+        with monkeypatch.context() as patch:
+            patch.setattr(node.kubelet.node, "fence_refusal", lambda _: "the lease was revoked")
+            await runtime.stop_sandbox(*await ready_sandboxes())
+            await node.until("db", waits_for("Fenced"))
+            assert await ready_sandboxes() == []
+        await node.until("db", has_readiness(True))
+
+
 async def test_a_pod_runs_only_while_its_node_has_the_lease(api, host, monkeypatch, tmp_path):
     monkeypatch.setattr(timers, "STANDARD", timers.STANDARD._replace(lease=3600))
     monkeypatch.setattr(fenced_node, "GUARD_SECONDS", 0)
