@@ -45,6 +45,8 @@ _RUNNING_DRILLS = 4
 """Each runs a second copy of an application."""
 _START_SECONDS, _ARRIVALS_SECONDS = 30, 90
 """How long a first backup waits for the Pods of its own application, and for those of others that have arrived."""
+_MANY_ARRIVALS, _ARRIVAL_GAP_SECONDS = 3, 8
+"""The applications of a lost site arrive a few at a time. After so many, a pause of this length is not the end."""
 _NEWEST_LISTED, _OLDER_LISTED = 50, 50
 
 
@@ -62,16 +64,21 @@ class Shares:
         self.drill_namespaces: set[str] = set()
         """Those that a run uses."""
         self._arriving, self._have_started = 0, asyncio.Event()
+        self._arrived = 0
+        """The number of applications since none was arriving."""
         self._have_started.set()
 
     async def after_arrivals(self, own_start: Awaitable[None]) -> None:
         """Wait until the applications that a move or a failover has brought here run, so that no backup slows them."""
+        self._arrived = self._arrived + 1 if self._arriving else 1
         self._arriving += 1
         self._have_started.clear()
         try:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_START_SECONDS):
                     await own_start
+            if self._arrived >= _MANY_ARRIVALS:
+                await asyncio.sleep(_ARRIVAL_GAP_SECONDS)
         finally:
             self._arriving -= 1
             if not self._arriving:

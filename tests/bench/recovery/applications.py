@@ -99,7 +99,9 @@ class Applications:
 
     def _wait_for_pods(self, site: Site) -> list[float]:
         """Return when each has started, in whole seconds."""
-        wait_for(lambda: len(self.containers(site)) == len(self.namespaces) or time.sleep(3), f"{site.name} runs all")
+        count = len(self.namespaces)
+        pause = max(3, count / 6)  # each list takes CPU time from the Pods
+        wait_for(lambda: len(self.containers(site)) == count or time.sleep(pause), f"{site.name} runs all")
         return [parse_time(each["state"]["running"]["startedAt"]).timestamp() for each in self.containers(site)]
 
     def restart(self) -> float:

@@ -65,6 +65,7 @@ def test_a_first_backup_waits_until_all_arriving_applications_run_or_are_overdue
 
     assert virtual_time.run(waits(2, 7)) == pytest.approx([7, 7], abs=0.1)
     assert virtual_time.run(waits(2, 1000)) == pytest.approx([30, 30], abs=0.1)
+    assert virtual_time.run(waits(2, 2, 3)) == pytest.approx([11] * 3, abs=0.1), "more may follow from a lost site"
 
 
 def test_a_node_has_an_image_under_any_of_its_spellings():
