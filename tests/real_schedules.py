@@ -4,11 +4,12 @@ A BackupSchedule whose copy Pods run the real restic and BusyBox against MinIO, 
 The controller is real. The cluster is simulated, and each Pod is a new folder on this machine.
 """
 
-import asyncio
 import base64
 import collections
 import contextlib
+import hashlib
 import json
+import os
 import subprocess
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -16,13 +17,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from unittest import mock
 
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from cryptography.hazmat.primitives.poly1305 import Poly1305
+
 from cluster.api.resources import SECRETS
 from cluster.backups import restic, scans
 from cluster.backups.copy_pods import SCRATCH
 from cluster.client.pod_exec import STDERR
-from cluster.fencing import bucket
-from federation.host.protection.keys.choice import bucket_at
-from federation.host.protection.repositories import create_repository
 from tests import s3_server
 from tests.federations.simulated import data_restic
 from tests.federations.simulated.backup_sites import BackupSite, backup_sites
@@ -52,12 +53,18 @@ class Store:
     def delete(self, prefix: str) -> None:
         self.mc("rm", "--recursive", "--force", f"store/{s3_server.BUCKET}/{NAMESPACE}/{prefix}")
 
-    def create_repository(self, password: str = _ENVIRONMENT["RESTIC_PASSWORD"], *, is_generated: bool = True) -> None:
-        """Create it as `federate protect` does."""
-        location, errors = bucket_at(self.url, _ENVIRONMENT), []
-        with mock.patch.object(bucket, "is_permitted", lambda address: address == "127.0.0.1"):
-            asyncio.run(create_repository(location, NAMESPACE, password, errors.append, is_generated=is_generated))
-        assert not errors
+    def create_repository(self) -> None:
+        """Create it with a key that is quick to derive. restic's own costs each command half a second of CPU time."""
+        self.restic("init")
+        salt, nonce, master = os.urandom(64), os.urandom(16), self.restic("cat", "masterkey")
+        key = hashlib.scrypt(_ENVIRONMENT["RESTIC_PASSWORD"].encode(), salt=salt, n=2, r=1, p=1)
+        sealed = Cipher(algorithms.AES(key[:32]), modes.CTR(nonce)).encryptor().update(master)
+        mask = Cipher(algorithms.AES(key[32:48]), modes.CTR(nonce)).encryptor().update(bytes(16))
+        data = nonce + sealed + Poly1305.generate_tag(key[48:] + mask, sealed)
+        body = json.dumps({"kdf": "scrypt", "N": 2, "r": 1, "p": 1, "salt": _text(salt), "data": _text(data)}).encode()
+        self.delete("keys/")
+        (file := self.folder / hashlib.sha256(body).hexdigest()).write_bytes(body)
+        self.mc("cp", str(file), f"store/{s3_server.BUCKET}/{NAMESPACE}/keys/{file.name}")
 
     def take_requests(self) -> collections.Counter[tuple[str, str]]:
         """Count the requests since the last call by their kind, and by the folder of the repository."""

@@ -269,7 +269,7 @@ POOL = {
     "data-operations": _soak(8, "data_operations", "replicas_and_objectives", "gitops_and_operators"),
     "data-mishaps": _soak(10, "data_mishaps", on_hosts=True),
     "versioned-buckets": _soak(2, "versioned_buckets"),
-    "backup-requests": _soak(3, "backup_requests", "new_repositories"),
+    "backup-requests": _soak(3, "backup_requests"),
     "bucket-keys": _soak(2, "bucket_keys"),
     "key-replacement": _soak(8, "key_replacement", on_hosts=True),
     "adopting-operators": _soak(6, "adopting_operators"),

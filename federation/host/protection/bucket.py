@@ -1,12 +1,12 @@
 """The settings that all protected namespaces share, and the Secret of one namespace's repository."""
 
+import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from cluster.api import resources
 from cluster.api.resources import NAMESPACES, SECRETS
-from cluster.backups.new_repository import random_password
-from cluster.backups.repository import KEY_ID, PASSWORD, SECRET_KEY, Bucket
+from cluster.backups.repository import KEY_ID, PASSWORD, SECRET_KEY
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.fencing.bucket import BucketError
@@ -51,10 +51,6 @@ class RepositoryPlan:
     key: KeyChoice | None = None
     """None if the Secret stays as it is."""
     password: str = field(default="", repr=False)
-    is_generated: bool = False
-    """Whether the password is new."""
-    bucket: Bucket | None = field(default=None, repr=False)
-    """Set if this machine has reached it."""
     default: Object | None = field(default=None, repr=False)
     """The Secret that makes this bucket the default."""
     steps: Sequence[str] = ()
@@ -96,6 +92,7 @@ async def plan_repository(
         default = _secret(*DEFAULT, {URL: url, **secret_values(options.bucket)})
         steps.append(f"Keep the bucket and its keys for other namespaces, in Secret {DEFAULT}.")
     if not (password := values_of(found).get(PASSWORD) or await _given_password(key, options)):
+        password = secrets.token_urlsafe(32)
         steps.append(f"Generate the repository's password, in Secret {secret}.")
     if key.issues:
         steps.append(f"Create a key in MinIO that reaches only {key.repository}. No member gets the key {key.key_id}.")
@@ -106,10 +103,8 @@ async def plan_repository(
     return RepositoryPlan(
         url=url,
         secret=secret,
-        key=key if key.issues or not password or {**values, PASSWORD: password} != own else None,
-        password=password or random_password(),
-        is_generated=not password,
-        bucket=None if key.untested else key.bucket,
+        key=key if key.issues or {**values, PASSWORD: password} != own else None,
+        password=password,
         default=default,
         steps=steps,
         limits=_limits(key, options, stored, holders),

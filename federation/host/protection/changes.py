@@ -12,7 +12,6 @@ from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.refs import Ref
 from federation.api.resources import PROPAGATION_POLICIES
 from federation.host.protection.plan import Federation, Plan
-from federation.host.protection.repositories import create_repository
 from federation.host.protection.takeover import pin_name
 from federation.migration.progress import Placed, until
 from federation.migration.promote import POLICY_SECONDS
@@ -51,9 +50,6 @@ async def execute(federation: Federation, plan: Plan, report: Callable[[str], No
         await put(client, resource, obj, field)
     for secret in filter(None, (*await plan.repository.obtain_secrets(), plan.notifications)):
         await put(client, SECRETS, secret, "data")
-
-    if plan.stored.schedule is None and (wanted := plan.repository).bucket is not None:
-        await create_repository(wanted.bucket, namespace, wanted.password, report, is_generated=wanted.is_generated)
 
     def lacks_policy(placed: Placed) -> str:
         is_placed = placed.record is not None and placed.record.policy == f"{namespace}/{namespace}"

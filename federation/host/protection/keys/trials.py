@@ -17,7 +17,7 @@ NO_NAMESPACE = "hanse.absent"
 
 
 async def has_repository(bucket: Bucket, namespace: str) -> bool:
-    return await request(bucket, "GET", f"{namespace}/config") is not None
+    return await _request(bucket, "GET", f"{namespace}/config") is not None
 
 
 async def reaches(bucket: Bucket, namespace: str) -> bool:
@@ -39,26 +39,18 @@ async def is_limited(bucket: Bucket, namespace: str) -> bool:
 
 async def try_key(bucket: Bucket, namespace: str) -> None:
     """Send each kind of request that backups and leases need."""
-    trial = f"{namespace}/fencing/keys/trial"
-    await first_object(bucket, f"{namespace}/keys/")
-    await request(bucket, "PUT", trial, b"trial\n")
+    (endpoint, name, prefix), trial = bucket.parts, f"{namespace}/fencing/keys/trial"
+    listing = {"list-type": "2", "max-keys": "1", "prefix": f"{prefix}{namespace}/keys/"}
+    await _request(replace(bucket, url=f"{endpoint}/{name}"), "GET", "", arguments=listing)
+    await _request(bucket, "PUT", trial, b"trial\n")
     await asyncio.sleep(SAME_KEY_SECONDS)
-    await request(bucket, "DELETE", trial)
-    await request(bucket, "GET", trial)  # a lease needs the status 404 for a missing object
+    await _request(bucket, "DELETE", trial)
+    await _request(bucket, "GET", trial)  # a lease needs the status 404 for a missing object
 
 
-async def first_object(bucket: Bucket, folder: str) -> bytes:
-    """Return the start of the XML document that lists the folder's first object."""
-    endpoint, name, prefix = bucket.parts
-    listing = {"list-type": "2", "max-keys": "1", "prefix": prefix + folder}
-    return await request(replace(bucket, url=f"{endpoint}/{name}"), "GET", "", arguments=listing) or b""
-
-
-async def request(
+async def _request(
     bucket: Bucket, method: str, name: str, body: bytes = b"", arguments: Mapping[str, str] | None = None
 ) -> bytes | None:
-    """Send a request for an object, in the region that the server asks for."""
-
     async def send(region: str) -> bytes | None:
         headers = {"content-md5": content_md5(body)} if body else {}
         url = presigned(bucket, method, name, utc_now(), headers, region, arguments=arguments)
