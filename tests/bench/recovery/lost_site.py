@@ -5,6 +5,7 @@ One pair of clusters serves all runs: the sites are lost in turns. Each figure c
 """
 
 import contextlib
+import itertools
 import time
 from collections.abc import Iterator, Sequence
 
@@ -94,6 +95,8 @@ def bring_back(figures: Figures, applications: Applications) -> None:
         return {each["containerID"] for each in applications.containers(active)}
 
     running, before = containers(), {phase: count(phase) for phase in ("Suspect", "Unreachable")}
+    applications.set_writing(applications.namespaces[:1], "touch")
+    since = time.time()
     with profiled(figures, "return"):
         began = time.monotonic()
         sites.power("start", applications.standby)
@@ -103,3 +106,6 @@ def bring_back(figures: Figures, applications: Applications) -> None:
     for phase, earlier in before.items():
         figures.add(f"return: times that a member became {phase}", count(phase) - earlier, "")
     figures.add("return: containers that were stopped", len(running - containers()), "")
+    written = active.kubectl("exec", "app-0", "-n", applications.namespaces[0], "--", "cat", "/data/log").split()
+    pauses = (later - earlier for earlier, later in itertools.pairwise(map(int, written)) if earlier >= since)
+    figures.add("return: longest time between two writes", max(pauses), "whole s")
