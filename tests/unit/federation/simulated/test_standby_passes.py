@@ -8,9 +8,10 @@ import pytest
 
 from cluster.backups.kinds import CLAIMS
 from cluster.clock import monotonic
+from cluster.machinery.status_errors import ServiceUnavailable
 from federation.failover.standby.passes import stretched
 from federation.host.protection.options import Options
-from tests.federations.simulated.data_applications import stateful_set, with_instant_copies
+from tests.federations.simulated.data_applications import quorum, stateful_set, with_instant_copies
 from tests.federations.simulated.data_copies import Kubelets
 from tests.federations.simulated.data_groups import Group, front_end, install_in
 from tests.federations.simulated.data_protection import BUCKET, protector
@@ -86,3 +87,21 @@ async def test_a_busy_node_takes_fewer_copies_and_the_status_has_their_true_age(
         delay = 0
         await asyncio.sleep(70)
         assert gaps() == {5}
+
+
+@protected_scenario(quorum(NAME), nodes=3, drills=False)
+async def test_the_other_claims_are_copied_although_a_request_to_a_dead_node_is_never_answered(app, before):
+    dead, transfers = app.east.node_of("data-db-0"), app.history.kubelets.transfers
+
+    async def reach(node):
+        if node == dead:
+            await asyncio.sleep(120)
+            raise ServiceUnavailable(f"node {node} did not respond")
+
+    with mock.patch.object(app.history.bucket, "reach", reach):
+        await app.east.change_node(dead, power=False)
+        await asyncio.sleep(5)
+        sent = len(transfers)
+        await app.until(lambda _: len(transfers) > sent, 30)
+        await app.until(lambda status: status["standby"]["ageSeconds"] <= 7, 5)
+    assert await app.results() == []
