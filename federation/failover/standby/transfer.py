@@ -65,6 +65,8 @@ class Transfer:
     """For each claim that seems emptied: the number and time of each last backup since then. It outlasts the update."""
     lane: Lane | None = None
     """Where the new copy waits before it is sent."""
+    waited: float = 0.0
+    """The seconds for which the update has already waited for its turn."""
 
     async def has_same_files(self, last: StandbyCopy) -> bool:
         """Return whether the claims and the saved custom resources are unchanged. No cache shows a change in them."""
@@ -218,7 +220,7 @@ class Transfer:
             rate = settings.bytes_per_second if settings else None
             return InstantCopier(self.copies, self.storage.copies, pairs, _prefix(state), rate)
 
-        began = monotonic()
+        began = monotonic() - self.waited
         name, taken = await copier(wanted.claims).take()
         until, emptied = utc_now(), self._record_emptied(wanted, parts, taken)
         claims = {name: claim for name, claim in wanted.claims.items() if name not in emptied}

@@ -27,6 +27,8 @@ from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.machinery.timestamps import format_time, parse_time
+from cluster.shares.limits import ROUTINE_COPIES
+from cluster.shares.turns import Slots
 from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.choice.standby import warm_cluster
@@ -55,6 +57,8 @@ class WarmStandbys:
         self._exchanges = Exchanges()
         self._small: dict[str, Lane] = defaultdict(lambda: Lane(6, longest=2.0))
         self._large: dict[str, Lane] = defaultdict(lambda: Lane(3, longest=10.0))
+        self._begun: dict[str, Slots] = defaultdict(lambda: Slots(ROUTINE_COPIES, 24, longest=10.0))
+        """Limits the small updates that run together, because their copies age while they wait to be sent."""
         self._sent: dict[Key, int] = {}
         """The bytes of the last update, if that has succeeded."""
         self._locks: dict[tuple[Key, str], asyncio.Lock] = defaultdict(asyncio.Lock)
@@ -120,11 +124,12 @@ class WarmStandbys:
         Small updates take their copies together, and then wait to send them. Any other one waits before it begins,
         because its queue can be long, and its copy would age there.
         """
-        key, cluster = transfer.situation.key, transfer.cluster
+        key, cluster, began = transfer.situation.key, transfer.cluster, monotonic()
         if self._sent.pop(key, LARGE_BYTES) < LARGE_BYTES:
-            await self._update(dataclasses.replace(transfer, lane=self._small[cluster]))
+            async with self._begun[cluster].slot(key.namespace):
+                await self._update(dataclasses.replace(transfer, lane=self._small[cluster], waited=monotonic() - began))
             return self._small[cluster]
-        async with self._large[cluster].slot(key.namespace, monotonic()):
+        async with self._large[cluster].slot(key.namespace, began):
             await self._update(transfer)
         return self._large[cluster]
 
