@@ -105,10 +105,10 @@ _PROVIDER_TESTS = _named("", "aws_commands clouds hetzner libvirt")
 _SIMULATIONS = ("unit/federation/simulated",)
 _ONLY_IN_POOL = {
     "simulated-volume-moves": _simulated(5, "volume_moves moves_of_several_workloads"),
-    "simulated-points": _simulated(3, "recovery_points undone_deletions deleted_claims"),
+    "simulated-points": _simulated(4, "recovery_points undone_deletions deleted_claims"),
     "simulated-protection": _simulated(3, "protect protect_drills real_applications standby_claims"),
     "simulated-changes": _simulated(3, "everyday_changes"),
-    "simulated-takeovers": _simulated(3, "takeover spawned_pods"),
+    "simulated-takeovers": _simulated(4, "takeover spawned_pods"),
     "simulated-limits": _simulated(2, "protection_limits silent_members"),
     "simulated-refusals": _simulated(2, "dry_runs standby_refusals"),
     "simulated-node-losses": _simulated(3, "node_losses standby_passes"),
@@ -291,7 +291,7 @@ POOL = {
     "upgrade-with-data": _soak(20, "upgrade_with_data", on_hosts=True),
     "upgrade-of-protection": _soak(12, "upgrade_of_protection", on_hosts=True),
     "moving-volumes": _soak(5, "moving_volumes", on_hosts=True),
-    "volume-space": _soak(8, "btrfs_space", "copy_streams"),
+    "volume-space": _soak(10, "btrfs_space", "copy_streams"),
     "going-back": _soak(8, "going_back", on_hosts=True),
     "full-claims": _soak(5, "full_claims", on_hosts=True),
     "drills-and-replicas": _soak(10, "drills_and_replicas", on_hosts=True),
