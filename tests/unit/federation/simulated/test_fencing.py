@@ -233,7 +233,7 @@ async def test_with_short_timers_the_standby_runs_within_30_seconds(tmp_path, fa
         began = asyncio.get_running_loop().time()
         await wait_for_failover(history)
 
-        assert 20 < asyncio.get_running_loop().time() - began <= 30
+        assert 20 < round(asyncio.get_running_loop().time() - began, 3) <= 30
         assert "copyTime" in history.data["restored"]
         await asyncio.sleep(2)
         assert_one_writer(history)
@@ -257,7 +257,7 @@ async def test_with_short_timers_a_dead_node_is_noticed_from_its_heartbeats(tmp_
         began = asyncio.get_running_loop().time()
         await wait_for_failover(history)
 
-        assert 20 < asyncio.get_running_loop().time() - began <= seconds
+        assert 20 < round(asyncio.get_running_loop().time() - began, 3) <= seconds
         assert "copyTime" in history.data["restored"]
         await asyncio.sleep(2)
         assert_one_writer(history)
