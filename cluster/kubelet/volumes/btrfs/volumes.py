@@ -68,6 +68,7 @@ class BtrfsVolumes:
             tasks.create_task(self._keep_space())
             tasks.create_task(self._repeat("maintain", partial(self._moving_chunks, self._maintain)))
             tasks.create_task(self._repeat("expire the points of", partial(self._locked, self._expire_points)))
+            tasks.create_task(self._repeat("measure the CPU load beside", self._sample_load))
             tasks.create_task(self._repeat("shrink", self._shrink))
             tasks.create_task(self._repeat("scrub", self.scrubbing.run_if_due))
 
@@ -163,8 +164,10 @@ class BtrfsVolumes:
             self.space.give_way()
         self.store.sweep()
 
-    def _expire_points(self) -> None:
+    async def _sample_load(self) -> None:
         self.cpu_waits.sample()
+
+    def _expire_points(self) -> None:
         if self.store.pool.open():
             local_points.expire(self.store, self.space.is_ample)
 
