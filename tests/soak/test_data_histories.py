@@ -62,3 +62,8 @@ def test_a_property_fails_without_its_safeguard(safeguard):
     run_data_history(0, script, **settings)
     with mock.patch(safeguard, replacement), pytest.raises(AssertionError, match=f"WRONG.*{violation}"):
         run_data_history(0, script, **settings)
+
+
+def test_the_advised_restore_of_a_lost_volume_works_after_a_restore_of_the_store():
+    collect_garbage_rarely()
+    run_data_history(8938161)

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from cluster.backups.history.continuity import is_described_as_broken
 from cluster.backups.standby.record import StandbyCopy
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
@@ -451,7 +452,10 @@ class Decider:
         """The last backup does not continue the good ones. Going back to those needs consent if a claim is intact."""
         spec, good = self.operation.spec, self.state.backup
         known = good.contents if good else {}
-        intact = [name for name, identity in backup.contents.items() if known.get(name, identity) == identity]
+        unchanged = (name for name, identity in backup.contents.items() if known.get(name, identity) == identity)
+        # After a restore of the federation's store, only the member may know the last good backup.
+        breaks = self.situation.condition("Continuous").get("message", "")
+        intact = [name for name in unchanged if not is_described_as_broken(name, breaks)]
         if spec.force or self.operation.goes_back or not intact:
             return DONE
         why = f"restoring the last good backup would set back claim {intact[0]}, which is intact"
