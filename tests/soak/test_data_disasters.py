@@ -153,3 +153,7 @@ def test_a_restore_of_one_claim_names_the_later_claim_of_its_operator_that_it_se
     )
     story = run_disaster(4, ["wait 20", "scale", "wait 10", "go_back 20 data-db-0", "lose_site"], shape)
     assert any("began empty: data-db-1" in line and "--claim data-db-0 --claim data-db-1" in line for line in story)
+
+
+def test_the_first_backup_after_going_back_does_not_replace_a_later_copy():
+    run_disaster(18, ["wait 60", "go_back 30", "wait 10", "go_back 30", "lose_site"])

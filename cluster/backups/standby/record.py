@@ -108,6 +108,8 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
     """The name of the backup `sequence`."""
     sent_bytes: int = 0
     """What this update and all earlier ones have sent."""
+    origin_time: Time | None = None
+    """When the origin began, on the source's clock. Set only while `backup` is of an earlier origin."""
 
     def encode(self) -> bytes:
         content = msgspec.to_builtins(self, enc_hook=format_micro_time)  # for the datetime class of virtual time
@@ -172,8 +174,16 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
 
     def is_newer_than(self, sequence: int, time: dt.datetime) -> bool:
         """Compare with a good backup of the same history. Clocks decide only about one that ran during the copy."""
-        was_running = sequence <= self.sequence + _RUNNING_BACKUPS and self.backup_time <= time <= self.source_time
-        return sequence <= self.sequence or was_running
+        is_near = sequence <= self.sequence + _RUNNING_BACKUPS or self.may_be_first_backup(time)
+        return sequence <= self.sequence or (is_near and self.backup_time <= time <= self.source_time)
+
+    def may_be_first_backup(self, time: dt.datetime) -> bool:
+        """
+        Return whether a backup from this time may be the origin's first, which the copy's writer did not know.
+
+        Its number cannot tell: after a restore of backup 3 of 50, the copy continues 3, and the next backup is 51.
+        """
+        return self.origin_time is not None and self.origin_time <= time
 
     def is_contained_in(self, claims: Mapping[str, Object]) -> bool:
         """Return whether an application's current claims have all writes of the copy."""
@@ -221,7 +231,7 @@ def _problems(copy: StandbyCopy) -> Iterator[str]:
     if fault := fault_in_summary(
         names=filter(None, [copy.backup]),
         origins=[copy.origin],
-        times=filter(None, (copy.time, copy.until, copy.backup_time)),
+        times=filter(None, (copy.time, copy.until, copy.backup_time, copy.origin_time)),
         numbers=[copy.sent_bytes],
     ):
         yield fault

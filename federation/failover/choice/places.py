@@ -141,8 +141,8 @@ def replaces_backup(copy: StandbyCopy, backup: ReportedBackup) -> bool:
     if not is_confirmed and copy.is_newer_than(backup.sequence, time):
         return True
     current_until = copy.source_time + max(dt.timedelta(), copy.time - (copy.until or copy.time))
-    is_next = (is_confirmed or backup.sequence == copy.sequence + 1) and not backup.request
-    return is_next and copy.backup_time <= time <= current_until + _COPY_PREFERENCE
+    is_next = is_confirmed or backup.sequence == copy.sequence + 1 or copy.may_be_first_backup(time)
+    return is_next and not backup.request and copy.backup_time <= time <= current_until + _COPY_PREFERENCE
 
 
 def age_at(contact: str, time: str, state: DataState) -> int:

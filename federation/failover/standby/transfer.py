@@ -233,6 +233,7 @@ class Transfer:
                 await stack.enter_async_context(self.lane.slot(self.storage.namespace, began))
             sent = await copier(claims).send(name)
         log.debug("sent %d bytes to the standby of %s, after a pause of %.3f s", sent, self.situation.key, taken.pause)
+        awaits_backup = backup.origin != state.origin and state.backup_seen
         return StandbyCopy(
             name=name,
             origin=state.origin,
@@ -251,6 +252,7 @@ class Transfer:
             until=until,
             backup=backup.name,
             sent_bytes=sent,
+            origin_time=taken.time - (until - parse_time(state.backup_seen)) if awaits_backup else None,
         )
 
     @property

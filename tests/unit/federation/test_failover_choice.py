@@ -311,6 +311,18 @@ def test_a_backup_that_is_only_seconds_newer_than_the_copy_is_not_restored(backu
     assert decider(state, "east", findings=findings).choose().source == source
 
 
+@pytest.mark.parametrize(
+    ("backup_age", "source"),
+    [(92, Kind.COPY), (89, Kind.COPY), (60, Kind.BACKUP), (99, Kind.BACKUP)],
+    ids=["older", "seconds-newer", "newer", "clock-set-back"],
+)
+def test_the_first_backup_after_going_back_is_compared_with_the_copy_by_its_time(backup_age, source):
+    backup = replace(BACKUP, name="first", time=ago(backup_age), sequence=BACKUP.sequence + 40)
+    state = replace(WARM, backup=backup, backup_time=backup.time)
+    findings = Findings(standbys={"west": None}, copies={"west": (standby_copy(origin_time=parse_time(ago(95))), "")})
+    assert decider(state, "east", findings=findings).choose().source == source
+
+
 @pytest.mark.parametrize(("copy_age", "source"), [(90, Kind.BACKUP), (63, Kind.COPY)])
 def test_a_confirmed_backup_is_newer_than_a_copy_that_is_no_longer_updated(copy_age, source):
     state = replace(WARM, backup=replace(BACKUP, time=ago(60)), backup_time=ago(60))
