@@ -16,7 +16,7 @@ from cluster.api.storage.volume_problems import Reason
 from cluster.backups import scans
 from cluster.backups.errors import BackupError
 from cluster.kubelet.volumes import local_watch
-from cluster.kubelet.volumes.btrfs import chunks, quotas, sizing
+from cluster.kubelet.volumes.btrfs import chunks, quotas, sizing, subvolumes
 from cluster.kubelet.volumes.btrfs.checkpoints import Position
 from cluster.kubelet.volumes.btrfs.transfers import Transfer
 from cluster.kubelet.volumes.local_directories import LocalDirectories
@@ -57,6 +57,26 @@ async def healthy(site):
         return not await site.problems()
 
     await until(has_none, "no problem is reported", 100, interval=0.3)
+
+
+async def test_the_kubelet_keeps_running_while_a_snapshot_waits_for_the_disk(site):
+    files, pool = await site.make("data"), LocalDirectories(site.root).btrfs.store.pool.path
+    site.kill()
+    snapshot = threading.Thread(target=lambda: subvolumes.snapshot(files, pool / "copy", read_only=True))
+    # Another process thaws the disk, even if this one hangs.
+    script = 'fsfreeze --freeze "$0"; echo; timeout 30 cat; code=$?; fsfreeze --unfreeze "$0"; exit $code'
+    pipe = subprocess.PIPE
+    freezer = await asyncio.create_subprocess_exec("sh", "-c", script, pool, stdin=pipe, stdout=pipe)
+    try:
+        await freezer.stdout.readline()
+        snapshot.start()
+        state = Path(f"/proc/self/task/{snapshot.native_id}/status")
+        eventually(lambda: "disk sleep" in state.read_text(), "the snapshot waits")
+    finally:
+        await freezer.communicate(b"\n")
+    snapshot.join()
+    assert freezer.returncode == 0
+    assert (pool / "copy").is_dir()
 
 
 async def test_a_send_waits_for_a_step_of_shrinking_and_prevents_the_next(site, monkeypatch):

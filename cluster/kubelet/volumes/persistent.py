@@ -7,6 +7,7 @@ pods/<uid>/volumes/kubernetes.io~local-volume/<name>.
 
 import asyncio
 import contextlib
+import os
 import stat
 import weakref
 from collections.abc import Callable
@@ -119,7 +120,7 @@ class PersistentVolumes:
 
     def users(self, name: str) -> list[str]:
         """Return the UIDs of the pods that have the volume mounted. Blocking."""
-        return [point.parts[-4] for point in self._local_mounts() if point.name == name]
+        return [uid for point, uid in self._local_mounts() if point.rpartition("/")[2] == name]
 
     def is_mounted(self, directory: Path) -> bool:
         """Return whether a pod uses this directory as a volume, even if it has been renamed. Blocking."""
@@ -130,14 +131,20 @@ class PersistentVolumes:
 
     def pods_with(self, directory: Path) -> list[str]:
         """Return the UIDs of the pods that use this directory as a volume. Blocking."""
+        try:
+            wanted = directory.stat()
+        except FileNotFoundError:
+            return []
         uids = []
-        for point in self._local_mounts():
+        for point, uid in self._local_mounts():
             with contextlib.suppress(FileNotFoundError):  # it was unmounted meanwhile
-                uids += [point.parts[-4]] if point.samefile(directory) else []
+                uids += [uid] if os.path.samestat(os.stat(point), wanted) else []
         return uids
 
-    def _local_mounts(self) -> list[Path]:
-        return [Path(point) for point in mounts_below(self._pods_dir) if point.split("/")[-3:-1] == ["volumes", LOCAL]]
+    def _local_mounts(self) -> list[tuple[str, str]]:
+        """Return each mount point with the UID of its pod. Every copy reads them all, and Paths would be slow."""
+        points = ((point, point.split("/")) for point in mounts_below(self._pods_dir))
+        return [(point, parts[-4]) for point, parts in points if parts[-3:-1] == ["volumes", LOCAL]]
 
 
 _NO_SOURCES = ("capacity", "claimRef", "nodeAffinity")

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.kubelet.volumes.btrfs import subvolumes
+from cluster.kubelet.volumes.btrfs.ioctls import ioctl
 from cluster.kubelet.volumes.btrfs.receiver import CLONE_RANGE
 from cluster.kubelet.volumes.btrfs.store import FILES, Store, writable_copy
 
@@ -109,7 +110,7 @@ def _extents(file: int) -> Iterator[Extent]:
     position, buffer = 0, bytearray(_MAP_HEAD.size + _EXTENTS_PER_CALL * _EXTENT.size)
     while True:
         _MAP_HEAD.pack_into(buffer, 0, position, 2**63 - 1 - position, 0, 0, _EXTENTS_PER_CALL, 0)
-        fcntl.ioctl(file, _MAP, buffer)
+        ioctl(file, _MAP, buffer)
         count = _MAP_HEAD.unpack_from(buffer)[3]
         for fields in _EXTENT.iter_unpack(buffer[_MAP_HEAD.size : _MAP_HEAD.size + count * _EXTENT.size]):
             yield (extent := Extent(*fields))

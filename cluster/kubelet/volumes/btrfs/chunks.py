@@ -5,13 +5,13 @@ All functions block and raise OSError.
 """
 
 import errno
-import fcntl
 import os
 import struct
 from pathlib import Path
 from typing import NamedTuple
 
 from cluster.kubelet.volumes.btrfs import trees
+from cluster.kubelet.volumes.btrfs.ioctls import ioctl
 from cluster.process.file_trees import opened_directory
 
 _RESIZE, _SPACES, _SCRUB, _DEVICE = 0x50009403, 0xC0109414, 0xC400941B, 0xD000941E
@@ -90,6 +90,6 @@ def _balance(path: Path, kinds: int, filters: bytes) -> None:
 
 def _call(path: Path, request: int, arguments: bytes) -> bytearray:
     with opened_directory(path) as files:
-        if fcntl.ioctl(files, request, result := bytearray(arguments)):  # Btrfs has error numbers of its own
+        if ioctl(files, request, result := bytearray(arguments)):  # Btrfs has error numbers of its own
             raise OSError(errno.EBUSY, os.strerror(errno.EBUSY), str(path))
     return result

@@ -1,12 +1,12 @@
 """The quota groups of Btrfs. All functions block and raise OSError. Source: linux/btrfs.h, linux/btrfs_tree.h."""
 
 import contextlib
-import fcntl
 import struct
 from pathlib import Path
 from typing import NamedTuple
 
 from cluster.kubelet.volumes.btrfs import subvolumes, trees
+from cluster.kubelet.volumes.btrfs.ioctls import ioctl
 from cluster.process.file_trees import opened_directory
 
 _CONTROL, _CREATE, _LIMIT, _RESCAN = 0xC0109428, 0x4010942A, 0x8030942B, 0x4040942C
@@ -80,4 +80,4 @@ def _read(subvolume: Path, kind: int, field: struct.Struct) -> int:
 
 def _call(path: Path, request: int, arguments: bytes) -> None:
     with opened_directory(path) as files:
-        fcntl.ioctl(files, request, bytearray(arguments))
+        ioctl(files, request, bytearray(arguments))

@@ -8,6 +8,7 @@ import os
 import struct
 from pathlib import Path
 
+from cluster.kubelet.volumes.btrfs.ioctls import ioctl
 from cluster.process.file_trees import opened_directory, walk
 
 ROOT_INODE = 256
@@ -35,14 +36,14 @@ def is_btrfs(path: Path) -> bool:
 
 def create(path: Path) -> None:
     with opened_directory(path.parent) as parent:
-        fcntl.ioctl(parent, _CREATE, _named(path.name))
+        ioctl(parent, _CREATE, _named(path.name))
 
 
 def snapshot(source: Path, target: Path, *, read_only: bool) -> None:
     """The kernel first writes the source's modified pages, including mapped ones, and then commits the snapshot."""
     with opened_directory(source) as files, opened_directory(target.parent) as parent:
         arguments = _SNAPSHOT_ARGUMENTS.pack(files, 0, _READ_ONLY if read_only else 0, os.fsencode(target.name))
-        fcntl.ioctl(parent, _SNAPSHOT, bytearray(arguments))
+        ioctl(parent, _SNAPSHOT, bytearray(arguments))
 
 
 def make_read_only(path: Path) -> None:
@@ -55,7 +56,7 @@ def has_children(path: Path) -> bool:
     result = bytearray(4096)
     with opened_directory(path) as files:
         try:
-            fcntl.ioctl(files, _CHILDREN, result)
+            ioctl(files, _CHILDREN, result)
         except OSError as error:
             if error.errno != errno.EOVERFLOW:
                 raise
@@ -69,9 +70,9 @@ def destroy(path: Path) -> None:
         with contextlib.closing(walk(path)) as entries:
             for parent, name, is_directory in entries:
                 if is_directory and os.stat(name, dir_fd=parent, follow_symlinks=False).st_ino == ROOT_INODE:
-                    fcntl.ioctl(parent, _DESTROY, _named(name))
+                    ioctl(parent, _DESTROY, _named(name))
     with opened_directory(path.parent) as parent:
-        fcntl.ioctl(parent, _DESTROY, _named(path.name))
+        ioctl(parent, _DESTROY, _named(path.name))
 
 
 def send(path: Path, base: Path | None, output: int) -> None:
@@ -122,7 +123,7 @@ def exchange(first: Path, second: Path) -> None:
 def id_of(path: Path) -> int:
     arguments = bytearray(_LOOK_UP_ARGUMENTS.pack(0, ROOT_INODE))
     with opened_directory(path) as files:
-        fcntl.ioctl(files, _LOOK_UP, arguments)
+        ioctl(files, _LOOK_UP, arguments)
     return int(_LOOK_UP_ARGUMENTS.unpack(arguments)[0])
 
 

@@ -1,11 +1,11 @@
 """Read the trees of a Btrfs file system. All functions block and raise OSError. Source: linux/btrfs_tree.h."""
 
-import fcntl
 import struct
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from cluster.kubelet.volumes.btrfs.ioctls import ioctl
 from cluster.process.file_trees import opened_directory
 
 _SEARCH, _KEY, _HEADER = 0xC0709411, struct.Struct("=7Q3I36xQ"), struct.Struct("=8xQQII")
@@ -34,7 +34,7 @@ def items(path: Path, tree: int = 0, first: Key = (0, 0, 0), last: Key = (_LAST,
             key = _KEY.pack(
                 tree, first[0], last[0], first[2], last[2], 0, _LAST, first[1], last[1], _BUFFER_BYTES, _BUFFER_BYTES
             )
-            fcntl.ioctl(files, _SEARCH, result := bytearray(key + bytes(_BUFFER_BYTES)))
+            ioctl(files, _SEARCH, result := bytearray(key + bytes(_BUFFER_BYTES)))
             if not (count := _FOUND.unpack_from(result)[0]):
                 return
             end = _KEY.size
