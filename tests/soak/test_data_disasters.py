@@ -11,6 +11,8 @@ from cluster.process.environment import collect_garbage_rarely
 from federation.failover.choice.gate import Replacement
 from federation.failover.deletions.volumes import Rebound
 from federation.failover.fencing.application import fence_for
+from federation.failover.fencing.lease_state import LeaseState
+from federation.failover.fencing.member_link import MemberLink
 from federation.failover.operations.losses import loss_of
 from federation.failover.records.state import DataState
 from tests.federations.simulated.data_disasters import run_disaster
@@ -157,3 +159,20 @@ def test_a_restore_of_one_claim_names_the_later_claim_of_its_operator_that_it_se
 
 def test_the_first_backup_after_going_back_does_not_replace_a_later_copy():
     run_disaster(18, ["wait 60", "go_back 30", "wait 10", "go_back 30", "lose_site"])
+
+
+@pytest.mark.parametrize("disaster", ["lose_site", "isolate_site no"])
+def test_a_site_that_is_lost_just_after_a_canceled_failover_fails_over(disaster, monkeypatch):
+    """The first failover has revoked the term, and the site has not reported the next one."""
+    report = MemberLink._report_fences
+
+    async def report_until_replaced(link):
+        if link._name != "east" or not replace_term.called:
+            await report(link)
+
+    monkeypatch.setattr(MemberLink, "_report_fences", report_until_replaced)
+    with mock.patch.object(
+        LeaseState, "replace_term", autospec=True, side_effect=LeaseState.replace_term
+    ) as replace_term:
+        run_disaster(18, ["power_loss east 25", "wait 35", disaster])
+    assert replace_term.called

@@ -22,6 +22,7 @@ CONFIRMATION = "confirmation"
 """The field of a Cluster's status that changes before each confirmation of a short lease."""
 SERIAL_DIGITS = 6
 """The end of a term's name. The federation revokes each earlier term whose name differs only in these digits."""
+UNREPORTED = "has not reported the fence yet"
 
 
 class Grant(Stored, frozen=True):
@@ -149,7 +150,7 @@ def report_on(fence: Fence, nodes: Sequence[Object], pods: Iterable[Object]) -> 
             elif name in hosts and not is_guarded(node):
                 problems.append(f"node {name} has one of the Pods and is not ready, and its lease guard did not run")
         elif fence.term not in terms:
-            problems.append(f"node {name} has not reported the fence yet")
+            problems.append(f"node {name} {UNREPORTED}")
         elif terms[fence.term]:
             errors.append(f"node {name} cannot renew its lease: {terms[fence.term]}"[:MAX_MESSAGE])
     is_outdated = not {*map(_short_uid, nodes)}.issuperset(fence.nodes)

@@ -13,6 +13,7 @@ from federation.failover.choice.gate import Replacement
 from federation.failover.fencing.caches import Caches
 from federation.failover.fencing.grants import (
     SERIAL_DIGITS,
+    UNREPORTED,
     ClusterVersion,
     FenceReport,
     Grant,
@@ -26,7 +27,7 @@ from federation.membership.remedies import why_data_stays
 
 HANDOVER_SECONDS = 60.0
 """How long the nodes may take to report the next term before the status says that they have not."""
-_UNKNOWN = FenceReport("", "it has not reported the fence yet")
+_UNKNOWN = FenceReport("", f"it {UNREPORTED}")
 
 
 @dataclass(slots=True)
@@ -55,6 +56,8 @@ class LeaseState:
         """Since when the nodes have reported the short lease."""
         self._retirements: dict[str, Withdrawal] = {}
         self._was_enforced, self._handover_ends = False, 0.0
+        self._is_series_enforced = False
+        """Whether all nodes enforced the previous term, and the current one is of the same series."""
 
     @property
     def has_left(self) -> bool:
@@ -78,8 +81,15 @@ class LeaseState:
 
     @property
     def is_handing_over(self) -> bool:
-        """Whether the nodes may not have reported a new term yet."""
-        return self.withdrawal is None and monotonic() < self._handover_ends
+        """
+        Whether the nodes need not have reported a new term.
+
+        A site that is lost in that time never reports it. Its nodes enforce one of two terms, and a failover ends both.
+        """
+        if self.withdrawal is None:
+            return monotonic() < self._handover_ends
+        is_lost = self.phase == UNREACHABLE and self.withdrawal.began < self._handover_ends
+        return is_lost and self._is_series_enforced and self.report.problem.endswith(UNREPORTED)
 
     @property
     def maintenance(self) -> str:
@@ -128,13 +138,14 @@ class LeaseState:
         term = self.grant.term
         is_moved = not term.startswith(prefix)
         if not term or (self.withdrawal is None and (is_moved or timers_of(term) is not lease)):
-            retiring = () if is_moved else (*self.grant.retiring, term)
+            retiring, self._is_series_enforced = () if is_moved else (*self.grant.retiring, term), False
             self._begin_term(prefix + SHORT_MARK * (lease is SHORT) + secrets.token_hex(6), retiring)
         elif self.report.outdated and not (self.withdrawal or self.grant.retiring):
             self.replace_term()
 
     def replace_term(self) -> None:
         """Begin the next term of the same series."""
+        self._is_series_enforced = self.report.guarded and not self.report.problem
         term = self.grant.term[:-SERIAL_DIGITS] + secrets.token_hex(SERIAL_DIGITS // 2)
         self._begin_term(term, retiring=(*self.grant.retiring, self.grant.term))
 
