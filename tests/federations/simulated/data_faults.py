@@ -89,19 +89,19 @@ class Faults:
         self._faults.append(asyncio.create_task(wait()))
 
     async def _outage(self, site: Site, seconds: str, *parts: str) -> None:
-        async def apply() -> None:
-            failed = {part for other, part in self._outages if other is site}
-            (self._bucket.cut_off_nodes.add if "bucket" in failed else self._bucket.cut_off_nodes.discard)(site.name)
-            await site.change(**{part: part not in failed for part in ("power", "api", "link")})
-
         def end() -> Coroutine:
             for part in parts:
                 self._outages.remove((site, part))
-            return apply()
+            return self._apply_outages(site)
 
         self._outages += [(site, part) for part in parts]
         self._for_a_while(f"{site.name} without {' and '.join(parts)}", seconds, end)
-        await apply()
+        await self._apply_outages(site)
+
+    async def _apply_outages(self, site: Site) -> None:
+        failed = {part for other, part in self._outages if other is site}
+        (self._bucket.cut_off_nodes.add if "bucket" in failed else self._bucket.cut_off_nodes.discard)(site.name)
+        await site.change(**{part: part not in failed for part in ("power", "api", "link")})
 
     async def wait(self, seconds: str) -> None:
         await asyncio.sleep(float(seconds))

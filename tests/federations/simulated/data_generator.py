@@ -52,7 +52,7 @@ from tests.federations.simulated.data_history import (
 )
 from tests.federations.simulated.data_nodes import POOL
 from tests.federations.simulated.data_properties import Properties, numbers_of
-from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.federations.simulated.data_sites import NAME, NAMESPACE, Site
 from tests.federations.simulated.platform_history import START
 from tests.federations.simulated.repeatable import repeatable
 from tests.federations.simulated.stack import background
@@ -326,7 +326,19 @@ class Generator(Faults):
             spec |= {"to": options.get("--cluster"), "backup": options.get("--backup")}
             if spec["type"] == "Declare":
                 self._properties.accepts_claims()
-            self._run(" ".join(words), operate(self._stack.api, Key(NAMESPACE, NAME), spec, lambda _: None))
+            running = self._run(" ".join(words), operate(self._stack.api, Key(NAMESPACE, NAME), spec, lambda _: None))
+            owner = self._sites[self._properties.owner]
+            if self._properties.fencing and owner.name not in self._members and (owner, "power") in self._outages:
+                self._faults.append(asyncio.create_task(self._keep_off(owner, running)))
+
+    async def _keep_off(self, site: Site, restore: asyncio.Task) -> None:
+        """Do as the manual says: a new federation cannot fence a lost site that has never been its member."""
+        self._outages.append((site, "power"))
+        self._tell(f"$ {site.name} stays off during the restore")
+        await asyncio.wait([restore])
+        await asyncio.sleep(OPERATOR_SECONDS)
+        self._outages.remove((site, "power"))
+        await self._apply_outages(site)
 
     async def end(self) -> None:
         self._tell("* all trouble ends")
