@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from cluster.machinery.objects import Object, copy_object
 from federation.migration.recovery import limits, originals, shares
 from federation.migration.recovery.compare import Comparison
-from federation.migration.recovery.content import comparable, differs, merged
+from federation.migration.recovery.content import DRILL, comparable, differs, is_failover_schedule, merged
 from federation.migration.recovery.originals import ABSENT, Location, Original
 from federation.migration.recovery.preferences import preferred_clusters
 from federation.placement.kind_rules import Path
@@ -90,7 +90,8 @@ def _hidden_in(comparison: Comparison, template: Object, source: str) -> list[Lo
     """Return the fields of a template from this member for which nothing but an override's value is known."""
     original = comparison.originals[source]
     if comparison.template is None:
-        return [location for location in original.hidden if _revealing(comparison, location) is None]
+        hidden = [location for location in original.hidden if _revealing(comparison, location) is None]
+        return [*hidden, DRILL] if is_failover_schedule(comparison.applied[source]) else hidden
     stored, adopted = (originals.expanded(obj, original.documents) for obj in (comparison.template, template))
     return [
         location

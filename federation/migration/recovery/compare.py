@@ -12,7 +12,7 @@ from federation.api.refs import Ref
 from federation.controllers.member_sync.copies import copy_of
 from federation.controllers.member_sync.rendering import render_for_member
 from federation.migration.recovery import limits, originals, shares
-from federation.migration.recovery.content import applied_of, comparable, differs
+from federation.migration.recovery.content import applied_of, comparable, differs, failover_paths, is_failover_schedule
 from federation.migration.recovery.originals import Original
 from federation.placement.assignments import ClusterAssignment
 from federation.placement.kind_rules import NO_PATHS, KindPaths, Path
@@ -134,8 +134,10 @@ class Comparison:
         return shares.is_summed(self._any_form, self.paths, self.policy)
 
     def _ignored(self, cluster: str) -> list[Path]:
-        """Return the paths at which a copy may differ from the template, because they hold the member's share."""
+        """Return the paths at which a copy may differ from the template, such as those of the member's share."""
         applied = self.applied[cluster]
+        if is_failover_schedule(applied):
+            return failover_paths(applied, self.placement)
         paths = list(limits.limit_paths(applied)) if len(self.entries) > 1 else []
         if self.is_summed or "initialReplicas" in self.entries[cluster]:
             paths += [*shares.counted_paths(applied, self.paths).values(), shares.ORDINALS]

@@ -11,11 +11,13 @@ from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 from federation.controllers.member_sync.copies import LAST_APPLIED, item_of, own_fields
 from federation.failover.choice.stopping import without_stop
+from federation.failover.inventory.patterns import as_fields
 from federation.membership.retention.stateful_sets import POLICY_FIELD, users_policy
 from federation.placement.kind_rules import Path, value_at
 from federation.placement.rendering import member_owned
 from federation.placement.workloads import BACKUP_SCHEDULE, group_kind
 
+DRILL: Path = ("spec", "drill")
 _ABSENT: Any = object()
 
 
@@ -38,6 +40,21 @@ def _owned(value: Any, fields: Object) -> Any:
     return value
 
 
+def is_failover_schedule(copy: Object) -> bool:
+    """Return whether a copy is the BackupSchedule of an application that fails over with its data."""
+    return group_kind(copy) == BACKUP_SCHEDULE and "generation" in copy["spec"]
+
+
+def failover_paths(schedule: Object, placement: Object | None) -> list[Path]:
+    """
+    Return the fields of such a copy that the federation sets or removes, so that they say nothing about the template.
+
+    Other claims than those of the stored Placement do count, because a user may have added one since.
+    """
+    claims = as_fields(value_at(placement or {}, ("spec", "data", "claims")) or ())
+    return [DRILL, ("spec", "origin"), *(("spec", key) for key in claims if schedule["spec"].get(key) == claims[key])]
+
+
 def comparable(applied: Object, ignored: Iterable[Path] = ()) -> Object:
     """Return an applied or rendered object with defaults, without the federation's marks and the `ignored` paths."""
     normalized = copy_object(applied)
@@ -52,7 +69,7 @@ def comparable(applied: Object, ignored: Iterable[Path] = ()) -> Object:
     if (resource := by_kind(normalized["apiVersion"], normalized["kind"])) is not None:
         apply_defaults(resource, normalized)
     normalized.pop("status", None)
-    if group_kind(normalized) == BACKUP_SCHEDULE and "generation" in normalized["spec"]:
+    if is_failover_schedule(normalized):
         for ordered in ("generation", "replaces", "finalBackup"):  # in a template, they would act for ever
             normalized["spec"].pop(ordered, None)
     for path in ignored:

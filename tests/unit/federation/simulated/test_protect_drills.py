@@ -9,6 +9,8 @@ from federation.errors import FederateError
 from federation.failover.status.preparedness import describe_drill
 from federation.host.deletions import find_deletion, restore
 from federation.host.protection.drill_limits import isolation_limits
+from federation.migration.recovery.run import adopt
+from federation.migration.recovery.survey import survey
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import NAMES, starting_application
@@ -90,3 +92,21 @@ async def test_no_drill_fails_before_the_application_is_deployed(tmp_path):
 
         (waiting,) = history.status()["drills"]
         assert (waiting["error"], waiting["obstacle"]) == ("", "the application has no workload yet")
+
+
+async def test_adopting_after_a_restore_of_the_store_keeps_the_drill_and_takes_later_edits(tmp_path):
+    settings = {"names": NAMES[:2], "nodes": {"east": 1, "west": 1}, "pulls": False, "is_checked": False}
+    async with starting_application(tmp_path, manifests=(), **settings) as history:
+        stack = history.stack
+        await install(history, [manifests.stateful_set(NAME)])
+        await protect(history)
+        await stack.back_up()
+        edited = await stack.api.patch(SCHEDULES, NAMESPACE, {"spec": {"schedule": "@every 7m"}}, namespace=NAMESPACE)
+        await asyncio.sleep(20)
+        await stack.restore()
+        await asyncio.sleep(20)
+
+        await adopt(stack.api, await survey(stack.api, history.commands.members))
+
+        assert "drill" in edited["spec"]
+        assert (await stack.api.get(SCHEDULES, NAMESPACE, namespace=NAMESPACE))["spec"] == edited["spec"]
