@@ -73,8 +73,8 @@ def measure(figures: Figures) -> None:
 class Applications:
     """They begin in `east`, and write nothing."""
 
-    def __init__(self, sites: Sites, count: int) -> None:
-        self.sites, self.namespaces = sites, []
+    def __init__(self, sites: Sites, count: int, *, has_drills: bool = False) -> None:
+        self.sites, self.namespaces, self._options = sites, [], [] if has_drills else ["--no-drill"]
         self.source, self.standby = sites.east, sites.west
         os.environ.update(ENVIRONMENT)
         self.deploy(count)
@@ -117,7 +117,7 @@ class Applications:
     def protect(self, namespaces: Sequence[str], *options: str) -> None:
         def protect(namespace: str) -> None:
             bucket = f"--bucket={self.sites.repository}"
-            self.sites.federate("protect", namespace, bucket, f"--federation={NAME}", "--no-drill", *options)
+            self.sites.federate("protect", namespace, bucket, f"--federation={NAME}", *self._options, *options)
 
         protect(namespaces[0])
         with concurrent.futures.ThreadPoolExecutor(4) as pool:

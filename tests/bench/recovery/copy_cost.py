@@ -45,7 +45,7 @@ def measure(figures: Figures) -> None:
     counts = sorted(map(int, os.environ.get("HANSE_APPLICATIONS", "5 20").split()))
     bare = measure_btrfs(figures)
     with running_sites() as sites:
-        measure_copies(figures, Applications(sites, counts[-1]), counts, bare)
+        measure_copies(figures, Applications(sites, counts[-1], has_drills=True), counts, bare)
 
 
 def measure_btrfs(figures: Figures) -> float:

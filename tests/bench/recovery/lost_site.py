@@ -22,7 +22,7 @@ _PROGRAMS = 12
 
 def measure(figures: Figures) -> None:
     with running_sites() as sites:
-        applications = Applications(sites, APPLICATIONS)
+        applications = Applications(sites, APPLICATIONS, has_drills=True)
         names = applications.namespaces
         with profiled(figures, "Pods alone"):
             figures.add(f"{len(names)} Pods start by themselves", applications.restart(), "s")
@@ -66,9 +66,14 @@ def protect(figures: Figures, applications: Applications, namespaces: Sequence[s
 
 
 def _wait_for_checks(applications: Applications) -> None:
-    """Wait until the standby has opened each repository, so that the next run begins on an idle machine."""
-    standby = applications.standby
-    wait_for(lambda: not standby.get("volumerestores", "-A")["items"] or time.sleep(3), "the standby is idle")
+    """Wait for the standby's drills and checks of repositories, so that the next run begins on an idle machine."""
+
+    def is_idle() -> bool:
+        standby, schedules = applications.standby, applications.sites.federation.get("backupschedules", "-A")["items"]
+        drilled = [each for each in standby.get("drills", "-A")["items"] if "lastResult" in each.get("status", ())]
+        return len(drilled) == len(schedules) and not standby.get("volumerestores", "-A")["items"]
+
+    wait_for(lambda: is_idle() or time.sleep(5), "the standby is idle")
 
 
 def lose_site(figures: Figures, applications: Applications) -> None:
