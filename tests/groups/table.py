@@ -321,6 +321,7 @@ POOL = {
     "unusual-hosts": _soak(15, "host_policies", "slow_hosts"),
     "other-tools": _soak(5, "project_quotas", "red_hat_tools"),
     "virtual-machine": _soak(30, "virtual_machine"),
+    "nfs": _soak(15, "nfs", on_hosts=True),
     "installation": replace(_soak(10, "fresh_debian"), has_own_root=True),
     "release": _soak(5, "release"),
 }
