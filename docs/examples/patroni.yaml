@@ -21,6 +21,15 @@ spec:
         resourceSelectors: [{apiVersion: apps/v1, kind: StatefulSet, name: db}]
         fresh: has(status.readyReplicas) && status.readyReplicas > 0
 ---
+# Both sites need the database's passwords, and no other member gets them.
+apiVersion: federation.hanse.io/v1beta1
+kind: PropagationPolicy
+metadata: {name: passwords}
+spec:
+  resourceSelectors: [{apiVersion: v1, kind: Secret, name: db}]
+  placement:
+    clusterAffinity: {clusterNames: [east, west]}
+---
 apiVersion: federation.hanse.io/v1beta1
 kind: OverridePolicy
 metadata: {name: db}

@@ -145,7 +145,7 @@ def sites(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Itera
     (folder / "image.tar").write_bytes(layer_archive(IMAGE, layer, path=f"{PROGRAMS}:/usr/bin:/bin"))
     (folder / "inventory.yaml").write_text("image_archives: [image.tar]\n")
     manifest = (ROOT / "docs/examples/patroni.yaml").read_text().replace("registry.example.com/patroni:3", IMAGE)
-    (folder / "patroni.yaml").write_text(manifest.replace("[east]", f"[{EAST}]").replace("[west]", f"[{WEST}]"))
+    (folder / "patroni.yaml").write_text(manifest.replace("[east", f"[{EAST}").replace("west]", f"{WEST}]"))
     replacements = {
         r"federate (join|data \w+|service-gateway)": r"\g<0> --federation prod",  # the machine may have several
         "prod east west": r"\g<0> --replicas 1",
