@@ -771,7 +771,7 @@ SNAPSHOT_LABEL:
   - .revision int
   - .taken str
 STANDBY_COPY:
-  format: 4
+  format: 5
   fields:
   - .backup str
   - .backup_time str
@@ -795,6 +795,7 @@ STANDBY_COPY:
   - .name str
   - .objects[].* str
   - .origin str
+  - .origin_time str
   - .pods[].* str
   - .renamed[] str
   - .secrets[].* str
