@@ -414,7 +414,7 @@ async def test_kill_at_each_step_leaves_a_complete_copy(east, west, tmp_path, re
 
 @pytest.mark.parametrize("victim", ["source", "target"])
 async def test_kill_during_a_stream(east, west, victim):
-    await with_standby(east, west)
+    await with_standby(east, west, size=256 * MIB)
     sh("head -c 60M /dev/urandom > large", east.files("data"))
     await east.take(["data"], "b")
     site = east if victim == "source" else west
