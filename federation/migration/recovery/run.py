@@ -27,12 +27,12 @@ from federation.membership.retention.marks import DEFINITION, NAMESPACE
 from federation.membership.retention.protect import remove_copy
 from federation.migration.recovery.adoption import adoption_of
 from federation.migration.recovery.compare import Comparison
-from federation.migration.recovery.content import differs
+from federation.migration.recovery.content import differs, is_failover_schedule
 from federation.migration.recovery.survey import Survey
 from federation.migration.recovery.versions import Versions
 from federation.placement.dependencies import rank
 from federation.placement.rollout.revisions import SNAPSHOT_KINDS, snapshot_of, with_content
-from federation.placement.workloads import AUTOSCALER, BACKUP_SCHEDULE
+from federation.placement.workloads import AUTOSCALER
 
 T = TypeVar("T")
 
@@ -241,9 +241,7 @@ async def _request(
         evicting=comparison.evicting,
         revisions=versions.revisions if versions is not None else None,
         generations={
-            name: live["spec"]["generation"]
-            for name, live in comparison.copies.items()
-            if comparison.ref[:2] == BACKUP_SCHEDULE and "generation" in live["spec"]
+            name: live["spec"]["generation"] for name, live in comparison.copies.items() if is_failover_schedule(live)
         },
     )
     patch = {"metadata": {"annotations": {RECOVER: request.text()}}}
