@@ -9,7 +9,6 @@ import logging
 from collections.abc import Callable
 
 from cluster.clock import utc_now
-from cluster.kubelet.volumes.btrfs import subvolumes
 from cluster.kubelet.volumes.btrfs.store import MAX_COPIES, Store
 
 log = logging.getLogger(__name__)
@@ -35,8 +34,7 @@ def expire(store: Store, has_room: Callable[[], bool]) -> None:
             store.drop(volume, name)
     if points and not has_room():
         give_up_all(store)
-        store.sweep()
-        subvolumes.sync(store.pool.path)  # or the kernel begins to free their space only at its next commit
+        store.free_space()
 
 
 def give_up_all(store: Store) -> bool:

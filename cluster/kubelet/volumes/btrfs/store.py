@@ -270,6 +270,11 @@ class Store:
                 if error.errno not in (errno.EPERM, errno.ENOENT):
                     log.warning("cannot remove %s, will retry: %s", self._work / name, error)
 
+    def free_space(self) -> None:
+        """Delete the garbage, and make the kernel begin to free its space now instead of at its next commit."""
+        self.sweep()
+        subvolumes.sync(self.pool.path)
+
     def is_empty(self) -> bool:
         return not (self.volumes() or _names_in(self._work) or self._in_progress)
 

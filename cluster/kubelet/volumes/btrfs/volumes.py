@@ -162,7 +162,7 @@ class BtrfsVolumes:
             for volume in self.store.volumes():
                 self.store.replace_checkpoint(volume, None)
             self.space.give_way()
-        self.store.sweep()
+        self.store.free_space()
 
     async def _sample_load(self) -> None:
         self.cpu_waits.sample()
