@@ -8,29 +8,22 @@ applies only when the object changes. Until then the policy recorded in the Plac
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
-from cluster.api.acme.names import is_managed_secret
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
 from federation.caches.policy_index import PolicyIndex
 from federation.caches.templates import Templates
-from federation.placement.affinity import Affinity
 from federation.placement.confined_secrets import confined, secrets_of, user_kinds
 from federation.placement.members import Member
-from federation.placement.policies import DEFAULT_POLICY, Failover, PropagationPolicy, propagation_policy_of
+from federation.placement.policies import DEFAULT_POLICY, PropagationPolicy, propagation_policy_of
 from federation.placement.record import Record
+from federation.placement.standby_objects import policy_with_standbys
 from federation.placement.tenancy.allowed_clusters import restricted
-from federation.placement.tenancy.author_rights import RBAC
 from federation.placement.tenancy.quota_shares import is_federation_wide
 from federation.placement.workloads import QUOTA
 
 REBALANCE = "federation.hanse.io/rebalance"
 """Template annotation. Each new value reschedules the template once, as if it were new."""
 _MAX_REQUEST_LENGTH = 1024
-_PREPARED = frozenset({
-    ("", "ConfigMap"), ("", "Secret"), ("", "ServiceAccount"), ("", "LimitRange"), QUOTA, (RBAC, "Role"),
-    (RBAC, "RoleBinding"), ("networking.k8s.io", "NetworkPolicy"),
-})  # fmt: skip
-"""These kinds start nothing, and must be in place before the Pods are. They follow data only if named by kind."""
 
 
 class EffectivePolicies:
@@ -58,13 +51,8 @@ class EffectivePolicies:
         if (ref.group, ref.kind) == QUOTA and is_federation_wide(template):
             # A tenant's workloads may tolerate any taint, and must not run without their quota.
             policy = replace(policy, tolerations=({"operator": "Exists"},))
-        if (own := self.confined(ref, template, policy, before)) is not None:
-            policy = own
-        elif is_managed_secret(template):
-            policy = _with_standbys(policy, self._members().values())
-        elif _is_prepared(ref, template, policy):
-            policy = replace(policy, failover=Failover(), tolerations=({"operator": "Exists"},))
-            policy = _with_standbys(policy, self._members().values())
+        own = self.confined(ref, template, policy, before)
+        policy = own or policy_with_standbys(template, policy, self._members().values())
         return restricted(policy, namespace, self._members(), holders)
 
     def confined(
@@ -108,20 +96,6 @@ class EffectivePolicies:
         namespace, _, name = before.policy.rpartition("/")
         metadata = {"name": name, "namespace": namespace, "creationTimestamp": known.created}
         return propagation_policy_of({"kind": known.kind, "metadata": metadata, "spec": before.lazy_policy})
-
-
-def _is_prepared(ref: Ref, template: Object, policy: PropagationPolicy) -> bool:
-    """Return whether an object of an application with data belongs in its standbys too."""
-    if not policy.failover.backup_schedule or (ref.group, ref.kind) not in _PREPARED:
-        return False
-    return all(selector.is_any_kind or selector.specificity(template) is None for selector in policy.selectors)
-
-
-def _with_standbys(policy: PropagationPolicy, members: Iterable[Member]) -> PropagationPolicy:
-    """Return the policy with all its groups combined, so that standbys have the object before a failover."""
-    names = frozenset(member.name for member in members if any(group.matches(member) for group in policy.affinities))
-    groups = (Affinity(names=names),) if names and len(policy.affinities) > 1 else policy.affinities
-    return replace(policy, affinities=groups, spread=())
 
 
 def rebalance_request(template: Object) -> str:

@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 import msgspec
 
-from cluster.api.acme.names import is_managed_secret
 from cluster.api.resources import Resource
 from cluster.backups.errors import BackupError
 from cluster.backups.inventory import Inventory, InventoryReader
@@ -69,12 +68,11 @@ from federation.placement.policies import DEFAULT_POLICY, Failover, PropagationP
 from federation.placement.record import Record, record_of
 from federation.placement.rendering.overrides import override
 from federation.placement.reports import NO_REPORT, Report
+from federation.placement.standby_objects import can_follow_data
 from federation.placement.template_info import TemplateInfo
 from federation.placement.workloads import (
-    QUOTA,
     StoppedByRule,
     demand_of,
-    group_kind,
     is_divided,
     is_finished,
     pod_template,
@@ -344,7 +342,7 @@ class ApplicationData:
                 if (before.follows.has_moved or is_deletion_kept) and not is_released
                 else None
             )
-        if not info.ref.namespace or group_kind(info.template) == QUOTA or is_managed_secret(info.template):
+        if not can_follow_data(info.template):
             return None
         schedule = _schedule_key(info)
         if before is not None and before.follows is None:

@@ -15,7 +15,9 @@ from federation.placement.members import READY, Member
 from federation.placement.plan import plan
 from federation.placement.plans import PlanInput
 from federation.placement.record import assignment_of
+from federation.placement.standby_objects import can_follow_data, policy_with_standbys
 from federation.placement.tenancy.allowed_clusters import restricted
+from federation.placement.workloads import BACKUP_SCHEDULE
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +38,7 @@ def forecast(surveyed: Survey, prefer: Sequence[str] = ()) -> Forecast:
     planned: dict[Ref, set[str]] = {ref: set() for ref in running}
     for ref, template in templates.items():
         namespace = namespaces.get(ref.name if ref[:2] == NAMESPACE else ref.namespace)
-        clusters = _planned(running[ref], template, namespace, members)
+        clusters = _planned(running[ref], template, namespace, members, running)
         needed = [
             Ref(group_of(dependency.api_version), dependency.kind, dependency.namespace, dependency.name)
             for dependency in dependencies_of(template)
@@ -51,11 +53,19 @@ def forecast(surveyed: Survey, prefer: Sequence[str] = ()) -> Forecast:
 
 
 def _planned(
-    comparison: Comparison, template: Object, namespace: Object | None, members: Mapping[str, Member]
+    comparison: Comparison,
+    template: Object,
+    namespace: Object | None,
+    members: Mapping[str, Member],
+    running: Mapping[Ref, Comparison],
 ) -> set[str]:
     if comparison.template is not None and not any(differences_of(comparison)):
         return set(comparison.running)
     held = tuple(assignment_of(comparison.running[name]) for name in sorted(comparison.running))
     plan_input = PlanInput(held=held, autoscaled=any(assignment.initial is not None for assignment in held))
-    policy = restricted(comparison.policy, namespace, members)
+    policy = restricted(policy_with_standbys(template, comparison.policy, members.values()), namespace, members)
+    schedule = running.get(Ref(*BACKUP_SCHEDULE, comparison.ref.namespace, policy.failover.backup_schedule))
+    is_replicated = policy.failover.replication is not None and policy.failover.replication.selects(template)
+    if schedule is not None and can_follow_data(template) and not is_replicated:
+        return set(schedule.running)  # after a failover, the data is not in the policy's first choice
     return {assignment.cluster for assignment in plan(template, members.values(), policy, plan_input).assignments}

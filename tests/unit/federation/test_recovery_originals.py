@@ -6,7 +6,8 @@ import json
 import pytest
 
 from cluster.api.defaults import apply_defaults
-from cluster.api.resources import by_kind
+from cluster.api.resources import DEPLOYMENTS, SECRETS, by_kind
+from cluster.backups.kinds import SCHEDULES
 from cluster.machinery.objects import Key, copy_object
 from federation.api.refs import ref_of
 from federation.controllers.member_sync.rendering import render_for_member
@@ -23,7 +24,7 @@ from federation.migration.recovery.survey import Survey
 from federation.migration.recovery.versions import Versions
 from federation.placement.assignments import ClusterAssignment
 from federation.placement.members import member_of
-from federation.placement.policies import override_policy_of, overrides_for
+from federation.placement.policies import override_policy_of, overrides_for, propagation_policy_of
 from federation.placement.record import PlacedTemplate, Record, assignment_of
 from federation.placement.rollout.release import Release
 from federation.placement.rollout.revisions import content_of, revision_name
@@ -225,6 +226,31 @@ def test_a_namespace_keeps_its_allowed_clusters_or_new_copies_are_listed(annotat
     assert adoption_of(objects[0]).template["metadata"]["annotations"] == annotations
     new_copies = forecast(Survey(objects=objects, members=MEMBERS)).new_copies
     assert new_copies == {ref_of(template): reached for template in lost if reached}
+
+
+@pytest.mark.parametrize(("with_data", "standby"), [("east", "west"), ("west", "east")])
+def test_a_standby_is_listed_for_new_copies_of_secrets_but_not_of_workloads(with_data, standby):
+    groups = [{"affinityName": name, "clusterNames": [name]} for name in ("east", "west")]
+    spec = {
+        "resourceSelectors": [{"apiVersion": "*", "kind": "*"}],
+        "placement": {"clusterAffinities": groups},
+        "failover": {"failback": True, "data": {"backupSchedule": "web"}},
+    }
+    metadata = {"name": "web", "namespace": "web", "annotations": {}}
+    policy = propagation_policy_of({"kind": "PropagationPolicy", "metadata": metadata, "spec": spec})
+    repository = {"url": "s3:https://s3.example.com/backups", "secretName": "repository"}
+    schedule = {
+        "apiVersion": SCHEDULES.api_version,
+        "kind": SCHEDULES.kind,
+        "metadata": metadata,
+        "spec": {"repository": repository},
+    }
+    secret, surroundings = stored("v1", "Secret"), Surroundings(MEMBERS, [policy])
+    objects = [
+        Comparison(ref_of(copy), resource, surroundings, copies={with_data: _with_last_applied(copy)})
+        for resource, copy in ((SCHEDULES, schedule), (DEPLOYMENTS, web()), (SECRETS, secret))
+    ]
+    assert forecast(Survey(objects=objects, members=MEMBERS)).new_copies == {ref_of(secret): [standby]}
 
 
 def test_a_version_is_preferred_for_one_object():
