@@ -148,10 +148,14 @@ class SimulatedSite(Site):
         assert all(other == first for other in others), "the API servers have different Secrets"
         return {secret["metadata"]["name"]: secret["data"]["value"] for secret in first["items"]}
 
-    def _store(self) -> Etcd:
+    def _stores(self) -> Iterator[Etcd]:
+        """Return the store of each API server that works."""
         self._world.settle()
         masters = (host for host in self._world.hosts.values() if host.is_active("kube-apiserver"))
-        return next(filter(None, map(self._world.storage_of, masters)))
+        return filter(None, map(self._world.storage_of, masters))
+
+    def _store(self) -> Etcd:
+        return next(self._stores())
 
     def add_database(self, name: str) -> None:
         storage.install(self._store(), name)
@@ -164,7 +168,8 @@ class SimulatedSite(Site):
         return storage.faults(self._world, self._store())
 
     def fingerprint(self) -> Mapping[str, object]:
-        self._world.settle()
+        for store in self._stores():
+            storage.settle(self._world, store)
         values: dict[str, object] = {}
         for host in self._world.hosts.values():
             values |= {f"{host.name}:{path}": content for path, content in host.files.items()}

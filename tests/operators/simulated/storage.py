@@ -95,6 +95,12 @@ def reconcile(world: World, etcd: Etcd) -> None:
         _reclaim(world, etcd, volume)
 
 
+def settle(world: World, etcd: Etcd) -> None:
+    """Let the controllers finish their work. Otherwise they advance only with each request to the API."""
+    for _ in range(4):  # a new Pod needs a few passes
+        reconcile(world, etcd)
+
+
 def _create_pod(etcd: Etcd, workload: Object) -> None:
     name, template = name_of(workload), workload["spec"]["template"]
     if denying_policy(etcd, claim := claim_of(name)):
@@ -203,8 +209,7 @@ async def upload(client: Any, path: str, base: str, key: bytes, chunks: AsyncIte
 
 def faults(world: World, etcd: Etcd) -> list[str]:
     """Return the lost writes and the forgotten volumes of a healthy cluster."""
-    for _ in range(4):  # a new Pod needs a few passes
-        reconcile(world, etcd)
+    settle(world, etcd)
     claims, volumes = objects(etcd, CLAIMS), objects(etcd, VOLUMES)
     on_disk = {(host.name, name): volume for host in world.hosts.values() for name, volume in host.volumes.items()}
     by_name = {name: volume for (_, name), volume in on_disk.items()}

@@ -478,3 +478,12 @@ def test_a_cluster_that_a_command_left_cordoned_or_stopped_is_not_healthy(comman
 
         assert not team.run(["status", "sim"]).events[-1]["healthy"]
         follow_advice(team)
+
+
+def test_a_rejected_command_is_not_blamed_for_the_pods_of_a_node_that_has_just_failed(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, [Step("add_database")], size=(1, 1))
+        [(claim, host)] = team.claims.items()
+        site.skew_clock(host, -dt.timedelta(days=1).total_seconds())
+
+        assert run_checked(team, ["nodes", "move-volume", "sim", claim, "--storage-class=other"]).exit_code == 2
