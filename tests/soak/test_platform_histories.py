@@ -46,7 +46,7 @@ SAFEGUARDS = {
         "by a restored store",
         ["restore", "restore"],
     ),
-    "controllers.placement.effective_policy.restricted": (lambda policy, *_: policy, "has the tenant's", ["approve"]),
+    "caches.effective_policy.restricted": (lambda policy, *_: policy, "has the tenant's", ["approve"]),
     "controller_manager.share_quotas.next_shares": (
         lambda total, members: dict.fromkeys(members, total),
         "Pods with a quota",
