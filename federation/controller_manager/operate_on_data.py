@@ -24,6 +24,7 @@ from federation.failover.standby.confirmations import Confirmations
 from federation.failover.standby.updates import WarmStandbys
 from federation.failover.upkeep.heartbeats import HeartbeatWatch
 from federation.failover.upkeep.job import Tools
+from federation.failover.upkeep.liveness import renew_liveness_lease
 from federation.failover.upkeep.runner import Upkeep
 
 CLOSE_SECONDS = 60.0
@@ -63,6 +64,7 @@ async def run_operations(
             tasks.create_task(OperationController(environment, operations, steps).run(), name="data operations")
             tasks.create_task(RequestController(client, data, operations).run(), name="data requests")
             tasks.create_task(Upkeep(Tools(data, access, standbys)).run(), name="data checks")
+            tasks.create_task(renew_liveness_lease(client, data), name="liveness of data checks")
             tasks.create_task(HeartbeatWatch(data, access).run(), name="heartbeats of nodes")
             tasks.create_task(standbys.run(), name="former warm standbys")
             tasks.create_task(confirmations.run(), name="current copies")

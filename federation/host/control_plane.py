@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
-from cluster.api.resources import Resource
+from cluster.api.resources import LEASES, Resource
 from cluster.client.kubeconfig import KubeconfigError
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, name_of
@@ -21,11 +21,12 @@ from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.pki.authority import PkiError
 from cluster.problems import Problem, most_urgent_first, reported_fields
 from cluster.waiting import Wait
-from federation.api.kinds import definitions
+from federation.api.kinds import SYSTEM_NAMESPACE, definitions
 from federation.dns.key_files import KeyFileError
 from federation.dns.public_addresses import warnings_in
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
 from federation.failover.status.groups import data_summaries
+from federation.failover.status.liveness import LEASE_NAME, silent_controller
 from federation.host.admin_kubeconfig import renewed_kubeconfig
 from federation.host.deletions import read_deletions, summary_of
 from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider
@@ -246,6 +247,7 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
                 _certificates(api),
             )
             deletions = await read_deletions(api)
+            silent = silent_controller(await get_or_none(api, LEASES, LEASE_NAME, SYSTEM_NAMESPACE), utc_now())
     except (ApiError, TimeoutError) as error:
         raise unreachable_error(home, description, error, state.problems) from error
     report["clusters"] = [_cluster(cluster) for cluster in clusters]
@@ -259,12 +261,12 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
         name.lower(): counted[name] for name in ("Applied", "Pending", "Conflict", "Failed", "Deleting")
     }
     report["rollouts"] = [hold for placement in (*placements, *wide) for hold in holds_of(placement)]
-    report["data"] = data_summaries(placements, clusters, utc_now())
+    report["data"] = data_summaries(placements, clusters, utc_now(), silent)
     report["dataWarnings"] = await _data_warnings(home, state, clusters, placements)
     report["deletions"] = [summary_of(deletion) for deletion in deletions if deletion.is_kept]
     report["dns"] = _dns(records)
     report["dnsWarnings"] = warnings_in(records)
-    observed = Observed(clusters, [*placements, *wide], records, certificates, deletions)
+    observed = Observed(clusters, [*placements, *wide], records, certificates, deletions, silent_controller=silent)
     report["problems"] = [
         reported_fields(problem) | {"ofControlPlane": problem in state.problems}
         for problem in most_urgent_first([*state.problems, *find_problems(observed, utc_now())])

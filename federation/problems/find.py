@@ -56,6 +56,8 @@ class Observed(NamedTuple):
     """Since when each of these hosts of the federation has not responded."""
     name: str = ""
     """That of the federation."""
+    silent_controller: Problem | None = None
+    """Only `federate status` can observe this, because the controller manager sends the notifications."""
 
 
 def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
@@ -63,6 +65,8 @@ def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
     lost = {name_of(cluster) for cluster in observed.clusters if _phase(cluster) == UNREACHABLE}
     problems = [_lost_host(host, observed.name) for host in observed.silent_hosts]
     problems += (*_of_clusters(observed.clusters), *of_maintenance(observed.clusters, now))
+    if (silent := observed.silent_controller) and any("data" in each["spec"] for each in observed.placements):
+        problems.append(Problem(silent.reason, f"{silent.message[0].upper()}{silent.message[1:]}.", severity=CRITICAL))
     with_standby = set()
     for placement in observed.placements:
         if "data" in placement["spec"]:

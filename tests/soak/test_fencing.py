@@ -4,6 +4,9 @@ With fencing, no single outage stops the tutorial's guestbook, and a partition n
 The bucket is MinIO with the rules of all providers.
 """
 
+import json
+import os
+import signal
 import time
 from collections.abc import Iterator
 from functools import partial
@@ -130,6 +133,28 @@ def test_an_outage_of_the_api_server_the_federation_or_the_bucket_stops_nothing(
         outlast_the_lease(writes, "the bucket became unreachable")
 
     assert east.database()["containerID"] == container
+    assert_nothing_lost(guestbook, writes)
+
+
+def test_the_status_does_not_say_protected_while_the_controller_manager_hangs(
+    guestbook: Guestbook, writes: list[Write]
+) -> None:
+    def report() -> dict:
+        return json.loads(guestbook.terminal.run("federate status prod --json 2>/dev/null"))
+
+    wait_until(lambda: report()["data"][0]["state"] == "Protected", "the application is Protected")
+    manager = report()["services"]["controller-manager"]
+    os.kill(manager, signal.SIGSTOP)
+    try:
+        wait_until(lambda: "has checked no application" in guestbook.status(), "the status names the cause")
+        hung = report()
+        print(guestbook.status())
+    finally:
+        os.kill(manager, signal.SIGCONT)
+
+    assert hung["data"][0]["state"] == "AtRisk"
+    assert ("ControllerSilent", "critical") in [(each["kind"], each["severity"]) for each in hung["problems"]]
+    wait_until(lambda: report()["data"][0]["state"] == "Protected", "the application is Protected again")
     assert_nothing_lost(guestbook, writes)
 
 

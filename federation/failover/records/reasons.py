@@ -14,6 +14,7 @@ class Reason(StrEnum):
         reason._value_, reason.meaning = value, meaning
         return reason
 
+    CONTROLLER_SILENT = "ControllerSilent", "The federation's controller manager is stopped, hangs or is starting."
     DATA_LOCATION_UNKNOWN = "DataLocationUnknown", "The federation's restored store does not show where the data is."
     SEVERAL_COPIES = "SeveralCopies", "The application's workloads have claims in several clusters."
     GROUP_INCOMPLETE = "GroupIncomplete", "A namespace that the policy names in its group does not belong to it."

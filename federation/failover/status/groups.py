@@ -4,6 +4,7 @@ import datetime as dt
 from collections.abc import Iterable, Sequence
 
 from cluster.machinery.objects import Object
+from cluster.problems import Problem
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.reasons import Reason
 from federation.failover.status.summary import AT_RISK, BLOCKED, PROTECTED, RECOVERING, data_summary
@@ -11,9 +12,12 @@ from federation.failover.status.summary import AT_RISK, BLOCKED, PROTECTED, RECO
 _WORST_FIRST = (BLOCKED, RECOVERING, AT_RISK, PROTECTED)
 
 
-def data_summaries(placements: Iterable[Object], clusters: Sequence[Object], now: dt.datetime) -> list[Object]:
+def data_summaries(
+    placements: Iterable[Object], clusters: Sequence[Object], now: dt.datetime, common_hold: Problem | None = None
+) -> list[Object]:
     """Summarize each application's data. The parts of a group all have the worst of their states."""
-    own = [data_summary(with_current_copy(each, clusters), now) for each in placements if "data" in each["spec"]]
+    with_data = (with_current_copy(each, clusters) for each in placements if "data" in each["spec"])
+    own = [data_summary(placement, now, common_hold) for placement in with_data]
     return [_with_state_of_group(summary, parts_of(summary, own)) for summary in own]
 
 

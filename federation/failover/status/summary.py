@@ -21,10 +21,10 @@ _NOTICE_SECONDS = 10
 """A backup is this much older when the federation has noticed the loss of a site."""
 
 
-def data_summary(placement: Object, now: dt.datetime) -> Object:
-    """Summarize the Placement of a BackupSchedule that has `spec.data`."""
+def data_summary(placement: Object, now: dt.datetime, common_hold: Problem | None = None) -> Object:
+    """Summarize the Placement of a BackupSchedule that has `spec.data`. `common_hold` concerns all applications."""
     state, template = msgspec.convert(placement["spec"]["data"], DataState), placement["spec"]["template"]
-    owner, holds, warnings = state.operation, list(state.holds), list(state.warnings)
+    owner, holds, warnings = state.operation, list(filter(None, (common_hold, *state.holds))), list(state.warnings)
     time = state.backup_time or (state.restored.backup_time if state.restored else "")
     age, standby = _age(state.recovery_point, now), state.standby
     if (

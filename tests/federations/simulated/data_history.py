@@ -13,7 +13,7 @@ from ipaddress import ip_network
 from pathlib import Path
 from typing import Any
 
-from cluster.api.resources import DEPLOYMENTS, NAMESPACES, SECRETS, Resource, named
+from cluster.api.resources import DEPLOYMENTS, LEASES, NAMESPACES, SECRETS, Resource, named
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORES, SCHEDULES
 from cluster.client.informer import Informer
@@ -26,6 +26,7 @@ from federation.caches.effective_policy import REBALANCE
 from federation.dns.probes.targets import NETWORKS
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.requests import DATA_IN
+from federation.failover.status.liveness import LEASE_NAME, silent_controller
 from federation.failover.status.summary import data_summary
 from federation.membership.join import join
 from federation.membership.retention.marks import is_retained
@@ -91,6 +92,7 @@ class DataHistory:
         """Closing it stops the agent of `north`."""
         self.schedule = NAME
         self.clusters: Callable[[], Iterable[Object]] = tuple
+        self._leases: Callable[[], Iterable[Object]] = tuple
         self.kubelets: Kubelets | None = None
         self.manifests: list[tuple[Resource, Object]] = []
         self._story: list[str] = []
@@ -99,7 +101,11 @@ class DataHistory:
     def status(self) -> Object:
         """Return what `federate status` shows, or nothing."""
         placement = {"spec": {"data": self.data, "template": {"namespace": NAMESPACE, "name": NAME}}}
-        return data_summary(with_current_copy(placement, self.clusters()), utc_now()) if self.data else {}
+        return self.summary_of(placement) if self.data else {}
+
+    def summary_of(self, placement: Object) -> Object:
+        silent = silent_controller(next(iter(self._leases()), None), utc_now())
+        return data_summary(with_current_copy(placement, self.clusters()), utc_now(), silent)
 
     def tell(self, text: str) -> None:
         self._story.append(f"{asyncio.get_running_loop().time():7.1f} {text}")
@@ -146,6 +152,9 @@ class DataHistory:
         clusters = Informer(self.stack.api, CLUSTERS, last_backoff=0.5)
         self.clusters = clusters.list
         await self.watching.enter_async_context(background(clusters.run()))
+        leases = Informer(self.stack.api, LEASES, field_selector=f"metadata.name={LEASE_NAME}", last_backoff=0.5)
+        self._leases = leases.list
+        await self.watching.enter_async_context(background(leases.run()))
 
     def _placement_changed(self, placement: Object) -> None:
         before, self.data = self.data, placement["spec"].get("data") or {}

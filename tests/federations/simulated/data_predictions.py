@@ -9,6 +9,7 @@ from cluster.api.resources import PODS
 from cluster.clock import unix_time
 from cluster.machinery.objects import Object, labels_of
 from cluster.machinery.timestamps import parse_time
+from federation.failover.status.liveness import LEASE_SECONDS
 from tests.fakes.member.controllers import JOBS
 from tests.federations.simulated.data_nodes import GRACE_SECONDS
 from tests.federations.simulated.data_properties import Story, ranges
@@ -32,7 +33,7 @@ class Predictions(Story):
         self._storage, self._shape = storage, shape
         for site in sites.values():
             site.answers = partial(self._serves, site.name)
-        self.has_federation = True
+        self.has_federation, self._federation_seen = True, unix_time()
         self._seen, self._has_started = 0, True
         self._current: dict[str, set[int]] = defaultdict(set)
         """The acknowledged writes of each claim that no operation has called lost, and that no user has given up."""
@@ -115,6 +116,10 @@ class Predictions(Story):
             self.owner, self._has_started, self._was_ready = status["cluster"], False, False
         if (restore := status.get("lastRestore")) and restore["switchTime"] != _switch_time(before):
             self._check_stated_loss(restore)
+        if self.has_federation:
+            self._federation_seen = unix_time()
+        elif unix_time() > self._federation_seen + LEASE_SECONDS + 1:
+            self.expect(status.get("state") != "Protected", "the status is Protected without a controller manager")
         if self._serves() or not self.has_federation or self.is_deleted:
             self._ready_time = unix_time()
         if status.get("state") == "Protected" and unix_time() > self._ready_time + GRACE_SECONDS + NOTICE_SECONDS:

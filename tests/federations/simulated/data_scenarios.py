@@ -7,11 +7,8 @@ from types import SimpleNamespace
 from unittest import mock
 
 from cluster.backups.kinds import SCHEDULES
-from cluster.clock import utc_now
 from cluster.machinery.objects import Key
 from federation.api.resources import DATA_OPERATIONS, PLACEMENTS, placement_name
-from federation.failover.records.current_copies import with_current_copy
-from federation.failover.status.summary import data_summary
 from federation.host.data import operate
 from federation.host.fleet import Fleet
 from federation.host.retained import list_retained
@@ -34,7 +31,7 @@ class Application:
     async def status(self):
         name = placement_name(SCHEDULES.group, SCHEDULES.kind, self.history.schedule)
         placement = await self.api.get(PLACEMENTS, name, namespace=NAMESPACE)
-        return data_summary(with_current_copy(placement, self.history.clusters()), utc_now())
+        return self.history.summary_of(placement)
 
     async def until(self, condition, seconds=240):
         for _ in range(seconds):

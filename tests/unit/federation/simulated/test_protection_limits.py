@@ -126,3 +126,18 @@ async def test_a_claim_on_the_only_master_is_at_risk_because_its_loss_would_not_
     await app.east.change(api=False)
     await asyncio.sleep(120)
     assert ((await app.status())["cluster"], app.writers()) == ("east", [])
+
+
+@protected_scenario(DATABASE, warm=False, drills=False)
+async def test_nothing_is_protected_from_a_stop_of_the_controller_manager_until_it_has_checked_again(app, first):
+    await app.history.stack.stop_manager()
+    status = await app.until(lambda status: status["state"] == "AtRisk", 41)
+    assert [hold["reason"] for hold in status["holds"]] == ["ControllerSilent"]
+    await app.history.commands.members["east"].delete(CONFIG_MAPS, fences.NAME, namespace=fences.NAMESPACE)
+
+    await app.history.stack.start_manager()
+
+    assert (await app.status())["state"] == "AtRisk"
+    await app.protected()
+    assert has_fence(app.east)
+    await stays_protected(app, 45)
