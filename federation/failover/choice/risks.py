@@ -35,11 +35,11 @@ def with_risks(state: DataState, situation: Situation) -> DataState:
     warnings = list(_warnings(state, situation)) if state.cluster else []
     listed: Sequence[Place] = ()
     if operation is not None:
-        holds = list(operation.status.holds)
+        holds = [_with_advice(hold, state, situation) for hold in operation.status.holds]
         listed = [operation.status.choice] if operation.status.choice and not operation.is_starting else []
         warnings += _failing_backups(situation)
         if situation.login_problem and operation.spec.type == Type.FAILOVER and not operation.is_starting:
-            holds = [*_login_risks(situation), *(replace(hold, command="") for hold in holds)]
+            holds = [*_login_risks(situation), *(replace(hold, command="") for hold in operation.status.holds)]
     elif not state.cluster:
         holds = [_why_nowhere(state, situation)]
     else:
@@ -54,6 +54,18 @@ def with_risks(state: DataState, situation: Situation) -> DataState:
     shown = tuple(replace(place, obstacle=place.obstacle and _cut(place.obstacle)) for place in listed[:_MAX_PLACES])
     warnings = [warning for warning in warnings if warning not in holds]
     return replace(state, message=message, holds=_ordered(holds), warnings=_ordered(warnings), places=shown)
+
+
+def _with_advice(hold: Problem, state: DataState, situation: Situation) -> Problem:
+    """Say what `--force` risks, and name a safer remedy. It turns off every safeguard, not only the one that holds."""
+    if "--force" not in hold.command.split():
+        return hold
+    messages = [hold.message]
+    if hold.reason in (Reason.BACKUP_TOO_OLD, Reason.REPLICA_TOO_OLD):
+        messages.append("raise that limit in the policy to continue with the other safeguards")
+    if situation.evidence.not_fenced and (state.cluster not in situation.healthy or state.dead_nodes):
+        messages.append(f"--force skips fencing, so make sure that the application has stopped in {state.cluster}")
+    return replace(hold, message="; ".join(messages))
 
 
 def _ordered(problems: Iterable[Problem]) -> tuple[Problem, ...]:

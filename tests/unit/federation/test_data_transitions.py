@@ -188,6 +188,23 @@ def test_only_force_skips_fencing():
     assert decider("east", evidence=evidence, op=operation(Type.RESTORE, force=True)).gate(switching=True) is None
 
 
+@pytest.mark.parametrize(
+    ("lost", "not_fenced", "option", "is_warned"),
+    [
+        (["east"], "the lease runs", "--force", True),
+        (["east"], "the lease runs", "--backup=noon", False),
+        (["east"], "", "--force", False),
+        ([], "the lease runs", "--force", False),
+    ],
+)
+def test_advice_to_force_says_when_it_could_leave_two_writers(lost, not_fenced, option, is_warned):
+    hold = Problem("ClaimsNotBackedUp", "a claim is missing", situation().command("restore", option))
+    blocked = operation(status=Status(Stage.RESTORING, holds=(hold,)))
+    facts = situation(*lost, evidence=Evidence(not_fenced=not_fenced), operations=[blocked])
+    [shown] = with_risks(replace(IN_EAST, operation=LockOwner("op", "uid")), facts).holds
+    assert ("--force skips fencing" in shown.message, shown.command) == (is_warned, hold.command)
+
+
 def test_age_is_measured_at_the_last_contact():
     late = NOW + dt.timedelta(hours=1)
     restored = restored_from_backup(decider("east", now=late, max_age_seconds=20), RestoreReport(""), BACKUP)

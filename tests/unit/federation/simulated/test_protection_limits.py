@@ -56,6 +56,12 @@ async def test_copies_meet_the_lowest_limit_and_beyond_it_only_a_person_fails_ov
     await asyncio.sleep(30)
     assert (status["holds"][0]["reason"], app.writers()) == ("BackupTooOld", [])
 
+    assert "raise that limit" in status["holds"][0]["message"]
+    assert "make sure that the application has stopped in west" in status["holds"][0]["message"]
+    raised = {"spec": {"failover": {"data": {"maxAgeSeconds": 3600}}}}
+    await app.api.patch(PROPAGATION_POLICIES, NAMESPACE, raised, namespace=NAMESPACE)
+    assert (await app.runs_in(app.east, status))["lastRestore"]["copyTime"]
+
 
 @protected_scenario(DATABASE, warm=False, loss_seconds=60, drills=False)
 async def test_backups_meet_their_lowest_limit_and_a_new_bucket_counts_from_its_first_backup(app, first):
