@@ -145,6 +145,10 @@ class Failover:
     group: tuple[str, ...] = ()
     """The namespaces that fail over together, with the policy's own."""
 
+    def replicates(self, template: Object) -> bool:
+        """Return whether the standbys run the object too, as a replica."""
+        return self.replication is not None and self.replication.selects(template)
+
 
 @dataclass(frozen=True, slots=True)
 class PropagationPolicy:

@@ -347,8 +347,7 @@ class ApplicationData:
         schedule = _schedule_key(info)
         if before is not None and before.follows is None:
             before = _with_created_only(before, info.reports)
-        state, replication = self.state_of(schedule), info.policy.failover.replication
-        is_replicated = replication is not None and replication.selects(info.template)
+        state, is_replicated = self.state_of(schedule), info.policy.failover.replicates(info.template)
         return info.policy.fault or next_following(
             info.template, before, schedule.name, state, is_replicated=is_replicated
         )
@@ -402,7 +401,7 @@ class ApplicationData:
         federated = {name_of(secret) for secret in self.templates.list_kind("", "Secret", ref.namespace)}
         healthy = {member.name for member in members if member.ready and member.capacity.nodes != 0}
         replication = policy.failover.replication
-        replicated = [template for template in followers if replication and replication.selects(template)]
+        replicated = [template for template in followers if policy.failover.replicates(template)]
         lagging = {
             replica.cluster: why_not_fresh(
                 self._reported(replicated), replica.cluster, replication.fresh, state.cluster

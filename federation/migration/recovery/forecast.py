@@ -10,6 +10,7 @@ from federation.migration.recovery.adoption import adoption_of
 from federation.migration.recovery.compare import Comparison
 from federation.migration.recovery.differences import differences_of
 from federation.migration.recovery.survey import Survey
+from federation.placement.confined_secrets import USER_KINDS, User, confined, secrets_of, user_kinds
 from federation.placement.dependencies import dependencies_of
 from federation.placement.members import READY, Member
 from federation.placement.plan import plan
@@ -18,6 +19,8 @@ from federation.placement.record import assignment_of
 from federation.placement.standby_objects import can_follow_data, policy_with_standbys
 from federation.placement.tenancy.allowed_clusters import restricted
 from federation.placement.workloads import BACKUP_SCHEDULE
+
+_SECRET = ("", "Secret")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,10 +38,11 @@ def forecast(surveyed: Survey, prefer: Sequence[str] = ()) -> Forecast:
     namespaces = surveyed.namespaces | {ref.name: obj for ref, obj in templates.items() if ref[:2] == NAMESPACE}
     # A member that cannot take an object now may take it later.
     members = {name: replace(member, phase=READY, kinds=None) for name, member in surveyed.members.items()}
+    users = _users_of_secrets(templates, running)
     planned: dict[Ref, set[str]] = {ref: set() for ref in running}
     for ref, template in templates.items():
         namespace = namespaces.get(ref.name if ref[:2] == NAMESPACE else ref.namespace)
-        clusters = _planned(running[ref], template, namespace, members, running)
+        clusters = _planned(running[ref], template, namespace, members, running, users.get(ref, ()))
         needed = [
             Ref(group_of(dependency.api_version), dependency.kind, dependency.namespace, dependency.name)
             for dependency in dependencies_of(template)
@@ -52,20 +56,32 @@ def forecast(surveyed: Survey, prefer: Sequence[str] = ()) -> Forecast:
     )
 
 
+def _users_of_secrets(templates: Mapping[Ref, Object], running: Mapping[Ref, Comparison]) -> dict[Ref, list[User]]:
+    """Return the objects that decide where each Secret goes, with their policies."""
+    users: dict[Ref, list[User]] = {}
+    for ref in (ref for ref in templates if ref[:2] in USER_KINDS):
+        for secret in (Ref(*_SECRET, ref.namespace, name) for name in secrets_of(templates[ref])):
+            if secret in templates and ref[:2] in user_kinds(templates[secret]):
+                users.setdefault(secret, []).append((templates[ref], running[ref].policy))
+    return users
+
+
 def _planned(
     comparison: Comparison,
     template: Object,
     namespace: Object | None,
     members: Mapping[str, Member],
     running: Mapping[Ref, Comparison],
+    users: Sequence[User],
 ) -> set[str]:
     if comparison.template is not None and not any(differences_of(comparison)):
         return set(comparison.running)
     held = tuple(assignment_of(comparison.running[name]) for name in sorted(comparison.running))
     plan_input = PlanInput(held=held, autoscaled=any(assignment.initial is not None for assignment in held))
-    policy = restricted(policy_with_standbys(template, comparison.policy, members.values()), namespace, members)
+    is_secret = comparison.ref[:2] == _SECRET
+    own = confined(template, comparison.policy, users, members.values(), comparison.running) if is_secret else None
+    policy = restricted(own or policy_with_standbys(template, comparison.policy, members.values()), namespace, members)
     schedule = running.get(Ref(*BACKUP_SCHEDULE, comparison.ref.namespace, policy.failover.backup_schedule))
-    is_replicated = policy.failover.replication is not None and policy.failover.replication.selects(template)
-    if schedule is not None and can_follow_data(template) and not is_replicated:
+    if schedule is not None and own is None and can_follow_data(template) and not policy.failover.replicates(template):
         return set(schedule.running)  # after a failover, the data is not in the policy's first choice
     return {assignment.cluster for assignment in plan(template, members.values(), policy, plan_input).assignments}

@@ -229,16 +229,27 @@ def test_a_namespace_keeps_its_allowed_clusters_or_new_copies_are_listed(annotat
 
 
 @pytest.mark.parametrize(("with_data", "standby"), [("east", "west"), ("west", "east")])
-def test_a_standby_is_listed_for_new_copies_of_secrets_but_not_of_workloads(with_data, standby):
+@pytest.mark.parametrize(
+    ("selectors", "repository_secret"),
+    [
+        ([{"apiVersion": "*", "kind": "*"}], "repository"),
+        ([{"apiVersion": each.api_version, "kind": each.kind} for each in (SCHEDULES, DEPLOYMENTS, SECRETS)], "web"),
+        ([{"apiVersion": each.api_version, "kind": each.kind} for each in (SCHEDULES, DEPLOYMENTS)], "web"),
+    ],
+    ids=["any Secret", "the repository's, selected by kind", "the repository's, not selected"],
+)
+def test_a_standby_is_listed_for_new_copies_of_secrets_but_not_of_workloads(
+    with_data, standby, selectors, repository_secret
+):
     groups = [{"affinityName": name, "clusterNames": [name]} for name in ("east", "west")]
     spec = {
-        "resourceSelectors": [{"apiVersion": "*", "kind": "*"}],
+        "resourceSelectors": selectors,
         "placement": {"clusterAffinities": groups},
         "failover": {"failback": True, "data": {"backupSchedule": "web"}},
     }
     metadata = {"name": "web", "namespace": "web", "annotations": {}}
     policy = propagation_policy_of({"kind": "PropagationPolicy", "metadata": metadata, "spec": spec})
-    repository = {"url": "s3:https://s3.example.com/backups", "secretName": "repository"}
+    repository = {"url": "s3:https://s3.example.com/backups", "secretName": repository_secret}
     schedule = {
         "apiVersion": SCHEDULES.api_version,
         "kind": SCHEDULES.kind,
