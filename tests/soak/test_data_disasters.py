@@ -119,6 +119,11 @@ def test_a_replica_can_take_over_after_its_policy_was_deleted_and_restored():
     run_disaster(0, ["undo_deletion policy 20", "wait 70", "lose_site"], Shape(is_replicated=True))
 
 
+def test_a_chart_with_the_new_key_is_upgraded_after_the_old_one_was_revoked():
+    story = run_disaster(0, ["wait 20", "replace_key", "wait 90", "scale", "wait 30", "lose_site"], Shape(fencing=True))
+    assert any("is revoked" in line for line in story)
+
+
 @pytest.mark.parametrize("safeguard", SAFEGUARDS)
 def test_a_property_fails_without_its_safeguard(safeguard):
     replacement, violation, shape, script = SAFEGUARDS[safeguard]

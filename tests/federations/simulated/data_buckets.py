@@ -5,7 +5,7 @@ import copy
 
 from cluster.backups.kinds import RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
 from cluster.backups.repository import KEY_ID, SECRET_KEY
-from federation.host.protection.keys.holders import DEFAULT, find, read_holders
+from federation.host.protection.keys.holders import DEFAULT, encoded, find, read_holders
 from federation.host.protection.keys.replacement import KeyReplacer
 from tests.federations.simulated.data_faults import Faults
 from tests.federations.simulated.data_sites import NAMESPACE
@@ -49,6 +49,7 @@ class BucketEvents(Faults):
             has_default = find(holders := await read_holders(api), DEFAULT) is not None
             if not any(holder.has_repository for holder in holders):
                 return  # the Secret is deleted, and will return with its key
+            self._history.new_key = encoded(key)
             result = await (replacer.replace_default(key) if has_default else replacer.replace([NAMESPACE], key))
             for old in (each["key"] for each in result["oldKeys"] if each["canBeRevoked"]):
                 self._tell(f"* the key {old} is revoked")

@@ -95,6 +95,8 @@ class DataHistory:
         self._leases: Callable[[], Iterable[Object]] = tuple
         self.kubelets: Kubelets | None = None
         self.manifests: list[tuple[Resource, Object]] = []
+        self.new_key: dict[str, str] = {}
+        """The bucket key that the owner has put into the manifest of the repository's Secret since, encoded."""
         self._story: list[str] = []
         self._is_recovering = False
 
@@ -198,7 +200,10 @@ class DataHistory:
                 await put(self.stack.api, kind, "", NAME, **manifest)
                 continue
             metadata = {"name": NAME, **manifest.get("metadata", {}), "namespace": NAMESPACE}
-            await put(self.stack.tenant, kind, NAMESPACE, NAME, **{**manifest, "metadata": metadata})
+            fields = {**manifest, "metadata": metadata}
+            if (kind, metadata["name"]) == (SECRETS, SCHEDULE["repository"]["secretName"]):
+                fields["data"] = manifest["data"] | self.new_key
+            await put(self.stack.tenant, kind, NAMESPACE, NAME, **fields)
 
     async def annotate(self, key: str, cluster: str) -> None:
         patch = {"metadata": {"annotations": {key: f"{cluster}/{len(self._story)}"}}}
