@@ -79,9 +79,10 @@ class FakeMember:
             return
         loop = asyncio.get_running_loop()
         self._listener = await loop.create_server(
-            self._server, "127.0.0.1", self._port, ssl=self._tls, reuse_address=True, backlog=512
+            self._server, "127.0.0.1", self._port, ssl=self._tls, reuse_address=True, backlog=512, start_serving=False
         )
         self._port = self._listener.sockets[0].getsockname()[1]
+        await self._listener.start_serving()  # if this is canceled, `crash` still finds the listener
 
     async def crash(self) -> None:
         """Stop listening and abort all open connections."""
