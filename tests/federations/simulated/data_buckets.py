@@ -63,7 +63,7 @@ class BucketEvents(Faults):
         """
         The keys delete all objects, and the site is lost a little later. The owner rewinds the repository.
 
-        If the schedule has completed a backup in a new repository by then, the owner first lets the failover use it.
+        If each schedule has completed a backup in a new repository by then, the owner first lets the failover use it.
         """
         bucket = self._bucket
         self._tell("* all objects in the bucket are deleted")
@@ -75,7 +75,8 @@ class BucketEvents(Faults):
         owner = self._owner
         await self.lose_site()
         await asyncio.sleep(self._chance.choice((5, 30, 90)))
-        if self._backups() and not await self._until(lambda: self._owner is not owner, 600):
+        are_all_back = all(url in bucket.repositories and bucket.repositories[url].snapshots for url in versions)
+        if self._backups() and are_all_back and not await self._until(lambda: self._owner is not owner, 600):
             return
         self._tell("$ provision backup rewind")
         for repository in versions.values():
