@@ -119,6 +119,12 @@ def test_a_replica_can_take_over_after_its_policy_was_deleted_and_restored():
     run_disaster(0, ["undo_deletion policy 20", "wait 70", "lose_site"], Shape(is_replicated=True))
 
 
+def test_a_replica_that_first_copies_an_emptied_primary_is_not_promoted():
+    shape = Shape(is_spread=True, has_cron_job=True, is_replicated=True, fencing=True, has_probes=True)
+    story = run_disaster(0, ["replace_claim east data-db-0 nothing", "wait 40", "lose_site"], shape)
+    assert any("restored backup" in line for line in story)
+
+
 def test_a_chart_with_the_new_key_is_upgraded_after_the_old_one_was_revoked():
     story = run_disaster(0, ["wait 20", "replace_key", "wait 90", "scale", "wait 30", "lose_site"], Shape(fencing=True))
     assert any("is revoked" in line for line in story)

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
 from federation.failover.choice.situation import ReplicaReading, Situation
+from federation.failover.inventory.patterns import matches
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import DataState, Replica
 
@@ -63,12 +64,29 @@ def _with_reading(replica: Replica, reading: ReplicaReading | None, state: DataS
         if damage := reading.damage(replica, situation.declared):
             replica = replace(replica, is_fresh=False, fresh_time="", replaced_time=format_time(now), message=damage)
         replica, lag = replace(replica, contents=reading.contents), lag or reading.dead_node
+    if not lag and not replica.is_fresh and state.cluster in situation.healthy:
+        replica, lag = _with_checked_primary(replica, state, situation)
     if replica.replaced_time:
         has_primary = situation.is_whole(state) and not situation.acting
         if not has_primary or now - parse_time(replica.replaced_time) < RENEWAL:
             lag = lag or "a claim has lost its data, and the replica has not been seen to copy it again"
         replica = replica if lag else replace(replica, replaced_time="")
     return _with_freshness(replica, lag, now)
+
+
+def _with_checked_primary(replica: Replica, state: DataState, situation: Situation) -> tuple[Replica, str]:
+    """
+    Return a replica that has just caught up, and why that does not count.
+
+    A primary that has lost its claims starts again on empty ones. A replica that catches up with it is empty too.
+    """
+    source = situation.source(state)
+    if source is not None:
+        has_lost = any(matches(name, state.replicated) for name in source.lost)
+        if has_lost and not any(matches(name, state.replicated) for name in source.intact):
+            return replace(replica, fresh_time=""), "it follows a primary that has lost its data"
+    is_checked = source is not None and replica.cluster in source.fresh_replicas
+    return replica, "" if is_checked else "the federation is checking that its primary still has the data"
 
 
 def _with_freshness(replica: Replica, lag: str, now: dt.datetime) -> Replica:

@@ -291,6 +291,11 @@ class Situation:
     def silence(self, state: DataState) -> Silence:
         return self.checks.silence if self.checks.silence.origin == state.origin else Silence()
 
+    @property
+    def fresh_replicas(self) -> frozenset[str]:
+        """The standbys whose replica reports that it is fresh."""
+        return frozenset(cluster for cluster, lag in self.lagging.items() if not lag)
+
     def has_lost_claims(self, state: DataState) -> bool:
         """Return whether nothing is left of the data. If only a part is gone, a restore would lose more."""
         source = self.source(state)

@@ -91,6 +91,8 @@ class Source:
     """Set if the application needs the cluster's only master, and other Pods would hold back a failover without it."""
     restored_from: frozenset[str] = frozenset()
     """The names of the backups that the claims were restored from."""
+    fresh_replicas: frozenset[str] = frozenset()
+    """The standbys whose replica had reported that it is fresh before this reading began."""
     needs: Needs = Needs()
     why_no_last_backup: str = ""
 

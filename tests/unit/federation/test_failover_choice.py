@@ -193,8 +193,28 @@ def test_replica_whose_claim_was_replaced_is_not_promoted():
         now = NOW + dt.timedelta(seconds=seconds)
         facts = situation(state, *lost, now=now, replicated=state.claims, lagging={"west": ""})
         facts.checks.replicas["west"] = reading
+        facts.checks.source = Source(origin="east-1", fresh_replicas=frozenset({"west"}))
         state = replace(next_state(state, facts), request=None)
         assert bool(state.replicas[0].fresh_time) == is_fresh
+
+
+@pytest.mark.parametrize(
+    ("was_fresh", "reading", "fresh_time"),
+    [
+        (False, {"fresh_replicas": {"west"}}, ago(0)),
+        (False, {}, ago(10)),
+        (False, {"lost": ("data-db-0",)}, ""),
+        (False, {"fresh_replicas": {"west"}, "lost": ("data-db-0",), "intact": ("data-db-1",)}, ago(0)),
+        (True, {"lost": ("data-db-0",)}, ago(10)),
+    ],
+    ids=["intact", "not read since", "emptied", "a peer is left", "its probe is late"],
+)
+def test_a_replica_that_catches_up_counts_only_if_its_primary_has_the_data(was_fresh, reading, fresh_time):
+    replica = Replica("west", "east-1", "east", is_running=True, is_fresh=was_fresh, fresh_time=ago(10))
+    state = replace(COLD, replicated=COLD.claims, replicas=(replica,))
+    facts = situation(state, replicated=state.claims, lagging={"west": ""})
+    facts.checks.source = Source(origin="east-1", **reading)
+    assert next_state(state, facts).replicas[0].fresh_time == fresh_time
 
 
 def test_lease_is_revoked_only_after_the_choice_is_ready():
