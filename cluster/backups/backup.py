@@ -25,7 +25,7 @@ from cluster.backups.claims import set_contents
 from cluster.backups.copy_pods import Substitutes
 from cluster.backups.dead_nodes import claims_on_dead_nodes, require_live_nodes
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.expected_pods import expected_pods
+from cluster.backups.expected_pods import MAX_PODS, expected_pods, mounts_any
 from cluster.backups.history.contents import WHOLE, ClaimSet, Contents, contents_of, is_lost, is_retained
 from cluster.backups.history.continuity import (
     Break,
@@ -322,6 +322,8 @@ class _Copy:
         """Write the records. Return the backup, the unrelated one, and the claims that do not continue the parent."""
         restic, parent = self.volumes.restic, await self._parent(backup)
         backup, breaks = await self._relate(backup, parent)
+        if parent and self._request.final:
+            record = await self._with_stopped_pods(parent, record)
         good = with_earlier(backup, parent, breaks) if parent and breaks else None
         if parent is None or good is None:
             backup = await write_record(restic, backup, record)
@@ -346,10 +348,32 @@ class _Copy:
         breaks = {} if is_new_line else without_accepted(breaks, parent, request.replaces, backups)
         return msgspec.structs.replace(backup, parent=parent.name, unrelated=bool(breaks)), breaks
 
+    async def _read_record_of(self, backup: Backup) -> Record:
+        snapshot = next(snapshot for entry, snapshot in self.catalog.backups.items() if entry.name == backup.name)
+        return await read_volume_record(self.volumes.restic, snapshot)
+
+    async def _with_stopped_pods(self, parent: Backup, record: Record) -> Record:
+        """
+        Return the record with the parent's Pods for the claims that none of its own mounts.
+
+        An operator deletes its Pods before a last backup, and no template has their rules. Without them, a restore
+        could put a volume on a node where its Pod cannot run.
+        """
+        needed = filter(self.needs, parent.claims)
+        if not (unmounted := [name for name in needed if not any(mounts_any(pod, [name]) for pod in record.pods)]):
+            return record
+        try:
+            earlier = await self._read_record_of(parent)
+        except BackupError as error:  # the last writes matter more
+            self._report(f"{WARNING}the backup lacks the scheduling rules of stopped Pods: {error}")
+            return record
+        known = set(map(name_of, record.pods))
+        stopped = [pod for pod in earlier.pods if mounts_any(pod, unmounted) and name_of(pod) not in known]
+        return msgspec.structs.replace(record, pods=[*stopped, *record.pods][:MAX_PODS])
+
     async def _with_files_of(self, parent: Backup, claims: Collection[str], record: Record) -> Record:
         """Return the record with the parent's manifests and snapshots of these claims."""
-        snapshot = next(snapshot for entry, snapshot in self.catalog.backups.items() if entry.name == parent.name)
-        earlier = await read_volume_record(self.volumes.restic, snapshot)
+        earlier = await self._read_record_of(parent)
         objects = [obj for obj in record.objects if kind_of(obj) != CLAIMS.kind or name_of(obj) not in claims]
         objects += [claim for claim in earlier.objects if name_of(claim) in claims]
         snapshots = record.snapshots | {name: earlier.snapshots[name] for name in claims}

@@ -7,6 +7,8 @@ from unittest import mock
 import pytest
 from msgspec.structs import replace
 
+from cluster.backups import placing
+from cluster.machinery.objects import name_of
 from cluster.process.environment import collect_garbage_rarely
 from federation.failover.choice.gate import Replacement
 from federation.failover.deletions.volumes import Rebound
@@ -123,6 +125,14 @@ def test_a_replica_that_first_copies_an_emptied_primary_is_not_promoted():
     shape = Shape(is_spread=True, has_cron_job=True, is_replicated=True, fencing=True, has_probes=True)
     story = run_disaster(0, ["replace_claim east data-db-0 nothing", "wait 40", "lose_site"], shape)
     assert any("restored backup" in line for line in story)
+
+
+def test_the_last_backup_of_a_stopped_operator_still_places_its_pods():
+    with mock.patch.object(placing, "find_layout", wraps=placing.find_layout) as find_layout:
+        shape = Shape(has_operator=True, has_kind_rule=True, cache="apart", nodes=3)
+        story = run_disaster(0, ["wait 20", "lose_node data-cache-0"], shape)
+    assert any("is taking a last backup" in line for line in story)
+    assert {name_of(pod) for pod in find_layout.call_args.args[2]} == {"cache-0", "db-0"}
 
 
 def test_a_chart_with_the_new_key_is_upgraded_after_the_old_one_was_revoked():
