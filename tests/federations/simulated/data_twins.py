@@ -236,7 +236,7 @@ class HarmlessEvents(Disasters):
         properties.is_deleted = False
         properties.changes()
         self._needs_notice(KEEP_SECONDS + 30)
-        # The twin has its objects at once. A federation that stops in this instant could deliver none.
+        # The twin has its objects immediately. A federation that stops in this instant could deliver none.
         await self._until(lambda: all(east.member.get(kind, name_of(each), NAMESPACE) for kind, each in objects), 5)
 
     # The history.
