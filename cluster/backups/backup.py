@@ -391,7 +391,7 @@ class _Copy:
             return None
         if parent.sequence or not parent.claims:
             return parent
-        return with_contents(parent, await read_volume_record(self.volumes.restic, self.catalog.backups[parent]))
+        return with_contents(parent, await self._read_record_of(parent))
 
     async def _record_if_emptied(self, contents: Contents) -> None:
         claim = self._claims[contents.claim]
