@@ -384,6 +384,11 @@ async def _scan_secrets(call: Call) -> Output:
     return json.dumps({"counts": collections.Counter(keys.values()), "others": others})
 
 
+@_handles(_SCRIPTS, "APT::Periodic::Enable")
+async def _other_updaters(call: Call) -> Output:
+    """The model's hosts have none."""
+
+
 @_handles(_SCRIPTS, "then echo apt")
 async def _package_manager(call: Call) -> Output:
     return "apt\n"
