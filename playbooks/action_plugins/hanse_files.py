@@ -51,7 +51,7 @@ class ActionModule(ActionBase):  # type: ignore[misc]  # ansible publishes no ty
             shlex.join([*python, *PYTHON_ARGUMENTS]),
             in_data=f"{json.dumps(MODULE.read_text())}\n{json.dumps(request)}\n".encode(),
         )
-        # A login script may print other lines.
+        # sudo and its PAM modules may print other lines.
         replies = [line for line in done["stdout"].splitlines() if line.startswith('{"changed": ')]
         if done["rc"] != 0 or not replies:
             output = (done["stderr"] or done["stdout"]).strip()[-500:]

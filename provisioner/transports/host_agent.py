@@ -4,6 +4,8 @@ The helper process that runs on a host while `provision` is connected. It reads 
 The source is sent over the connection and needs only the standard library of Python 3.9. A frame is a 4-byte big-endian
 length followed by JSON. The helper exits and kills its commands when the connection closes, when a successor replaces
 it, or after a minute without a request, so that a dead connection does not keep a lock.
+
+With the arguments `-- COMMAND`, it only runs that command and passes its output on.
 """
 
 import base64
@@ -21,6 +23,9 @@ from typing import Any
 
 IDLE_TIMEOUT = 60.0
 """Seconds. The client sends a heartbeat every ten."""
+RECORD_MARK = b"\x01hanse\x01"
+_RECORD_SIZE = 4096 - len(RECORD_MARK) - 2
+"""Bytes of data. With its mark and length, a record fits into PIPE_BUF, so no other process's output can split it."""
 
 _last_request = time.monotonic()
 _writing = threading.Lock()
@@ -28,11 +33,30 @@ _running: "dict[int, subprocess.Popen[bytes]]" = {}
 _locks: "dict[str, Any]" = {}
 
 
+def write_records(data: bytes) -> None:
+    """Write to standard output in marked records, because processes that the login started may write there too."""
+    with _writing:
+        for start in range(0, len(data), _RECORD_SIZE):
+            piece = data[start : start + _RECORD_SIZE]
+            sys.stdout.buffer.write(RECORD_MARK + struct.pack(">H", len(piece)) + piece)
+            sys.stdout.buffer.flush()
+
+
 def respond(message: "dict[str, Any]") -> None:
     data = json.dumps(message).encode()
-    with _writing:
-        sys.stdout.buffer.write(struct.pack(">I", len(data)) + data)
-        sys.stdout.buffer.flush()
+    write_records(struct.pack(">I", len(data)) + data)
+
+
+def relay(argv: "list[str]") -> None:
+    """Run a command, write its output as records, and exit with its code."""
+    try:
+        process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
+    except OSError as error:
+        sys.stderr.write(str(error))
+        sys.exit(127)
+    while process.stdout and (data := process.stdout.read(16 * _RECORD_SIZE)):
+        write_records(data)
+    sys.exit(process.wait())
 
 
 def run(request: "dict[str, Any]") -> None:
@@ -162,4 +186,7 @@ def serve() -> None:
 
 
 if __name__ == "__main__":
-    serve()
+    if sys.argv[1:2] == ["--"]:
+        relay(sys.argv[2:])
+    else:
+        serve()

@@ -10,9 +10,9 @@ import dataclasses
 import logging
 import os
 import re
-import shlex
 import socket
 import threading
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -25,18 +25,21 @@ from cluster.process.atomic_file import write_atomically
 from cluster.shell_quoting import shell_command
 from inventory.model import HostSpec
 from provisioner.errors import HostUnreachableError, InventoryError
+from provisioner.transports.base import CommandResult
 from provisioner.transports.host_keys import is_pinned, with_pin
 from provisioner.transports.host_python import RuntimeArchives
 from provisioner.transports.key_file import KeyFileError, is_encrypted, public_key, require_usable
+from provisioner.transports.login_shell import shown
+from provisioner.transports.session import NotStartedError, Session, open_channel
 
 CONNECT_TIMEOUT = 10  # seconds each for the TCP connection and the banner
 AUTHENTICATION_TIMEOUT = 60  # seconds each for the key exchange and the login; the host has responded by then
-SUDO_TIMEOUT = 90.0  # seconds; sudo may query a directory service
 _IDLE_WAKEUP_INTERVAL = 2.0
 """Seconds. paramiko's default wakes each connection's thread ten times a second, which adds up with many hosts."""
 # `ip route get` only reads the routing table.
 _ADDRESSES = 'set -- $SSH_CONNECTION; echo "src $3"; PATH=$PATH:/usr/sbin:/sbin; ip -4 route get 192.0.2.1'
 _NO_CONNECTION = 2  # SSH_OPEN_CONNECT_FAILED in RFC 4254; code 1 means that forwarding is prohibited
+_NO_SESSION = 254  # sshd's exit code if /etc/nologin or PAM denies the session, as during a boot or a shutdown
 _SUDO_PROBLEMS = (
     (
         "must have a tty",
@@ -57,7 +60,7 @@ logging.getLogger("paramiko").addHandler(logging.NullHandler())
 
 
 class AuthenticationFailedError(HostUnreachableError):
-    """The host rejected the user, the key or the sudo password."""
+    """The host rejected the user, the key or the sudo password, or the user's login runs no commands."""
 
 
 class HostKeyError(HostUnreachableError):
@@ -180,7 +183,7 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
     try:
         connection.open()
     except paramiko.BadHostKeyException as error:
-        shown, name = error.key.fingerprint, _pinned_as(connection)
+        fingerprint, name = error.key.fingerprint, _pinned_as(connection)
         # A host has two pins while its key is being replaced, but paramiko keeps only one of each type.
         if is_pinned(access.known_hosts.read_text(), name, error.key.get_base64()):
             connection.client.close()
@@ -188,7 +191,7 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
             connection.client.get_host_keys().add(name, error.key.get_name(), error.key)
             _open(connection, spec, access)
             return
-        if access.accepted_fingerprint and access.accepted_fingerprint == shown:
+        if access.accepted_fingerprint and access.accepted_fingerprint == fingerprint:
             connection.client.close()
             _pin(access, name, error.key)
             _load_pinned(connection, access)
@@ -197,10 +200,11 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
         cluster = access.known_hosts.parent.name
         raise ChangedHostKeyError(
             f"{subject}'s key has changed",
-            why=f"{error.hostname} shows {shown}, pinned is {error.expected_key.fingerprint}",
+            why=f"{error.hostname} shows {fingerprint}, pinned is {error.expected_key.fingerprint}",
             next_step="Another machine may be using its address. If the host was reinstalled, compare with "
             "`ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on its console, then run "
-            f"`provision nodes accept-key {cluster} {spec.name} --fingerprint {shown}`; otherwise do not continue.",
+            f"`provision nodes accept-key {cluster} {spec.name} --fingerprint {fingerprint}`; otherwise do not "
+            "continue.",
         ) from error
     except paramiko.AuthenticationException as error:
         if "timeout" in str(error).lower():  # an overloaded host, not a rejected key
@@ -211,7 +215,7 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
             ) from error
         raise AuthenticationFailedError(
             f"{subject} rejected the login",
-            why=f"{connection.user}@{endpoint}: {error}",
+            why=f"{connection.user}@{endpoint}: {error}{_banner(connection)}",
             next_step=f"Check `ssh.{'bastion' if is_bastion else 'user'}` and `ssh.key` in the inventory."
             + (
                 ""
@@ -246,11 +250,18 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
         kind = NoLoginError if _is_up(error) else HostUnreachableError
         raise kind(
             f"{subject} does not respond" if is_bastion else "no response",
-            why=f"{route}: {str(error) or type(error).__name__}",
+            why=f"{route}: {str(error) or type(error).__name__}{_banner(connection)}",
             next_step=f"Check that sshd runs there and that TCP {connection.port} is open, then run again.",
         ) from error
     if isinstance(connection.transport.sock, socket.socket):
         connection.transport.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+
+def _banner(connection: Any) -> str:
+    """Return a remark with what the host printed during a failed login, such as that the account has expired."""
+    transport = connection.client.get_transport()
+    text = shown(transport.auth_handler.banner or b"") if transport and transport.auth_handler else ""
+    return f' (it printed "{text}")' if text else ""
 
 
 def _is_up(error: Exception) -> bool:
@@ -351,15 +362,18 @@ def _load_pinned(connection: Any, access: SshAccess) -> None:
 
 def find_become(connection: Any, spec: HostSpec, access: SshAccess) -> list[str]:
     """
-    Return the command prefix for becoming root. If it contains `-S`, sudo reads the password from standard input.
+    Check that the login runs commands, and return the prefix for becoming root. If it contains `-S`, sudo reads the
+    password from standard input.
 
     Raises:
-        AuthenticationFailedError: sudo cannot be used, or its password is missing or wrong.
+        AuthenticationFailedError: The login or sudo cannot be used, or the password is missing or wrong.
+        NoLoginError: The host accepts no logins at present.
         EOFError, OSError, paramiko.SSHException: The connection was lost.
     """
     if not spec.ssh.become:
+        _run(connection, spec, ["true"])
         return []
-    if not (stderr := _command_error(connection, "sudo -n true")):
+    if not (stderr := _command_error(connection, spec, ["sudo", "-n", "true"])):
         return ["sudo", "-n", "--"]
     _raise_unless_about_the_password(spec, stderr)
     if not access.become_password:
@@ -373,7 +387,7 @@ def find_become(connection: Any, spec: HostSpec, access: SshAccess) -> list[str]
     # With -k, sudo always reads the password line. The password is tested alone first: sudo would take the lines of a
     # longer input as further attempts, and three failures lock the user out.
     words = ["sudo", "-k", "-S", "-p", "", "--"]
-    if stderr := _command_error(connection, shlex.join([*words, "true"]), f"{access.become_password}\n"):
+    if stderr := _command_error(connection, spec, [*words, "true"], f"{access.become_password}\n"):
         _raise_unless_about_the_password(spec, stderr)
         raise AuthenticationFailedError(
             "sudo rejected the password",
@@ -399,10 +413,7 @@ def local_address(spec: HostSpec, access: SshAccess) -> str:
     """
     connection = log_in(spec, access)
     try:
-        channel = connection.transport.open_session(timeout=AUTHENTICATION_TIMEOUT)
-        channel.settimeout(AUTHENTICATION_TIMEOUT)
-        channel.exec_command(shlex.join(["sh", "-c", _ADDRESSES]))
-        output = channel.makefile("rb").read().decode(errors="replace")
+        output = _run(connection, spec, ["sh", "-c", _ADDRESSES]).stdout
     except (OSError, EOFError, paramiko.SSHException) as error:
         raise silent_host_error(spec, error) from error
     finally:
@@ -427,17 +438,31 @@ def silent_host_error(spec: HostSpec, error: Exception) -> NoLoginError:
     )
 
 
-def _command_error(connection: Any, command: str, stdin: str = "") -> str:
+def login_error(spec: HostSpec, error: NotStartedError) -> HostUnreachableError:
+    if error.exit_code == _NO_SESSION:
+        return silent_host_error(spec, error)
+    return AuthenticationFailedError(
+        f"the login of user {spec.ssh.user} does not run commands",
+        why=str(error),
+        next_step="Check that the user's password has not expired, that the user has a shell and no forced command, "
+        "and that the shell's startup files neither start another program nor wait for input without a terminal.",
+        host=spec.name,
+    )
+
+
+def _run(connection: Any, spec: HostSpec, argv: Sequence[str], stdin: str = "") -> CommandResult:
+    """Run a short command as the login user."""
+    session = Session(open_channel(connection))
+    try:
+        session.start(argv, has_input=bool(stdin))
+    except NotStartedError as error:
+        raise login_error(spec, error) from error
+    with contextlib.suppress(OSError):  # the command exited without reading; its result says why
+        session.channel.sendall(stdin.encode())
+    return session.finish()
+
+
+def _command_error(connection: Any, spec: HostSpec, argv: Sequence[str], stdin: str = "") -> str:
     """Run a command. Return an empty string if it succeeds, otherwise its error output in English."""
-    channel = connection.transport.open_session(timeout=SUDO_TIMEOUT)
-    channel.settimeout(SUDO_TIMEOUT)
-    channel.exec_command(f"env LC_ALL=C {command}")
-    with contextlib.suppress(OSError):  # the command exited without reading; its exit code is checked below
-        channel.sendall(stdin.encode())
-    channel.shutdown_write()
-    stderr = channel.makefile_stderr("rb").read().decode(errors="replace").strip()
-    if not channel.status_event.wait(SUDO_TIMEOUT):
-        raise TimeoutError(f"`{command}` timed out")
-    code = channel.recv_exit_status()
-    channel.close()
-    return "" if code == 0 else " ".join(stderr.split())[-300:] or f"exit code {code}"
+    result = _run(connection, spec, ["env", "LC_ALL=C", *argv], stdin)
+    return " ".join(result.failure.split()) if result.exit_code else ""

@@ -29,14 +29,13 @@ from provisioner.state import LockedError
 from provisioner.transports import container, host_agent
 from provisioner.transports.base import CHUNK_SIZE, CommandResult
 from provisioner.transports.host_python import PYTHON_CHECK, HostRuntime, provide_runtime
-from provisioner.transports.login import SshAccess, find_become, hang_up, log_in, silent_host_error
+from provisioner.transports.login import SshAccess, find_become, hang_up, log_in, login_error, silent_host_error
+from provisioner.transports.session import START_TIMEOUT, NotStartedError, Session, open_channel
 
 HEARTBEAT_INTERVAL = 10.0
 """Seconds between heartbeats. The helper responds to each, and exits after a minute without one."""
 MAX_MISSED_HEARTBEATS = 4
 """The number of missed heartbeats after which the connection is considered dead. TCP would take about 15 minutes."""
-OPEN_TIMEOUT = 90.0  # seconds to open a channel and start Python on the host
-_STARTED = "hanse-command-started"
 
 _ResultT = TypeVar("_ResultT")
 
@@ -50,17 +49,19 @@ class SshTransport:
     def __init__(self, spec: HostSpec, access: SshAccess, connection: Any, become: Sequence[str]) -> None:
         self.host = spec.name
         self.etcd_port = spec.ports.etcd_client
-        self._shares_machine = spec.shares_machine
+        self._spec = spec
         self._log_in = functools.partial(log_in, spec, access)
         self._connections = [connection]
         self._become = tuple(become)
-        self._password = access.become_password
+        self._password = access.become_password if "-S" in become else None
         self._loop = asyncio.get_running_loop()
         self._waiting: dict[int, asyncio.Future[dict[str, Any]]] = {}
         self._number = 0
         self._ended = ""
         self._sending = threading.Lock()
-        self._channel: Any = None
+        self._session: Session
+        """The helper's session, which `start_helper` opens."""
+        self._received = bytearray()
         self._runtime: HostRuntime | None = None
         self._silent = 0
         self._last_heartbeat = 0.0
@@ -79,7 +80,9 @@ class SshTransport:
         return CommandResult(response["exit"], response["out"], response["err"])
 
     async def stream_in(self, argv: Sequence[str], content: Iterator[bytes]) -> CommandResult:
-        def send(channel: Any, stopped: threading.Event) -> CommandResult:
+        def send(stopped: threading.Event) -> CommandResult:
+            session = self._open(argv)
+            channel = session.channel
             for piece in content:
                 if stopped.is_set():
                     channel.close()  # the remote command gets its end of input early and fails
@@ -87,32 +90,27 @@ class SshTransport:
                 try:
                     channel.sendall(piece)
                 except OSError:
-                    if not channel.exit_status_ready() or channel.exit_status < 0:
-                        raise
-                    break  # the command failed before it had read its input, and its output has the reason
-            return _finish(channel)
+                    break  # the command failed before it had read its input, or the connection was lost
+            return session.finish()
 
-        return await self._stream(argv, send)
+        return await self._stream(send)
 
     async def stream_out(self, argv: Sequence[str], take: Callable[[bytes], None]) -> CommandResult:
-        def receive(channel: Any, stopped: threading.Event) -> CommandResult:
-            channel.shutdown_write()
-            while (piece := channel.recv(CHUNK_SIZE)) and not stopped.is_set():
+        def receive(stopped: threading.Event) -> CommandResult:
+            session = self._open_agent(["--", *argv])
+            while (piece := session.read_records()) and not stopped.is_set():
                 take(piece)
             if stopped.is_set():
-                channel.close()
-            err = channel.makefile_stderr("rb").read()
-            return CommandResult(_exit_code(channel), "", err.decode(errors="replace"))
+                session.channel.close()
+            return session.finish()._replace(stdout="")
 
-        return await self._stream(argv, receive)
+        return await self._stream(receive)
 
-    async def _stream(
-        self, argv: Sequence[str], transfer: Callable[[Any, threading.Event], CommandResult]
-    ) -> CommandResult:
+    async def _stream(self, transfer: Callable[[threading.Event], CommandResult]) -> CommandResult:
         """Run a command on its own channel. `transfer` runs in a thread, and must stop when its event is set."""
         stopped = threading.Event()
         try:
-            return await _in_thread(lambda: transfer(self._open(argv), stopped))
+            return await _in_thread(lambda: transfer(stopped))
         except (OSError, EOFError, paramiko.SSHException) as error:
             raise self._connection_lost_error(str(error) or type(error).__name__) from error
         finally:
@@ -178,50 +176,50 @@ class SshTransport:
     def start_helper(self, runtime: HostRuntime | None = None) -> None:
         """Start the helper with the host's Python or with `runtime`. Blocks. Raise HostUnfitError if that fails."""
         self._runtime = runtime
-        source = inspect.getsource(host_agent).encode()
-        starter = f"{PYTHON_CHECK};exec(sys.stdin.buffer.read({len(source)}))"
-        temporary = [runtime.temporary] if runtime and runtime.temporary else []
-        self._channel = self._open(["python3", "-IB", "-c", starter, *temporary])
-        self._channel.settimeout(OPEN_TIMEOUT)
-        with contextlib.suppress(OSError):  # Python has exited; its exit code is checked below
-            self._channel.sendall(source)
+        self._session = self._open_agent([runtime.temporary] if runtime and runtime.temporary else [])
+        self._session.channel.settimeout(START_TIMEOUT)
         try:
             hello = self._read_frame()
         except EOFError as error:
-            code = self._channel.recv_exit_status() if self._channel.status_event.wait(OPEN_TIMEOUT) else -1
-            if code == -1:
-                raise  # the connection was lost, which is not Python's failure
-            stderr = self._channel.makefile_stderr("rb").read().decode(errors="replace").strip()
-            if self._shares_machine and code == container.UNAVAILABLE:
-                raise container.container_error(self.host, stderr) from error
+            result = self._session.finish()  # raises EOFError if the connection was lost, which is not Python's failure
+            if self._spec.shares_machine and result.exit_code == container.UNAVAILABLE:
+                raise container.container_error(self.host, result.stderr.strip()) from error
             raise HostUnfitError(
                 "cannot start Python on the host",
-                why=stderr or f"python3 ended with exit code {code}",
+                why=result.stderr.strip() or f"python3 ended with exit code {result.exit_code}",
                 next_step="Check that the host runs Linux 5.6 or later on x86-64 or arm64.",
                 host=self.host,
             ) from error
         self.helper = {"process": hello["process"], "started": hello["started"]}
-        self._channel.settimeout(HEARTBEAT_INTERVAL)
+        self._session.channel.settimeout(HEARTBEAT_INTERVAL)
         threading.Thread(target=self._read, name=f"ssh {self.host}", daemon=True).start()
 
-    def _open(self, argv: Sequence[str]) -> Any:
-        channel = self._open_session()
-        needs_password = "-S" in self._become
-        announce = ["sh", "-c", f'printf {_STARTED} >&2; exec "$@"', "sh"] if needs_password else []
-        command = remote_command(argv, self._runtime)
-        command = container.in_container(command) if self._shares_machine else command
-        channel.exec_command(shlex.join([*self._become, *announce, *command]))
-        if needs_password:
-            _enter_password(channel, self._password)
-        return channel
+    def _open_agent(self, arguments: Sequence[str]) -> Session:
+        source = inspect.getsource(host_agent).encode()
+        starter = f"{PYTHON_CHECK};exec(sys.stdin.buffer.read({len(source)}))"
+        session = self._open(["python3", "-IB", "-c", starter, *arguments], has_records=True)
+        with contextlib.suppress(OSError):  # Python has exited; the caller gets its exit code
+            session.channel.sendall(source)
+        return session
 
-    def _open_session(self) -> Any:
-        """Open a session. Use another connection if this one has reached sshd's MaxSessions."""
+    def _open(self, argv: Sequence[str], *, has_records: bool = False) -> Session:
+        session = Session(self._open_channel(), has_records=has_records)
+        command = remote_command(argv, self._runtime)
+        command = container.in_container(command) if self._spec.shares_machine else command
+        try:
+            session.start(command, become=self._become, password=self._password)
+        except NotStartedError as error:
+            raise login_error(self._spec, error) from error
+        session.channel.settimeout(None)
+        return session
+
+    def _open_channel(self) -> Any:
+        """Open a channel. Use another connection if this one has reached sshd's MaxSessions."""
         for connection in self._connections:
             with contextlib.suppress(paramiko.ChannelException):
-                return connection.transport.open_session(window_size=8 << 20, timeout=OPEN_TIMEOUT)
+                return open_channel(connection)
         self._connections.append(self._log_in())
-        return self._connections[-1].transport.open_session(window_size=8 << 20, timeout=OPEN_TIMEOUT)
+        return open_channel(self._connections[-1])
 
     async def _request(self, request: dict[str, Any]) -> dict[str, Any]:
         if self._ended:
@@ -248,7 +246,7 @@ class SshTransport:
         try:
             with self._sending:
                 for start in range(0, len(frame), CHUNK_SIZE):
-                    self._channel.sendall(frame[start : start + CHUNK_SIZE])
+                    self._session.channel.sendall(frame[start : start + CHUNK_SIZE])
         except OSError as error:
             raise self._connection_lost_error(str(error)) from error
 
@@ -267,27 +265,28 @@ class SshTransport:
         return message
 
     def _read_exactly(self, count: int) -> bytes:
-        received = bytearray()
-        while len(received) < count:
+        while len(self._received) < count:
             if self.helper:
                 self._send_heartbeat()
             try:
-                piece = self._channel.recv(count - len(received))
+                piece = self._session.read_records()
             except TimeoutError:
                 if not self.helper:
                     raise
                 continue
             if not piece:
                 raise EOFError("the connection ended")
-            received += piece
-        return bytes(received)
+            self._received += piece
+        data = bytes(self._received[:count])
+        del self._received[:count]
+        return data
 
     def _send_heartbeat(self) -> None:
         """Send a heartbeat if one is due. Skip it while another thread sends, because reading must not block."""
         if monotonic() - self._last_heartbeat > HEARTBEAT_INTERVAL / 2 and self._sending.acquire(blocking=False):
             try:
-                if self._channel.send_ready():
-                    self._channel.sendall(_frame({"op": "beat"}))
+                if self._session.channel.send_ready():
+                    self._session.channel.sendall(_frame({"op": "beat"}))
                 self._last_heartbeat = monotonic()
             finally:
                 self._sending.release()
@@ -348,8 +347,8 @@ async def run_forced_command(spec: HostSpec, access: SshAccess, stdin: bytes) ->
     def exchange() -> CommandResult:
         connection = log_in(spec, access)
         try:
-            channel = connection.transport.open_session(timeout=OPEN_TIMEOUT)
-            channel.settimeout(OPEN_TIMEOUT)
+            channel = open_channel(connection)
+            channel.settimeout(START_TIMEOUT)
             channel.exec_command("false")
             for start in range(0, len(stdin), CHUNK_SIZE):
                 channel.sendall(stdin[start : start + CHUNK_SIZE])
@@ -363,21 +362,12 @@ async def run_forced_command(spec: HostSpec, access: SshAccess, stdin: bytes) ->
 
 
 def remote_command(argv: Sequence[str], runtime: HostRuntime | None) -> list[str]:
-    """Put the runtime on the PATH and set the umask. A login's may be 077, but services must read what is created."""
+    """
+    Put the runtime on the PATH, and replace the login's directory and umask. That may be 077, but services must read
+    what is created.
+    """
     path = f'PATH={shlex.quote(runtime.programs)}:"$PATH"; ' if runtime else ""
-    return ["sh", "-c", f'umask 022; {path}exec "$@"', "sh", *argv]
-
-
-def _enter_password(channel: Any, password: str) -> None:
-    """Wait until the command runs, because some versions of sudo-rs discard the input that follows the password."""
-    channel.settimeout(OPEN_TIMEOUT)
-    channel.sendall(f"{password}\n".encode())
-    stderr = b""
-    while not stderr.endswith(_STARTED.encode()):
-        if not (byte := channel.recv_stderr(1)):
-            raise EOFError(stderr.decode(errors="replace").strip() or "the connection ended")
-        stderr += byte
-    channel.settimeout(None)
+    return ["sh", "-c", f'cd /; umask 022; {path}exec "$@"', "sh", *argv]
 
 
 def _finish(channel: Any) -> CommandResult:

@@ -14,6 +14,7 @@ import contextlib
 import inspect
 import json
 import pathlib
+import re
 import shlex
 import struct
 import time
@@ -26,6 +27,7 @@ from provisioner.facts import ownership
 from provisioner.facts.host_facts import FACTS_SCRIPT
 from provisioner.machines.nspawn import ensure_key
 from provisioner.preflight import examine_host, probe_peers
+from provisioner.transports.host_agent import RECORD_MARK
 from provisioner.transports.ssh import remote_command
 from tests.fakes.fit_host import examined, fresh_facts
 
@@ -48,9 +50,9 @@ class StubHost:
         self.received = 0
         """The bytes of all commands and their input."""
 
-    async def run_session(self, command: str, stdin: bytes) -> tuple[int, str]:
+    async def run_session(self, argv: Sequence[str], stdin: bytes) -> tuple[int, str]:
         """Return the exit code and output of a command that does not go through the helper."""
-        return 127, ""
+        return await self._run(argv, stdin)
 
     async def answer(self, request: Mapping[str, Any]) -> dict[str, Any]:
         if request["op"] == "run":
@@ -88,13 +90,25 @@ class StubHost:
         return fresh_facts(self.address, time.time())
 
 
-async def _serve_helper(host: StubHost, process: "asyncssh.SSHServerProcess[bytes]", size: int) -> None:
-    await process.stdin.readexactly(size)
+def _records(data: bytes) -> bytes:
+    pieces = (data[start : start + 4000] for start in range(0, len(data), 4000))
+    return b"".join(RECORD_MARK + struct.pack(">H", len(piece)) + piece for piece in pieces)
+
+
+def _parse(command: str) -> tuple[str, list[str]]:
+    """Return the token of the marks, and the command between them."""
+    script = re.sub(r"\\0([0-7]{3})", lambda match: chr(int(match[1], 8)), shlex.split(command)[-1])
+    _exec, _sh, _c, _marks, token, *argv = shlex.split(script)
+    prefix = remote_command([], None)
+    return token, argv[len(prefix) :] if argv[: len(prefix)] == prefix else argv
+
+
+async def _serve_helper(host: StubHost, process: "asyncssh.SSHServerProcess[bytes]") -> None:
     running: dict[int, asyncio.Task[None]] = {}
 
     def say(message: Mapping[str, Any]) -> None:
         data = json.dumps(message).encode()
-        process.stdout.write(struct.pack(">I", len(data)) + data)
+        process.stdout.write(_records(struct.pack(">I", len(data)) + data))
 
     async def serve(request: Mapping[str, Any]) -> None:
         say(await host.answer(request))
@@ -120,16 +134,22 @@ async def serve(stubs: Sequence[StubHost], folder: pathlib.Path, port: int) -> N
 
     async def handle(process: "asyncssh.SSHServerProcess[bytes]") -> None:
         host = hosts[process.get_extra_info("sockname")[0]]
-        words = shlex.split(process.command or "")[len(remote_command([], None)) :]
-        if words[:3] == ["python3", "-IB", "-c"]:
-            await _serve_helper(host, process, int(words[3].rpartition("read(")[2].rstrip(")")))
-            process.exit(0)
+        token, argv = _parse(process.command or "")
+        process.stdout.write(f"\x01{token}[\n".encode())
+        code, out = 0, ""
+        if argv[:3] != ["python3", "-IB", "-c"]:
+            stdin = await process.stdin.read()
+            host.received += len(process.command or "") + len(stdin)
+            code, out = await host.run_session(argv, stdin)
         else:
-            command, stdin = process.command or "", await process.stdin.read()
-            host.received += len(command) + len(stdin)
-            code, out = await host.run_session(command, stdin)
-            process.stdout.write(out.encode())
-            process.exit(code)
+            await process.stdin.readexactly(int(argv[3].rpartition("read(")[2].rstrip(")")))
+            if argv[4:5] == ["--"]:
+                code, relayed = await host.run_session(argv[5:], b"")
+                process.stdout.write(_records(relayed.encode()))
+            else:
+                await _serve_helper(host, process)
+        process.stdout.write(f"{out}\x01{token}]{code:03}".encode())
+        process.exit(code)
 
     for address in hosts:
         await asyncssh.listen(

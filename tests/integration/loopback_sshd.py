@@ -52,9 +52,9 @@ def running_sshd(folder: pathlib.Path, *more: str) -> Iterator[Sshd]:
     port = free_port()
     pathlib.Path("/run/sshd").mkdir(exist_ok=True)
     settings = [
+        *more,  # the first value of a setting applies
         f"Port={port}", "ListenAddress=127.0.0.1", f"HostKey={folder}/host", f"AuthorizedKeysFile={folder}/authorized",
         "StrictModes=no", "UsePAM=no", f"PidFile={folder}/pid", "PermitRootLogin=yes", "PasswordAuthentication=no",
-        *more,
     ]  # fmt: skip
     argv = [SSHD, "-D", "-e", "-f", "/dev/null", *(word for setting in settings for word in ("-o", setting))]
     with (folder / "log").open("wb") as log, subprocess.Popen(argv, stderr=log) as process:

@@ -13,13 +13,11 @@ import functools
 import json
 import pathlib
 import re
-import shlex
 import sys
 from collections.abc import Sequence
 from typing import Any
 
 from provisioner.phases.distribution import host_commands, host_script
-from provisioner.transports.ssh import remote_command
 from tests.fakes.ssh_hosts import StubHost, serve
 
 _SNAPSHOT = "what etcd has"
@@ -34,11 +32,11 @@ class SimulatedHost(StubHost):
         self._started_with: dict[str, str] = {}
         """The release that each running unit was started with."""
 
-    async def run_session(self, command: str, stdin: bytes) -> tuple[int, str]:
+    async def run_session(self, argv: Sequence[str], stdin: bytes) -> tuple[int, str]:
         if b"def install_role(" in stdin:
             [self._current] = set(re.findall(r'"releases/([0-9a-f]{16})', stdin.decode()))
             return 0, json.dumps({"changed": True, "paths": ["/opt/hanse/current"], "diff": []})
-        return await self._run(shlex.split(command)[len(remote_command([], None)) :], stdin)
+        return await self._run(argv, stdin)
 
     async def _run(self, argv: Sequence[str], given: bytes) -> tuple[int, str]:
         match list(argv):

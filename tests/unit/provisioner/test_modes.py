@@ -30,8 +30,8 @@ def test_commands_on_a_hardened_host_use_a_standard_umask() -> None:
 
 
 def _answer(stream: object) -> dict[str, str]:
-    size = struct.unpack(">I", stream.read(4))[0]  # type: ignore[attr-defined]
-    return json.loads(stream.read(size))  # type: ignore[attr-defined,no-any-return]
+    header = stream.read(len(host_agent.RECORD_MARK) + 2)
+    return json.loads(stream.read(int.from_bytes(header[-2:]))[4:])
 
 
 def test_colons_in_a_bind_mount_path_are_escaped() -> None:
