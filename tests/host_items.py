@@ -16,7 +16,7 @@ ip neighbour show nud permanent
 bridge fdb show | grep dst
 cd /proc/sys/net
 grep . ipv4/ip_forward ipv6/conf/all/forwarding ipv4/conf/veth*/route_localnet netfilter/nf_conntrack_tcp_* "$CNI"
-grep -x 1 ipv4/conf/all/rp_filter ipv4/conf/default/rp_filter
+grep -x 1 ipv4/conf/*/rp_filter
 true
 """
 _NAMES = """
@@ -45,7 +45,7 @@ DAMAGE = {
     "Pod gateway": "ip address flush dev $POD scope global",
     "Pod interface state": "ip link set $POD down",
     "forwarding": "echo 0 > /proc/sys/net/ipv4/ip_forward",
-    "reverse path filter": "cd /proc/sys/net/ipv4/conf; echo 1 > all/rp_filter; echo 1 > default/rp_filter",
+    "reverse path filter": "cd /proc/sys/net/ipv4/conf; echo 1 | tee */rp_filter",
     "conntrack": f"echo 0 > {_CONNTRACK}_be_liberal; echo 60 > {_CONNTRACK}_timeout_close_wait",
     "CNI file": 'rm "$CNI"',
     "CNI content": ': > "$CNI"',

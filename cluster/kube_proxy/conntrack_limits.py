@@ -4,17 +4,16 @@ Set the kernel's conntrack table size and timeouts. Services are unreachable if 
 Source: kubernetes, pkg/proxy/conntrack/sysctls.go and kube-proxy's defaults.
 """
 
-import contextlib
 import logging
 import os
 from pathlib import Path
 
+from cluster.kube_proxy.inventory_sysctls import is_set_by_inventory
 from cluster.process.host_items import HostItem
 
 log = logging.getLogger(__name__)
 
 DIRECTORY = Path("/proc/sys/net/netfilter")
-INVENTORY_SYSCTLS = Path("/etc/sysctl.d/99-zz-hanse.conf")
 _MAX, _BUCKETS = "nf_conntrack_max", "nf_conntrack_buckets"
 PER_CORE, MIN_ENTRIES, MAX_ENTRIES = 32 * 1024, 128 * 1024, 1024 * 1024
 
@@ -62,8 +61,7 @@ def _set(path: Path, value: int) -> bool:
     current = int(path.read_bytes())
     if current == value or (path.name in (_MAX, _BUCKETS) and current > value):
         return False
-    with contextlib.suppress(FileNotFoundError):
-        if f"net.netfilter.{path.name} = {current}" in INVENTORY_SYSCTLS.read_text().splitlines():
-            return False
+    if is_set_by_inventory(f"net.netfilter.{path.name}", current):
+        return False
     path.write_text(f"{value}\n")
     return True

@@ -5,6 +5,7 @@ import re
 import shlex
 from collections.abc import Iterator
 
+from cluster.maintenance.packages.updaters import RISK
 from inventory.model import Role
 from provisioner.preflight.model import WARNING, Finding, HostChecks, Subject
 
@@ -87,6 +88,14 @@ def _failed_units(subject: Subject) -> Iterator[str]:
 def _reboot(subject: Subject) -> Iterator[str]:
     if subject.examined["reboot_required"]:
         yield "an update requires a reboot"
+
+
+@CHECKS.register("os.updater", "no other program installs updates", "Turn off the automatic updater.", WARNING)
+def _updater(subject: Subject) -> Iterator[Finding]:
+    instead = "`provision os-update`" if subject.spec.federation else "a `maintenance_window` or `provision os-update`"
+    for updater in subject.examined.updaters:
+        fix = f"Run `{updater.off_command}` on the host, and install updates with {instead} instead."
+        yield Finding(f"{updater.name} {RISK}", fix)
 
 
 @CHECKS.register("os.hostname", "the hostname is a valid DNS name", _SET_HOSTNAME, WARNING)
@@ -259,12 +268,20 @@ def _seccomp(subject: Subject) -> Iterator[str]:
 @CHECKS.register(
     "kernel.rp-filter",
     "reverse path filtering is not strict",
-    "Run `sysctl net.ipv4.conf.all.rp_filter=2` on the host.",
+    "Hanse turns it off, because it drops replies to Pods that take another route. To keep it on an interface that "
+    "Pods and Services do not use, add `net.ipv4.conf.NAME.rp_filter: 1` to `sysctls` in the inventory.",
     WARNING,
 )
 def _reverse_path(subject: Subject) -> Iterator[str]:
-    if subject.examined.setting("net/ipv4/conf/all/rp_filter") == 1:
-        yield "net.ipv4.conf.all.rp_filter is strict, so replies to Pods that take another route are dropped"
+    values = subject.examined["rp_filter"]
+    strict = [
+        name
+        for name, value in sorted(values.items())
+        if name not in ("all", "default", "lo") and max(value, values["all"]) == "1"
+        if f"net.ipv4.conf.{name}.rp_filter" not in subject.host.settings.sysctls
+    ]
+    if strict:
+        yield f"rp_filter is strict on {', '.join(strict[:5])}{' and others' if strict[5:] else ''}"
 
 
 @CHECKS.register(

@@ -6,6 +6,7 @@ from enum import StrEnum
 from functools import partial
 from typing import Any
 
+from cluster.maintenance.packages.updaters import Updater
 from inventory.model import ClusterSpec, HostSpec
 from provisioner.facts.host_facts import HostFacts
 
@@ -22,11 +23,13 @@ WARNING = Severity.WARNING
 
 @dataclass(frozen=True, slots=True)
 class Examined:
-    """The output of `examine_host` for one host."""
+    """The output of `examine_host` for one host, and the results of other commands."""
 
     data: Mapping[str, Any] = field(default_factory=dict)
     round_trip: float = 0.0
     """Round-trip time of one command, in seconds."""
+    updaters: tuple[Updater, ...] = ()
+    """The other programs that install updates."""
 
     def __getitem__(self, name: str) -> Any:
         return self.data[name]

@@ -11,6 +11,7 @@ from collections.abc import Collection, Sequence
 from typing import Any
 
 from cluster.clock import monotonic
+from cluster.maintenance.packages.updaters import other_updaters
 from inventory.model import HostSpec, PublicPorts
 from inventory.settings.export import bind_mounts
 from provisioner.errors import HostUnfitError, InventoryError
@@ -68,7 +69,8 @@ async def _examine(run: Run, host: HostSpec) -> Examined:
         "resolv_conf": facts.resolv_conf,
         "installer_paths": SCRIPT_PATHS,
     }
-    return Examined(await _run_script(transport, _EXAMINE, json.dumps(request)), seconds)
+    data = await _run_script(transport, _EXAMINE, json.dumps(request))
+    return Examined(data, seconds, tuple(await other_updaters(transport)))
 
 
 async def _run_script(transport: Transport, source: bytes, *arguments: str) -> Any:

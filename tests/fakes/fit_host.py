@@ -24,6 +24,7 @@ FIT: dict[str, Any] = {
     "controllers": ["cpu", "cpuset", "memory", "pids"], "seccomp": True,
     "settings": {"kernel/pid_max": "4194304", "net/ipv4/ip_local_port_range": "32768 60999",
                  "net/netfilter/nf_conntrack_max": "65536"},
+    "rp_filter": {"all": "0", "default": "0", "eth0": "2"},
     "mounts": {folder: ["ext4", "rw,relatime"] for folder in FOLDERS}, "writable": dict.fromkeys(FOLDERS, True),
     "inodes": dict.fromkeys(FOLDERS, 0.9), "free": dict.fromkeys(FOLDERS, 10 * GIB), "fsync": 0.004,
     "links": {"veth": True, "bridge": True, "vxlan": True}, "nf_tables": True, "udp": {},

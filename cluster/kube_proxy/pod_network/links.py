@@ -4,12 +4,14 @@ Read and change this host's links, routes and neighbours through iproute2.
 `ip -batch` adds a route in 16 us, compared with 250 us for a netlink library, and is installed on every host.
 """
 
+import contextlib
 import json
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from cluster.kube_proxy.inventory_sysctls import is_set_by_inventory
 from cluster.kube_proxy.pod_network.plan import (
     DEVICE,
     OVERHEAD,
@@ -27,7 +29,6 @@ from cluster.net.families import IPV4, IPV6, Family, family_of
 
 _SETTINGS = Path("/proc/sys/net")
 IP_FORWARD = {IPV4: _SETTINGS / "ipv4/ip_forward", IPV6: _SETTINGS / "ipv6/conf/all/forwarding"}
-_RP_FILTERS = (_SETTINGS / "ipv4/conf/all/rp_filter", _SETTINGS / "ipv4/conf/default/rp_filter")
 
 
 class PodNetworkError(Exception):
@@ -60,12 +61,18 @@ def relax_reverse_path_filter() -> bool:
     """
     Turn off strict reverse path filtering, as `provision` does, and return whether it was on. Raises OSError.
 
-    It drops the packets of Pods whose replies take another route. Loose filtering does not, and stays.
+    It drops the packets of Pods whose replies take another route. The kernel uses the higher one of an interface's
+    value and that of `all`. Loose filtering stays, and so does a value from the inventory.
     """
-    strict = [switch for switch in _RP_FILTERS if switch.read_bytes() == b"1\n"]
-    for switch in strict:
-        switch.write_text("0\n")
-    return bool(strict)
+    was_on = False
+    for switch in (_SETTINGS / "ipv4/conf").glob("*/rp_filter"):
+        with contextlib.suppress(FileNotFoundError):  # the interface has just been deleted
+            if switch.read_bytes() == b"1\n" and not is_set_by_inventory(
+                f"net.ipv4.conf.{switch.parent.name}.rp_filter", 1
+            ):
+                switch.write_text("0\n")
+                was_on = True
+    return was_on
 
 
 def check_forwarding(family: Family) -> None:

@@ -13,13 +13,18 @@ import pytest
 
 from cluster.kube_proxy.pod_network import plan as pod_network
 from inventory.model import ClusterSpec
+from inventory.node_settings_model import NodeSettings
 from inventory.sources.nspawn import local_cluster
 from provisioner.facts import collect_facts
 from provisioner.facts.host_facts import HostFacts
 from provisioner.preflight import check_network, check_system, examine_host, probe_peers
 from provisioner.preflight.checks import CHECKS, run_checks, unknown
 from provisioner.preflight.model import Examined, Fleet, Reach, Result, Severity, Subject
+from provisioner.preflight.run import preflight
+from provisioner.transports.base import CommandResult
+from tests.fakes.fake_transport import FakeTransport
 from tests.fakes.fit_host import FIT, GIB
+from tests.unit.provisioner.counted_work import run_of
 
 
 def without_interfaces(spec: ClusterSpec) -> ClusterSpec:
@@ -85,7 +90,7 @@ SEEDED: list[tuple[str, dict[str, Any], str]] = [
     ("kernel.vxlan", {"links": {"veth": True, "bridge": True, "vxlan": False}}, "create a vxlan"),
     ("kernel.namespaces", {"namespaces": ["ipc", "mnt", "net", "pid", "user", "uts"]}, "namespaces for cgroup"),
     ("kernel.seccomp", {"seccomp": False}, "no seccomp filters"),
-    ("kernel.rp-filter", {"settings": {"net/ipv4/conf/all/rp_filter": "1"}}, "rp_filter is strict"),
+    ("kernel.rp-filter", {"rp_filter": {"all": "0", "lo": "1", "eth0": "1", "eth1": "2"}}, "is strict on eth0"),
     ("kernel.local-ports", {"settings": {"net/ipv4/ip_local_port_range": "1024 65000"}}, "start at 1024"),
     ("kernel.pid-max", {"settings": {"kernel/pid_max": "4096"}}, "kernel.pid_max is 4096"),
     ("kernel.threads-max", {"settings": {"kernel/threads-max": "500"}}, "threads-max is 500"),
@@ -173,6 +178,32 @@ FACTS: list[tuple[str, dict[str, Any]]] = [
 def test_each_problem_in_the_facts_is_found(spec: ClusterSpec, check: str, facts: dict[str, Any]) -> None:
     changed = dataclasses.replace(spec, hosts=tuple(dataclasses.replace(host, interface="eth0") for host in spec.hosts))
     assert [result.check for result in results(changed, facts=facts)] == [check]
+
+
+@pytest.mark.parametrize(
+    ("everywhere", "sysctls", "strict"),
+    [("0", {}, "eth0"), ("1", {}, "eth0, eth1"), ("2", {}, ""), ("0", {"net.ipv4.conf.eth0.rp_filter": "1"}, "")],
+)
+def test_reverse_path_filtering_is_judged_for_each_interface(spec, everywhere, sysctls, strict):
+    host = dataclasses.replace(spec.hosts[0], settings=NodeSettings(sysctls=sysctls))
+    values = {"all": everywhere, "default": "1", "eth0": "1", "eth1": "0", "eth2": "2"}
+
+    findings = results(dataclasses.replace(spec, hosts=(host,)), rp_filter=values)
+
+    assert [result.why for result in findings] == ([f"rp_filter is strict on {strict}"] if strict else [])
+
+
+async def test_another_updater_is_a_warning_with_the_command_that_turns_it_off(tmp_path):
+    run = run_of(tmp_path, 1)
+    transport = run.transports["dev-1"] = FakeTransport()
+    transport.answers["python3"] = lambda argv, stdin: CommandResult(0, json.dumps(FIT), "")
+    transport.answers["sh"] = lambda argv, stdin: CommandResult(0, "apt-daily-upgrade.timer\n", "")
+
+    [warning] = [result for result in await preflight(run) if result.check == "os.updater"]
+
+    assert (warning.severity, warning.host) == (Severity.WARNING, "dev-1")
+    assert warning.why.startswith("unattended-upgrades installs updates")
+    assert "`systemctl disable --now apt-daily-upgrade.timer`" in warning.fix
 
 
 def test_ipv6_must_be_enabled_on_an_ipv6_host(spec: ClusterSpec) -> None:

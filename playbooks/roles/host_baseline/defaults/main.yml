@@ -17,5 +17,8 @@ host_baseline_sysctl:
   -net.bridge.bridge-nf-call-iptables: 1
   net.ipv4.conf.all.rp_filter: 0
   net.ipv4.conf.default.rp_filter: 0
+  # Overrides the strict pattern of some distributions, which systemd applies to each new interface. kube-proxy changes
+  # the interfaces that exist.
+  -net.ipv4.conf.*.rp_filter: 0
 # Kernel modules that are loaded now and at every boot.
 host_baseline_modules: [overlay, br_netfilter, veth, vxlan, nf_tables, nf_conntrack]
