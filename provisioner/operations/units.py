@@ -43,16 +43,21 @@ async def require_working(transport: Transport, unit: str) -> None:
 
 async def stopped_units(transport: Transport, units: Sequence[str]) -> list[str]:
     """Return the units that neither run nor are about to. systemd may restart a healthy unit at any time."""
+    started = await _started_units(transport, units)
+    return [unit for unit in units if unit not in started]
+
+
+async def _started_units(transport: Transport, units: Sequence[str]) -> list[str]:
     if not units:
         return []
     shown = await transport.run(["systemctl", "show", "--property=Id,ActiveState,Job", *_services(units)])
     states = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in shown.stdout.split("\n\n")]
     started = {state["Id"] for state in states if state and (state["ActiveState"] not in _STOPPED or state.get("Job"))}
-    return [unit for unit in units if f"{unit}.service" not in started]
+    return [unit for unit in units if f"{unit}.service" in started]
 
 
 async def stop_units(transport: Transport, units: Sequence[str]) -> None:
-    """Stop units. Units that do not exist are ignored."""
+    """Stop units, and raise ProvisionError if one still runs. Units that do not exist are ignored."""
     if _ETCD in units:
         requested = await transport.run(["timeout", _ETCD_SECONDS, "systemctl", "stop", *_services(units)])
         if requested.exit_code == _TIMED_OUT:  # systemd continues the stop job
@@ -68,8 +73,15 @@ async def kill_unit(transport: Transport, unit: str) -> None:
 
 
 async def _stop(transport: Transport, units: Sequence[str]) -> None:
-    await transport.run(["systemctl", "stop", *_services(units)])
+    stopped = await transport.run(["systemctl", "stop", *_services(units)])
     await transport.run(["systemctl", "reset-failed", *_services(units)])
+    if running := await _started_units(transport, units):
+        raise ProvisionError(
+            f"cannot stop {', '.join(running)}",
+            why=stopped.failure if stopped.exit_code else "another unit or program has started it again",
+            next_step=f"Read `systemctl status {running[0]}` on the host, correct the cause, then run again.",
+            host=transport.host,
+        )
 
 
 async def _systemctl(transport: Transport, verb: str, units: Sequence[str]) -> None:

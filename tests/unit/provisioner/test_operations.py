@@ -124,7 +124,7 @@ async def test_etcd_member_that_stops_too_slowly_is_killed(takes_long: bool) -> 
     await stop_units(transport, ("kubelet", "etcd"))
     await stop_units(transport, ("kubelet",))
 
-    first, *between, stop, reset, other, _ = transport.commands
+    first, *between, stop, reset, other, _ = (command for command in transport.commands if command[1] != "show")
     assert first == ["timeout", "10", "systemctl", "stop", "kubelet.service", "etcd.service"]
     assert between == ([["systemctl", "kill", "--signal=KILL", "etcd.service"]] if takes_long else [])
     assert (stop, reset[1]) == (first[2:], "reset-failed")
@@ -134,4 +134,19 @@ async def test_etcd_member_that_stops_too_slowly_is_killed(takes_long: bool) -> 
 async def test_killed_unit_is_not_restarted_by_systemd() -> None:
     transport = FakeTransport()
     await kill_unit(transport, "etcd")
-    assert [command[1] for command in transport.commands] == ["stop", "kill", "stop", "reset-failed"]
+    assert [command[1] for command in transport.commands] == ["stop", "kill", "stop", "reset-failed", "show"]
+
+
+@pytest.mark.parametrize(
+    ("stopping", "why"),
+    [(CommandResult(4, "", "Operation refused"), "Operation refused"), (CommandResult(0, "", ""), "started it again")],
+)
+async def test_unit_that_still_runs_after_its_stop_is_an_error(stopping: CommandResult, why: str) -> None:
+    shown = "Id=kubelet.service\nActiveState=inactive\nJob=\n\nId=containerd.service\nActiveState=active\nJob=\n"
+    transport = FakeTransport()
+    transport.answers["systemctl"] = lambda argv, stdin: CommandResult(0, shown, "") if argv[1] == "show" else stopping
+
+    with pytest.raises(ProvisionError, match="cannot stop containerd") as raised:
+        await stop_units(transport, ("kubelet", "containerd"))
+
+    assert why in raised.value.why
