@@ -3,7 +3,7 @@ Bring the files of all roles on this host to their desired state in one task, an
 
 A task takes about 0.25 s per host when five hosts share two cores, so forty small tasks would dominate a run. Each role
 has a record of its files in /var/lib/hanse/files/ROLE.json. A file that is no longer wanted is removed, and `state:
-absent` removes exactly the recorded files.
+absent` removes exactly the recorded files. A file of the host's own that is in the way is kept under another name.
 
 The action plugin runs this file on the host, where it may use only the standard library of Python 3.9.
 """
@@ -112,6 +112,10 @@ ORIGINAL_SYSCTLS = Path("/var/lib/hanse/original-sysctls.json")
 SYSCTL_DIR = Path("/proc/sys")
 UNIT_DIR = Path("/etc/systemd/system")
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
+OWN_MARKS = (b"# Written by `provision`", b"HANSE_INPUTS=")
+"""One of these is in each file whose path other software uses too, such as a unit or containerd's configuration."""
+SET_ASIDE = ".before-hanse"
+"""The suffix with which the host's own file is kept while Hanse uses its path."""
 
 
 class RejectedError(Exception):
@@ -239,7 +243,21 @@ class Installer:
             self.link(link, str(UNIT_DIR / wanted["name"]))
         self.units_changed = self.units_changed or len(self.paths) > before
 
+    def set_aside(self, path: Path) -> None:
+        """Rename the host's own file, if there is one. `bring_back` undoes that."""
+        if not os.path.lexists(path) or (path.is_file() and has_own_mark(path.read_bytes())):
+            return
+        kept = Path(f"{path}{SET_ASIDE}")
+        if os.path.lexists(kept):
+            raise RejectedError(f"cannot keep {path} as {kept}, which already exists; remove one of them")
+        self.note(kept, after="the host's own file\n")
+        if not self.check:
+            path.rename(kept)
+
     def remove(self, path: Path) -> None:
+        """Remove a file or an empty directory. A link to a directory stays: that is how hosts move one to a disk."""
+        if path.is_symlink() and path.is_dir():
+            return
         if path.is_symlink() or path.is_file():
             self.note(path, "present\n")
             if not self.check:
@@ -255,6 +273,17 @@ class Installer:
                     raise
             else:
                 self.note(path, "directory\n")
+
+
+def has_own_mark(content: bytes) -> bool:
+    return any(mark in content for mark in OWN_MARKS)
+
+
+def bring_back(paths: list[str]) -> None:
+    """Give the host's own files their names back. Call this once no record lists the paths."""
+    for path in paths:
+        if os.path.lexists(f"{path}{SET_ASIDE}") and not os.path.lexists(path):
+            os.rename(f"{path}{SET_ASIDE}", path)
 
 
 def wants_of(unit: dict[str, Any]) -> list[Path]:
@@ -294,6 +323,13 @@ def write_files(params: dict[str, Any], installer: Installer) -> None:
     wanted = desired_paths(params)
     if not wanted and not earlier:
         return  # a role without files needs no record
+    contents = installer.contents
+    contents |= {f["path"]: f["content"].encode() for f in params["files"]}
+    contents |= {s["path"]: base64.b64decode(s["content"]) for s in params["secrets"]}
+    units = {str(UNIT_DIR / unit["name"]) for unit in params["units"]}
+    for path in wanted:
+        if path not in earlier and (path in units or has_own_mark(contents.get(path, b""))):
+            installer.set_aside(Path(path))
     if set(wanted) - set(earlier) and not installer.check:
         # Record new paths first, so that a killed run leaves no unrecorded files.
         paths = wanted + [p for p in earlier if p not in wanted]
@@ -302,9 +338,6 @@ def write_files(params: dict[str, Any], installer: Installer) -> None:
         installer.user(user)
     for directory in params["directories"]:
         installer.directory(directory)
-    contents = installer.contents
-    contents |= {f["path"]: f["content"].encode() for f in params["files"]}
-    contents |= {s["path"]: base64.b64decode(s["content"]) for s in params["secrets"]}
     for file in params["files"]:
         installer.file(file, contents[file["path"]])
     kept = kept_by_host(params, read_sent(record))
@@ -322,6 +355,7 @@ def write_files(params: dict[str, Any], installer: Installer) -> None:
     final = record_bytes(wanted, sent_pairs(params))
     if not installer.check and (wanted or earlier) and record.read_bytes() != final:
         installer.write(record, final, {})
+        bring_back([p for p in earlier if p not in wanted])
 
 
 def sent_pairs(params: dict[str, Any]) -> dict[str, str]:
@@ -358,6 +392,8 @@ def uninstall_role(params: dict[str, Any], installer: Installer) -> None:
     installer.units_changed = installer.units_changed or any(path.startswith(str(UNIT_DIR)) for path in installer.paths)
     if record.exists():
         installer.remove(record)
+    if not installer.check:
+        bring_back(paths)
 
 
 def apply_sysctl(text: str) -> list[str]:

@@ -6,7 +6,7 @@ Clean a host whose cluster is being removed, in two steps: before and after the 
 
 This script runs on the host and needs only the standard library of Python 3.9. It can be repeated after an interruption
 at any point. It leaves containers and data alone if nothing was installed, or if the host lacks their role: they
-belong to other software.
+belong to other software. It prints a line for each directory that it keeps because other software uses it too.
 
 The arguments are the step, the API's virtual address, the roles separated by commas, and the bind mounts.
 """
@@ -75,6 +75,9 @@ DATA = {
     ),
 }
 """By role, the directories that other software also uses. They are emptied, and removed unless they are mounted."""
+CONTAINERD_STORE = "/lib/containerd"
+"""The end of the path of the directory in which every containerd keeps its images and containers, also Docker's."""
+SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 SHARED = ("/etc/kubernetes",)
 SHARED_ON_NODES = (
     "/etc/cni/net.d",
@@ -205,26 +208,35 @@ def remove_subvolumes(folder: str) -> None:
         os.close(parent)
 
 
+def empty(folder: str) -> None:
+    """Delete the contents of a directory. It may be a mount point or a link, which its owner keeps."""
+    for entry in list(os.scandir(folder)) if os.path.isdir(folder) else ():
+        if entry.is_dir(follow_symlinks=False):
+            shutil.rmtree(entry.path)
+        else:
+            os.unlink(entry.path)
+
+
 def remove_files(roles: "Collection[str]") -> None:
     own = [folder for role in roles for folder in DATA.get(role, ())]
+    if other := shutil.which("containerd", path=SYSTEM_PATH):
+        for folder in [folder for folder in own if folder.endswith(CONTAINERD_STORE)]:
+            print(f"kept {folder}, because {other} uses it too")  # noqa: T201 - the provisioner reads stdout
+            own.remove(folder)
     data_folders = own if os.path.isdir(RECORDS) else []
     if mounted := mount_points(f"{folder}/" for folder in (*data_folders, *FOLDERS)):
         raise SystemExit(f"{mounted[0]!r} is still mounted; unmount it, so that its files are not deleted")
     # The data goes first: once RECORDS is deleted, a repeated run would take it for another program's.
     for folder in data_folders:
-        for entry in os.scandir(folder) if os.path.isdir(folder) else ():
-            if entry.is_dir(follow_symlinks=False):
-                shutil.rmtree(entry.path)
-            else:
-                os.unlink(entry.path)
+        empty(folder)
     for folder in FOLDERS:
         remove_subvolumes(f"{folder}/{BTRFS_VOLUMES}")
-        shutil.rmtree(folder, ignore_errors=not os.path.exists(folder))
+        empty(folder)
     for path in FILES:
         with contextlib.suppress(FileNotFoundError):
             os.unlink(path)
-    for folder in (*own, *SHARED, *(SHARED_ON_NODES if "node" in roles else ())):
-        with contextlib.suppress(OSError):  # it contains other files, is a mount point, or does not exist
+    for folder in (*own, *FOLDERS, *SHARED, *(SHARED_ON_NODES if "node" in roles else ())):
+        with contextlib.suppress(OSError):  # it contains other files, is a mount point or a link, or does not exist
             os.rmdir(folder)
 
 

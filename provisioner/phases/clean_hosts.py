@@ -52,7 +52,8 @@ async def _clean(run: Run, host: HostSpec, step: str) -> None:
     argv += [f"{target}={source}" for target, source in bind_mounts(host).items()]
     result = await run.transport(host).run(argv, stdin=inspect.getsource(clean_host).encode())
     next_step = "Run the command again; it skips anything already removed."
-    result.checked("cannot clean the host", next_step, host.name)
+    for line in result.checked("cannot clean the host", next_step, host.name).splitlines():
+        run.progress.line(line, host.name)
 
 
 async def forget_hosts(run: Run, names: Collection[str]) -> None:

@@ -263,3 +263,55 @@ def test_dropped_sysctl_gets_its_original_value(
     assert seen == ["1\n", "2\n", "60\n"]
     with pytest.raises(module.RejectedError, match=r"no parameter vm\.swapiness"):
         module.set_own_sysctls({"vm.swapiness": "1"}, module.Installer(False))
+
+
+OWN_CONFIGURATION = "# Written by `provision`; changes are overwritten.\nversion = 2\n"
+
+
+def runtime_role(folder: pathlib.Path) -> dict[str, Any]:
+    return state(
+        files=[{"path": str(folder / "config.toml"), "content": OWN_CONFIGURATION}],
+        units=[{"name": "containerd.service", "content": "[Service]\nExecStart=/bin/true\n"}],
+    )
+
+
+@pytest.mark.parametrize("ending", ["uninstall", "no longer wanted"])
+def test_the_hosts_own_files_return_when_the_role_gives_their_paths_up(module, tmp_path, ending):
+    configuration, unit = tmp_path / "config.toml", tmp_path / "units/containerd.service"
+    configuration.write_text("the host's")
+    unit.parent.mkdir()
+    unit.symlink_to("/dev/null")
+
+    install(module, runtime_role(tmp_path), check=True)
+    assert configuration.read_text() == "the host's"
+    install(module, runtime_role(tmp_path))
+    configuration.write_text("damaged")
+    install(module, runtime_role(tmp_path))
+    assert configuration.read_text() == OWN_CONFIGURATION
+    for _ in range(2):
+        if ending == "uninstall":
+            module.uninstall_role(state(), module.Installer(False))
+        else:
+            install(module, state())
+
+    assert (configuration.read_text(), os.readlink(unit)) == ("the host's", "/dev/null")
+    assert list(tmp_path.rglob("*.before-hanse")) == []
+
+
+def test_files_of_an_installation_whose_record_was_lost_are_not_kept(module, tmp_path):
+    install(module, runtime_role(tmp_path))
+    (tmp_path / "records/r.json").unlink()
+
+    install(module, runtime_role(tmp_path))
+
+    assert list(tmp_path.rglob("*.before-hanse")) == []
+
+
+def test_a_link_that_moves_a_directory_to_another_disk_stays(module, tmp_path):
+    (tmp_path / "disk").mkdir()
+    (tmp_path / "kubelet").symlink_to(tmp_path / "disk")
+    install(module, state(directories=[{"path": str(tmp_path / "kubelet")}]))
+
+    module.uninstall_role(state(), module.Installer(False))
+
+    assert (tmp_path / "kubelet").is_symlink()

@@ -17,6 +17,7 @@ def host(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> pathlib.Pat
     data = {role: [f"{tmp_path}{path}" for path in paths] for role, paths in clean_host.DATA.items()}
     monkeypatch.setattr(clean_host, "DATA", data)
     monkeypatch.setattr(clean_host, "RECORDS", f"{tmp_path}{clean_host.RECORDS}")
+    monkeypatch.setattr(clean_host, "SYSTEM_PATH", f"{tmp_path}/usr/bin")
     (tmp_path / "var/lib/hanse/files").mkdir(parents=True)
     return tmp_path
 
@@ -94,3 +95,24 @@ def test_containers_are_ended_only_on_a_node(host, monkeypatch, roles, ends_cont
     clean_host.main()
 
     assert called == (steps if ends_containers else [])
+
+
+def test_the_store_is_kept_if_the_host_has_its_own_containerd(host, capsys):
+    write(host / "usr/bin/containerd").chmod(0o755)
+    store, pods = write(host / "var/lib/containerd/db"), write(host / "var/lib/kubelet/pods/a")
+
+    clean_host.remove_files(MASTER)
+
+    assert (store.exists(), pods.exists()) == (True, False)
+    assert f"kept {store.parent}" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("folder", ["var/lib/kubelet", "opt/hanse", "var/log/hanse"])
+def test_a_directory_that_was_moved_to_another_disk_is_emptied(host, folder):
+    moved = write(host / "disk/moved/file")
+    (host / folder).parent.mkdir(exist_ok=True)
+    (host / folder).symlink_to(moved.parent)
+
+    clean_host.remove_files(MASTER)
+
+    assert list((host / folder).iterdir()) == []
