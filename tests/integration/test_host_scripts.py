@@ -22,6 +22,7 @@ for constant in ("FOLDERS", "SHARED", "SHARED_ON_NODES", "FILES", "MOUNTED"):
     setattr(clean_host, constant, tuple(f"{root}{path}" for path in getattr(clean_host, constant)))
 clean_host.DATA = {role: [f"{root}{path}" for path in paths] for role, paths in clean_host.DATA.items()}
 clean_host.RECORDS = f"{root}{clean_host.RECORDS}"
+clean_host.SYSTEM_PATH = f"{root}/usr/bin"
 os.makedirs(clean_host.RECORDS)
 points = [root / sys.argv[2] / volume.name for volume in (root / "volumes").iterdir()]
 for point in points:
@@ -58,6 +59,26 @@ def test_cleaning_unmounts_volumes_below_a_linked_directory(tmp_path: Path) -> N
     (tmp_path / "var/lib/kubelet").symlink_to(tmp_path / "disk")
     script = "clean_host.unmount(); clean_host.remove_files(['node']); print(mounts_below(root))"
     assert run_beside_mounts(tmp_path, script, "disk/pods") == "[]"
+
+
+def test_cleaning_empties_a_directory_that_is_a_disk_of_its_own(tmp_path: Path) -> None:
+    script = """
+    state = root / "var/lib/hanse"
+    bind(state, state)
+    clean_host.unmount()
+    clean_host.remove_files(["node"])
+    print(os.listdir(state))
+    """
+    assert run_beside_mounts(tmp_path, script) == "[]"
+
+
+def test_the_kubelet_finds_the_mounts_below_a_linked_directory(tmp_path: Path) -> None:
+    (tmp_path / "kubelet").symlink_to(tmp_path / "disk")
+    script = """
+    pods = root / "kubelet/pods"
+    print(sorted(mounts_below(pods)) == sorted(str(pods / point.name) for point in points))
+    """
+    assert run_beside_mounts(tmp_path, script, "disk/pods") == "True"
 
 
 def test_data_directories_are_checked(tmp_path: Path) -> None:

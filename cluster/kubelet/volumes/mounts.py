@@ -147,10 +147,16 @@ def _parsed_mounts(table: bytes) -> tuple[MountEntry, ...]:
 
 
 def mounts_below(root: Path, kind: str = "") -> list[str]:
-    """Return the mount points at or below `root`, newest first. `kind` filters by file system type prefix."""
-    top, prefix = str(root), f"{root}/"
+    """
+    Return the mount points at or below `root`, newest first. `kind` filters by file system type prefix.
+
+    The results start with `root`, although the kernel lists real paths and a parent such as /var/lib/kubelet may be a
+    link. `root` itself is not examined, because it may be the mount point of a server that does not respond.
+    """
+    top = str(Path(os.path.realpath(root.parent), root.name))
+    prefix = f"{top}/"
     below = (mount for mount in read_mounts() if mount.point == top or mount.point.startswith(prefix))
-    return [mount.point for mount in below if mount.kind.startswith(kind)][::-1]
+    return [f"{root}{mount.point[len(top) :]}" for mount in below if mount.kind.startswith(kind)][::-1]
 
 
 def is_mount_point(path: Path) -> bool:
