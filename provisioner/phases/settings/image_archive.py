@@ -21,7 +21,9 @@ class ImageArchive:
     path: Path
     digest: str
     images: tuple[str, ...]
-    """The full names under which containerd stores its images."""
+    """The full names of its images, under which Pods look for them."""
+    short_names: tuple[str, ...] = ()
+    """The names that containerd stores without the default registry, as it does for an OCI archive."""
 
     def chunks(self) -> Iterator[bytes]:
         """Yield the uncompressed archive."""
@@ -42,7 +44,8 @@ def read_archive(path: Path) -> ImageArchive:
         raise unusable(path, f"it is not an image archive ({error})", _SAVE) from error
     if not names:
         raise unusable(path, "it contains no image with a name", _SAVE)
-    return ImageArchive(path, digest, tuple(dict.fromkeys(names)))
+    short_names = tuple(name for name in dict.fromkeys(names) if name != full_name(name))
+    return ImageArchive(path, digest, tuple(dict.fromkeys(map(full_name, names))), short_names)
 
 
 def _is_compressed(path: Path) -> bool:

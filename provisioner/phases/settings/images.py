@@ -2,20 +2,23 @@
 Import image archives into the nodes' container runtime.
 
 The images of the inventory's `image_archives` are pinned, which exempts them from garbage collection. A file for each
-archive, next to containerd's data, records that it was imported and lists its images.
+archive, next to containerd's data, records that it was imported and lists its images. An archive is imported again if
+another program has removed one of them.
 """
 
 import asyncio
 import functools
+import re
 from collections.abc import Sequence
 from pathlib import Path
 
 from inventory.model import ClusterSpec, HostSpec, Role
+from provisioner.bundle.architectures import architecture_of
 from provisioner.errors import InventoryError
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.collect_facts import PRELOADED_IMAGES
 from provisioner.phases.settings.files import local_path
-from provisioner.phases.settings.image_archive import ImageArchive, read_archive
+from provisioner.phases.settings.image_archive import ImageArchive, full_name, read_archive
 from provisioner.run import Run
 from provisioner.transports.base import CommandResult, Transport
 
@@ -34,9 +37,10 @@ async def pending_images(run: Run) -> dict[str, list[str]]:
     archives = await _readable_archives(run)
     if archives is None:
         return {}
+    missing = await for_each(run.spec.with_role(Role.NODE), lambda host: _missing(run, host, archives))
     return {
         host.name: [
-            *(f"import {archive.path.name}" for archive in _missing(run, host, archives)),
+            *(f"import {archive.path.name}" for archive in missing[host.name]),
             *(f"unpin {', '.join(images)}" for images in _unwanted(run, host, archives).values()),
         ]
         for host in run.spec.with_role(Role.NODE)
@@ -52,9 +56,9 @@ async def preload_images(run: Run) -> None:
 
     async def one(host: HostSpec) -> None:
         transport = run.transport(host)
-        for archive in _missing(run, host, archives):
+        for archive in await _missing(run, host, archives):
             run.progress.line(f"import {archive.path.name}", host.name)
-            await import_archive(transport, archive)
+            await import_archive(run, host, archive)
             for image in archive.images:
                 _require(transport, await transport.run([*_CTR, "label", image, f"{_PIN}=pinned"]), f"pin {image}")
             argv = ["sh", "-c", _RECORD, "sh", PRELOADED_IMAGES, archive.digest]
@@ -69,9 +73,30 @@ async def preload_images(run: Run) -> None:
     await for_each(run.spec.with_role(Role.NODE), one)
 
 
-async def import_archive(transport: Transport, archive: ImageArchive) -> None:
-    """Stream an archive into containerd. Raises ProvisionError."""
-    _require(transport, await transport.stream_in([*_CTR, "import", "-"], archive.chunks()), f"import {archive.path}")
+async def import_archive(run: Run, host: HostSpec, archive: ImageArchive) -> list[str]:
+    """
+    Stream an archive into containerd, and return the images that the host can run. Raises ProvisionError.
+
+    containerd accepts an image for another architecture if the archive's index does not name it. That gets a warning.
+    """
+    transport, what = run.transport(host), f"import {archive.path}"
+    _require(transport, await transport.stream_in([*_CTR, "import", "-"], archive.chunks()), what)
+    for name in archive.short_names:
+        _require(transport, await transport.run([*_CTR, "tag", "--force", name, full_name(name)]), what)
+    stored = architectures_by_image(_require(transport, await transport.run([*_CTR, "list"]), "list the images"))
+    if absent := [image for image in archive.images if image not in stored]:
+        _require(transport, CommandResult(1, "", f"containerd does not have {', '.join(absent)} afterwards"), what)
+    own = architecture_of(run.facts_of(host).architecture)
+    foreign = [image for image in archive.images if stored[image] and own not in stored[image]]
+    for image in foreign:
+        run.progress.line(f"warning: {image} is for {', '.join(stored[image])}, but this host is {own}", host.name)
+    return [image for image in archive.images if image not in foreign]
+
+
+def architectures_by_image(listing: str) -> dict[str, list[str]]:
+    """Parse the output of `ctr images list`, whose columns are REF, TYPE, DIGEST, SIZE, PLATFORMS and LABELS."""
+    rows = [line.partition(" ") for line in listing.splitlines()[1:]]
+    return {name: re.findall(r"[ ,]linux/(\w+)", rest) for name, _, rest in rows}
 
 
 async def _readable_archives(run: Run) -> list[ImageArchive] | None:
@@ -88,8 +113,13 @@ def _read_once(path: Path) -> ImageArchive:
     return read_archive(path)
 
 
-def _missing(run: Run, host: HostSpec, archives: Sequence[ImageArchive]) -> list[ImageArchive]:
-    return [archive for archive in archives if archive.digest not in run.facts_of(host).preloaded_images]
+async def _missing(run: Run, host: HostSpec, archives: Sequence[ImageArchive]) -> list[ImageArchive]:
+    """Return the archives to import. While containerd is not running, only the records show that."""
+    complete = [archive for archive in archives if archive.digest in run.facts_of(host).preloaded_images]
+    if complete and (listed := await run.transport(host).run([*_CTR, "list"])).exit_code == 0:
+        stored = architectures_by_image(listed.stdout)
+        complete = [archive for archive in complete if stored.keys() >= set(archive.images)]
+    return [archive for archive in archives if archive not in complete]
 
 
 def _unwanted(run: Run, host: HostSpec, archives: Sequence[ImageArchive]) -> dict[str, Sequence[str]]:
@@ -97,6 +127,6 @@ def _unwanted(run: Run, host: HostSpec, archives: Sequence[ImageArchive]) -> dic
     return {digest: images for digest, images in run.facts_of(host).preloaded_images.items() if digest not in digests}
 
 
-def _require(transport: Transport, result: CommandResult, what: str) -> None:
+def _require(transport: Transport, result: CommandResult, what: str) -> str:
     next_step = "Check that containerd runs and that the image is for the host's architecture, then run again."
-    result.checked(f"cannot {what}", next_step, transport.host)
+    return result.checked(f"cannot {what}", next_step, transport.host)

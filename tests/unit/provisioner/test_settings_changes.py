@@ -26,6 +26,7 @@ from provisioner.errors import InventoryError
 from provisioner.phases.join_nodes import not_ready
 from provisioner.phases.operator_files import read_operator_files
 from provisioner.phases.settings.image_archive import read_archive
+from provisioner.phases.settings.images import architectures_by_image
 from provisioner.phases.settings.node_metadata import node_change
 from provisioner.state import ClusterHome
 
@@ -111,6 +112,16 @@ def test_compressed_docker_archive_is_read_with_full_image_names(tmp_path: pathl
 
     assert archive.images == ("docker.io/library/app:1", "docker.io/team/app:1", "localhost/app:1", "a.test:5000/app:1")
     assert b"".join(archive.chunks()) == packed.getvalue()
+
+
+def test_architectures_are_read_from_the_list_of_images() -> None:
+    listing = (
+        "REF TYPE DIGEST SIZE PLATFORMS LABELS\n"
+        "a.test/linux/app:1 application/vnd.oci.image.index.v1+json sha256:1 1.0 MiB linux/amd64,linux/arm64/v8 - \n"
+        "a.test/chart:1 application/vnd.oci.image.manifest.v1+json sha256:2 1.0 KiB - a=b \n"
+    )
+
+    assert architectures_by_image(listing) == {"a.test/linux/app:1": ["amd64", "arm64"], "a.test/chart:1": []}
 
 
 def reconciled(node: dict[str, Any], host: HostSpec, previous: HostSpec | None = None) -> dict[str, Any]:
