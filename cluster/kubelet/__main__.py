@@ -63,6 +63,7 @@ def parser() -> argparse.ArgumentParser:
     )
     text("--pod-logs-dir", dest="log_dir", help=f"container logs, default {house.POD_LOG_DIR}")
     text("--pod-infra-container-image", dest="infra_image", help="sandbox image, never pruned")
+    text("--release-images-unit", dest="release_images_unit", help="systemd unit that restores the release's images")
     text("--cluster-dns", dest="cluster_dns", help="comma-separated cluster DNS addresses")
     text("--cluster-domain", dest="cluster_domain")
     text("--resolv-conf", dest="resolv_conf")

@@ -54,6 +54,8 @@ class KubeletSettings:
     """Directory for volumes of the StorageClass `local`. It may be on a separate disk."""
     infra_image: str = house.PAUSE_IMAGE
     """Never pruned; the runtime's own configuration decides which image a sandbox uses."""
+    release_images_unit: str = ""
+    """The systemd unit that imports the release's images. If set, it is restarted when one of them is missing."""
     cluster_dns: tuple[str, ...] = ()
     cluster_domain: str = house.CLUSTER_DOMAIN
     resolv_conf: str = "/etc/resolv.conf"

@@ -21,6 +21,7 @@ from cluster.kubelet.csi.service import CsiService
 from cluster.kubelet.images.credential_provider_config import load_providers
 from cluster.kubelet.images.credential_providers import CredentialProviders
 from cluster.kubelet.images.manager import ImagePuller
+from cluster.kubelet.images.release_images import ReleaseImages
 from cluster.kubelet.network import pod_range
 from cluster.kubelet.node.certificates import CertificateManager
 from cluster.kubelet.node.eviction import EvictionLoop, pressure_refusal
@@ -226,6 +227,8 @@ class Kubelet:
                 tasks.create_task(csi, name="CSI")
             if self._fences is not None:
                 tasks.create_task(self._fences.run(), name="fences")
+            if unit := self.settings.release_images_unit:
+                tasks.create_task(ReleaseImages(self.node.runtime, unit).keep(), name="release images")
             if self.settings.pod_manifest_path:
                 tasks.create_task(self._read_static_pods(), name="static pods")
             if self._recorder is not None and self._services is not None and self._pods is not None:

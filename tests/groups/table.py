@@ -238,6 +238,7 @@ POOL = {
     "node-disks": _machines(3, "8_node_disks"),
     "offsite": _machines(5, "8_offsite"),
     "host-repair": _machines(4, "8_repair"),
+    "host-pasts": _machines(5, "8_host_pasts"),
     "wireguard": _machines(5, "8_wireguard"),
     "single-master": _machines(5, "7_single_master"),
     "masters": _machines(20, "6_masters", "6_zones"),

@@ -25,6 +25,8 @@ from cluster.kubelet.runtime.interface import ContainerRuntime, DnsConfig, Runti
 from cluster.kubelet.volumes.manager import Volumes
 from cluster.machinery.objects import Object
 
+HOST_RESOLV_CONF, RESOLVED_UPSTREAMS = Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf")
+
 
 class Recorder(Protocol):
     """The interface of cluster.client.events.EventRecorder."""
@@ -116,6 +118,8 @@ class NodeContext:
     def node_dns(self) -> DnsConfig:
         """The node's resolv.conf, read again when it changed."""
         path = Path(self.settings.resolv_conf)
+        if path == RESOLVED_UPSTREAMS and not path.exists():  # systemd-resolved has been turned off
+            path = HOST_RESOLV_CONF
         try:
             changed = path.stat().st_mtime
         except OSError:

@@ -1,0 +1,120 @@
+"""One cluster on hosts that other software has used, and whose owners keep changing them. The tests run in order."""
+
+import pathlib
+
+import pytest
+
+from provisioner.bundle.architectures import Architecture, local_architecture
+from provisioner.bundle.images import Image, ImageFile, image_archive
+from provisioner.machines.base_image import DEFAULT_IMAGE
+from tests.machines.conftest import WEB
+from tests.machines.sites import plain_site
+from tests.waiting import eventually
+
+PROXY_FOR_ALL_SERVICES = """
+mkdir -p /etc/systemd/system.conf.d
+printf '[Manager]\\nDefaultEnvironment=https_proxy=http://127.0.0.1:9\\n' > /etc/systemd/system.conf.d/proxy.conf
+systemctl daemon-reexec
+"""
+MOVED_DIRECTORIES = "for name in kubelet hanse; do mkdir -p /data/$name; ln -s /data/$name /var/lib/$name; done"
+OWN_CONTAINERD = """
+install /bin/true /usr/bin/containerd
+mkdir -p /etc/containerd
+echo '# own settings' > /etc/containerd/config.toml
+echo 'own image' > /var/lib/containerd/own
+"""
+RESOLVED = """
+mkdir -p /run/systemd/resolve
+echo 'nameserver 127.0.0.2' > /run/systemd/resolve/resolv.conf
+echo 'nameserver 127.0.0.53' > /etc/resolv.conf
+"""
+INVENTORY = {"hosts": [{"roles": ["control_plane", "etcd", "node"]}] * 3, "image_archives": ["listed.tar"]}
+
+
+def write_archive(path, name, architecture=None):
+    files = (
+        ImageFile("bin/busybox", pathlib.Path("/bin/busybox").read_bytes(), 0o755),
+        ImageFile("name", name.encode()),
+    )
+    image = Image(name, files, ("/bin/busybox", "sleep", "3600"), architecture=architecture or local_architecture())
+    # An index need not name the platform, and containerd then imports the image on any host.
+    path.write_bytes(image_archive((image,)).replace(b'"platform":', b'"withheld":'))
+    return str(path)
+
+
+@pytest.fixture(scope="module")
+def site(operator, tmp_path_factory):
+    with plain_site(operator, "pasts", 3, tmp_path_factory.mktemp("pasts"), DEFAULT_IMAGE) as site:
+        for number, past in enumerate((OWN_CONTAINERD, MOVED_DIRECTORIES, RESOLVED)):
+            site.hosts.sh(number, f"set -e{PROXY_FOR_ALL_SERVICES}{past}")
+        write_archive(site.folder / "listed.tar", "air-gap.test/listed:1")
+        site.provision(INVENTORY)
+        yield site
+
+
+def test_a_pod_ends_on_a_host_whose_directories_are_links(site):
+    pod = site.create_pod(WEB, node="n1")
+    assert site.outcome(pod) == "Running"
+
+    site.kubectl("delete", "pod", pod, "--grace-period=1")
+
+    eventually(lambda: "/data/kubelet/pods" not in site.hosts.sh(1, "cat /proc/mounts"), "its volumes are unmounted")
+
+
+def test_pods_get_the_hosts_name_servers_after_resolved_is_turned_off(site):
+    site.hosts.sh(2, "rm -r /run/systemd/resolve; echo 'nameserver 127.0.0.3' > /etc/resolv.conf")
+
+    pod = site.create_pod(WEB, node="n2", dnsPolicy="Default")
+
+    assert site.outcome(pod) == "Running"
+    assert site.kubectl("exec", pod, "--", "cat", "/etc/resolv.conf").split() == ["nameserver", "127.0.0.3"]
+
+
+def test_pruned_images_return(site):
+    before = set(site.hosts.sh(1, "ctr images list -q | grep -v ^sha256").split())
+
+    site.hosts.sh(1, "ctr images remove --sync $(ctr images list -q)")
+
+    released = {name for name in before if name.startswith("hanse.local/")}
+    eventually(lambda: released <= set(site.hosts.sh(1, "ctr images list -q").split()), "the kubelet restores them")
+    assert "n1: import listed.tar" in site.provision(INVENTORY, "--dry-run")
+    site.provision(INVENTORY)
+    assert site.outcome(site.create_pod("air-gap.test/listed:1", node="n1")) == "Running"
+
+
+def test_a_loaded_image_is_found_under_its_short_name(site):
+    archive = write_archive(site.folder / "short.tar", "team/app:1")
+
+    done = site.operator.provision("images", "load", site.name, archive)
+
+    assert done.code == 0, done.err
+    assert site.outcome(site.create_pod("team/app:1")) == "Running"
+
+
+def test_loading_an_image_that_no_node_can_run_fails(site):
+    (other,) = set(Architecture) - {local_architecture()}
+    archive = write_archive(site.folder / "other.tar", "air-gap.test/other:1", other)
+
+    done = site.operator.provision("images", "load", site.name, archive)
+
+    assert (done.code, "no node can run air-gap.test/other:1" in done.err) == (1, True), done.err
+
+
+def test_destroy_stops_at_a_service_that_keeps_running(site):
+    folder = "/run/systemd/system/kubelet.service.d"
+    refusal = f"mkdir {folder}; printf '[Unit]\\nRefuseManualStop=yes\\n' > {folder}/own.conf; systemctl daemon-reload"
+    site.hosts.sh(2, refusal)
+
+    done = site.operator.provision("destroy", site.name)
+
+    site.hosts.sh(2, f"rm -r {folder}; systemctl daemon-reload")
+    assert (done.code, "n2: cannot stop kubelet" in done.err) == (1, True), done.err
+
+
+def test_destroy_keeps_what_belongs_to_the_hosts(site):
+    done = site.operator.provision("destroy", site.name)
+
+    assert done.code == 0, done.err
+    assert "kept /var/lib/containerd" in done.out + done.err
+    assert site.hosts.sh(0, "cat /etc/containerd/* /var/lib/containerd/own") == "# own settings\nown image\n"
+    assert site.hosts.sh(1, "find /var/lib/kubelet/ /var/lib/hanse/ -mindepth 1") == ""
