@@ -10,7 +10,7 @@ from cluster.controller_manager.nodes.maintenance_window import WINDOW_KEY, wind
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError
 from cluster.maintenance.alerts import interrupted_host, is_caused_by
-from cluster.maintenance.records import INCOMPLETE_REASON, STOPPED_REASON, problems_in, progress_in
+from cluster.maintenance.records import REASONS, notices_in, problems_in, progress_in
 from cluster.notifications.notifier import Notifier
 from cluster.notifications.receivers import NAME
 from cluster.problems import Findings, Problem, Severity
@@ -41,10 +41,10 @@ class AlertNotifier(Notifier):
         super().__init__(context.client, secrets, NAMESPACE, f"cluster/{self._name}", self._problems)
 
     async def _problems(self) -> Findings:
-        window = self._windows.get(WINDOW_KEY)
-        alerts = await self._firing_alerts(self._nodes.get(Key("", interrupted_host(progress_in(window or {})))))
-        problems = [*alerts.problems, *(problems_in(window, self._name) if window else ())]
-        return Findings(problems, alerts.is_complete, checked_reasons=(STOPPED_REASON, INCOMPLETE_REASON))
+        window = self._windows.get(WINDOW_KEY) or {"metadata": {}}
+        alerts = await self._firing_alerts(self._nodes.get(Key("", interrupted_host(progress_in(window)))))
+        problems = [*alerts.problems, *problems_in(window, self._name), *notices_in(window, self._name)]
+        return Findings(problems, alerts.is_complete, checked_reasons=REASONS)
 
     async def _firing_alerts(self, maintained_node: Object | None) -> Findings:
         try:

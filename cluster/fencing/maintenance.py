@@ -4,9 +4,10 @@ Announces maintenance of a cluster to its federation, which then does not fail o
 The federation creates the ConfigMap while the cluster has an application's data. Without it, nothing is announced.
 """
 
-import asyncio
 import logging
+import math
 import secrets
+from functools import partial
 from typing import Annotated
 
 import msgspec
@@ -15,6 +16,7 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.status_errors import NotFound
+from cluster.waiting import Wait
 
 log = logging.getLogger(__name__)
 
@@ -27,12 +29,13 @@ RECOVERY_SECONDS = 60
 """How long one lasts after the maintenance, until the federation has seen the cluster's nodes again."""
 MAX_ANNOUNCEMENTS = 16
 POLL_SECONDS = 0.25
+_MAX_SECONDS = 3600
 
 
 class Announcement(msgspec.Struct, frozen=True):
     id: Annotated[str, msgspec.Meta(pattern="^[0-9a-z]{1,32}$")]
     reason: Annotated[str, msgspec.Meta(max_length=300)]
-    seconds: Annotated[int, msgspec.Meta(ge=1, le=3600)]
+    seconds: Annotated[int, msgspec.Meta(ge=1, le=_MAX_SECONDS)]
     """Counted from the moment at which the federation receives it, so that no two clocks are compared."""
 
 
@@ -47,9 +50,17 @@ def announcements_in(config_map: Object) -> dict[str, Announcement]:
     return valid
 
 
+def new_announcement(reason: str, seconds: int = SECONDS) -> Announcement:
+    return Announcement(secrets.token_hex(6), reason[:300], min(seconds, _MAX_SECONDS))
+
+
 async def announce(client: ApiClient, announcer: str, reason: str, seconds: int = SECONDS) -> str:
     """Replace the announcer's announcement. Return its ID, or an empty string without a federation. Raises ApiError."""
-    announcement = Announcement(secrets.token_hex(6), reason[:300], seconds)
+    return await publish(client, announcer, new_announcement(reason, seconds))
+
+
+async def publish(client: ApiClient, announcer: str, announcement: Announcement) -> str:
+    """Like `announce`. Repeating it changes nothing."""
     change = {"data": {announcer: msgspec.json.encode(announcement).decode()}}
     try:
         await client.patch(resources.CONFIG_MAPS, NAME, change, namespace=NAMESPACE)
@@ -60,10 +71,12 @@ async def announce(client: ApiClient, announcer: str, reason: str, seconds: int 
 
 async def wait_received(client: ApiClient, announcement: str) -> None:
     """Wait until the federation has recorded the announcement, or no longer listens. Raises ApiError."""
-    while config_map := await _read(client):
-        if announcement in annotations_of(config_map).get(RECEIVED, "").split():
-            return
-        await asyncio.sleep(POLL_SECONDS)
+    await Wait(math.inf, POLL_SECONDS).last_obstacle(partial(lacks_receipt, client, announcement))
+
+
+async def lacks_receipt(client: ApiClient, announcement: str) -> bool:
+    config_map = await _read(client)
+    return config_map is not None and announcement not in annotations_of(config_map).get(RECEIVED, "").split()
 
 
 async def end(client: ApiClient, announcer: str) -> None:

@@ -11,9 +11,10 @@ from cluster.host_maintenance.channels import Channel, relay
 from cluster.host_maintenance.configuration import Configuration
 from cluster.host_maintenance.machine import Machine
 from cluster.machinery.status_errors import ApiError
-from cluster.maintenance.packages.detect import package_manager_of
-from cluster.maintenance.packages.model import PackageError, record_patched
-from cluster.maintenance.records import MAX_AGE, MAX_TEXT, Phase, Report, Turn
+from cluster.maintenance.packages.detect import packages_of
+from cluster.maintenance.packages.model import PackageError
+from cluster.maintenance.packages.update import Outcome
+from cluster.maintenance.records import MAX_AGE, MAX_TEXT, Phase, Report, Turn, fixes_text
 
 log = logging.getLogger(__name__)
 
@@ -22,7 +23,7 @@ _STEP_TIMEOUT = 60.0  # seconds
 
 
 class Agent:
-    """It stores nothing: after a restart, it repeats the installation, which then has nothing left to do."""
+    """It stores nothing: after a restart, it repeats the update, which waits for the running one and checks it."""
 
     def __init__(self, config: Configuration, machine: Machine, channel: Channel, master: ApiClient | None) -> None:
         """`master` is the client with which a master relays for the hosts that have no Node."""
@@ -64,7 +65,9 @@ class Agent:
         self._has_turn = bool(is_free and turn and turn.host == self._config.host and turn.phase in _LOCKED_PHASES)
         if not self.is_busy:
             self._machine.unlock()
-        self._report = replace(self._report, fault=fault[:MAX_TEXT], is_locked=not is_free)
+        may_reboot = self._has_turn and turn and turn.phase is not Phase.INSTALLING
+        obstacle = (await self._why_no_reboot())[:MAX_TEXT] if may_reboot else ""
+        self._report = replace(self._report, fault=fault[:MAX_TEXT], is_locked=not is_free, reboot_obstacle=obstacle)
         if turn and self._has_turn and self._installation is None:
             await self._act(turn)
         if replace(self._sent, time=0) != self._report or abs(unix_time() - self._sent.time) > MAX_AGE / 4:
@@ -81,25 +84,37 @@ class Agent:
         elif (
             turn.phase is Phase.REBOOTING
             and turn.boot_id == report.boot_id
-            and not (report.fault or self._is_rebooting)
+            and not (report.fault or report.reboot_obstacle or self._is_rebooting)
         ):
             log.info("rebooting")
             done = await self._machine.run(["systemctl", "--no-block", "reboot"])
             self._is_rebooting = done.exit_code == 0
             self._report = replace(report, error="" if self._is_rebooting else done.stderr.strip()[:MAX_TEXT])
 
-    async def _install(self, turn: Turn) -> None:
-        machine = self._machine
+    async def _why_no_reboot(self) -> str:
         try:
-            manager = await package_manager_of(machine)
-            is_limited = self._config.window.updates == "security"
-            packages = await (manager.list_security_updates if is_limited else manager.list_updates)(machine)
-            log.info("installing %s", ", ".join(f"{each.name} {each.after}" for each in packages) or "no updates")
-            await manager.install(machine, packages)
-            await record_patched(machine)
-            needs_reboot = bool(await manager.reboot_due(machine))
-            self._report = replace(self._report, packages=len(packages), needs_reboot=needs_reboot, error="")
-        except (PackageError, OSError) as error:
-            log.warning("%s", error)
-            self._report = replace(self._report, error=str(error)[:MAX_TEXT])
-        self._report = replace(self._report, installed_for=turn.id)
+            why = await (await packages_of(self._machine)).why_no_reboot()
+        except PackageError as error:
+            why = str(error)
+        return why and f"on {self._config.host}, {why}"
+
+    async def _install(self, turn: Turn) -> None:
+        try:
+            packages = await packages_of(self._machine, log.info)
+            outcome = await packages.update(only_security=self._config.window.updates == "security")
+        except PackageError as unsupported:
+            outcome = Outcome(error=unsupported)
+        except OSError as failure:  # the state of the packages is unknown
+            unknown = PackageError("cannot run a command", why=str(failure), next_step="Check the host.")
+            outcome = Outcome(error=unknown, is_damaged=True)
+        error, fixes = str(outcome.error or ""), fixes_text(outcome.missing_fixes)
+        log.info("%s", error or (f"these security fixes are missing: {fixes}" if fixes else "no fix is missing"))
+        self._report = replace(
+            self._report,
+            installed_for=turn.id,
+            packages=outcome.changed,
+            needs_reboot=outcome.needs_reboot,
+            error=error[:MAX_TEXT],
+            is_skipped=bool(error) and not outcome.is_damaged,
+            missing_fixes=fixes,
+        )

@@ -5,16 +5,15 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from cluster.maintenance.drain import DRAIN_SECONDS, REBOOT_SECONDS
+from cluster.maintenance.drain_rules import DRAIN_SECONDS
+from cluster.maintenance.health import READY_SECONDS, REBOOT_SECONDS, STABLE_SECONDS
 from cluster.maintenance.records import Phase, Progress, Report, Turn
 from cluster.maintenance.window import Window
 
 INSTALL_SECONDS = 1800.0
-READY_SECONDS = 600.0
-"""How long hosts and applications may take to become ready after a change."""
-STABLE_SECONDS = 30.0
-"""How long they must then stay ready. Right after a reboot, the API still has the status from before it."""
-_MAX_LEFT_UNDONE = 10
+JOB_SECONDS = 900.0
+"""How long a drain waits for running Jobs, unless that is more than half of what is left of the window."""
+_MAX_LISTED = 50
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -29,10 +28,18 @@ class Observed:
     application_fault: str
     refusal: str
     """Why the federation does not allow a reboot."""
-    eviction_obstacle: str
-    """During a drain, which Pod is left."""
     seconds_in_phase: float
     seconds_healthy: float
+    seconds_obstructed: float
+    """How long `reboot_obstacle` has been set."""
+    reboot_obstacle: str
+    """The host fault, or what the packages of the turn's host wait for."""
+    is_confirmed: bool = False
+    is_confirmation_late: bool = False
+    """Whether the federation knows that the host is about to be interrupted, and whether it has taken too long."""
+    drain_obstacle: str = ""
+    is_drain_overdue: bool = False
+    ended_jobs: tuple[str, ...] = ()
 
     @property
     def fault(self) -> str:
@@ -58,6 +65,7 @@ def reboot_limit(window: Window) -> float:
 
 def advance(progress: Progress, seen: Observed, new_id: str) -> Progress | Stop:
     """Return the progress of an active window after one step. `new_id` is for a turn that begins."""
+    progress = replace(progress, ended_jobs=tuple(sorted({*progress.ended_jobs, *seen.ended_jobs}))[:_MAX_LISTED])
     if (turn := progress.turn) is None:
         return _between_turns(progress, seen, new_id)
     if turn.phase is Phase.INSTALLING:
@@ -78,7 +86,8 @@ def _between_turns(progress: Progress, seen: Observed, new_id: str) -> Progress:
     last = {name for name, report in seen.reports.items() if report and report.is_control_plane}
     left = sorted(seen.reports.keys() - set(progress.done), key=lambda name: (name in last, name))
     if progress.done and not left:
-        return finish(progress)
+        remaining = {host: fixes for host, fixes in progress.missing_fixes.items() if host in seen.reports}
+        return finish(replace(progress, missing_fixes=remaining))
     if not seen.is_open:
         why = f": {progress.waiting}" if progress.waiting else ""
         return finish(progress, f"The window closed with {len(left)} of {len(seen.reports)} hosts left{why}.")
@@ -94,9 +103,13 @@ def _installing(progress: Progress, turn: Turn, seen: Observed) -> Progress | St
     if report is None or report.installed_for != turn.id:
         is_late = seen.seconds_in_phase > INSTALL_SECONDS
         return Stop(turn.host, f"{turn.host} has not finished installing its updates") if is_late else progress
+    if report.error and not report.is_skipped:
+        return Stop(turn.host, f"the update of {turn.host} has failed: {report.error}")
     if report.error:
-        return finish(progress, f"The window ended at {turn.host}: {report.error}")
-    if report.needs_reboot:
+        progress = _left_undone(progress, f"{turn.host} was skipped: {report.error}")
+    else:
+        progress = with_missing_fixes(progress, {turn.host: report.missing_fixes})
+    if report.needs_reboot and not report.error:
         return _enter(replace(progress, request=progress.request or turn.id), turn, Phase.ASKING)
     return _enter(progress, turn, Phase.VERIFYING) if report.packages else _end_turn(progress, turn)
 
@@ -107,13 +120,15 @@ def _before_reboot(progress: Progress, turn: Turn, seen: Observed) -> Progress |
     if turn.phase is Phase.CHECKING and seen.fault:
         return _verifying(progress, turn, seen)
     # Applications do not count during the drain: a Pod with a local volume is not ready until its node is back.
-    report, obstacle = seen.reports[turn.host], seen.host_fault or seen.eviction_obstacle
-    if report and not obstacle:
+    if seen.is_confirmation_late:
+        return finish(progress, f"The federation did not confirm the announced reboot of {turn.host}.")
+    report, obstacle = seen.reports[turn.host], seen.reboot_obstacle or seen.drain_obstacle
+    if report and seen.is_confirmed and not obstacle:
         following = Phase.DRAINING if turn.phase is Phase.CHECKING else Phase.REBOOTING
         return _enter(progress, replace(turn, boot_id=report.boot_id), following)
-    if seen.seconds_in_phase > DRAIN_SECONDS:
-        return _end_turn(progress, turn, f"{turn.host} was not rebooted: {obstacle.rstrip('.')}.")
-    return replace(progress, waiting=obstacle)
+    if obstacle and (seen.is_drain_overdue or seen.seconds_obstructed > DRAIN_SECONDS):
+        return _end_turn(_left_undone(progress, f"{turn.host} was not rebooted: {obstacle.rstrip('.')}."), turn)
+    return replace(progress, waiting=obstacle or progress.waiting)
 
 
 def _rebooting(progress: Progress, turn: Turn, seen: Observed) -> Progress | Stop:
@@ -123,7 +138,8 @@ def _rebooting(progress: Progress, turn: Turn, seen: Observed) -> Progress | Sto
     if seen.seconds_in_phase <= limit:
         return progress
     if report:
-        return Stop(turn.host, f"{turn.host} has not rebooted: {report.error or report.fault or 'see its journal'}")
+        why = report.error or report.fault or report.reboot_obstacle or "see its journal"
+        return Stop(turn.host, f"{turn.host} has not rebooted: {why}")
     return Stop(turn.host, f"{turn.host} is not back {limit / 60:.0f} minutes after its reboot. Check its console")
 
 
@@ -139,9 +155,22 @@ def _enter(progress: Progress, turn: Turn, phase: Phase) -> Progress:
     return replace(progress, turn=replace(turn, phase=phase), waiting="")
 
 
-def _end_turn(progress: Progress, turn: Turn, *undone: str) -> Progress:
-    left_undone = (*progress.left_undone, *undone)[:_MAX_LEFT_UNDONE]
-    return replace(progress, turn=None, done=(*progress.done, turn.host), waiting="", left_undone=left_undone)
+def _end_turn(progress: Progress, turn: Turn) -> Progress:
+    return replace(progress, turn=None, done=(*progress.done, turn.host), waiting="")
+
+
+def _left_undone(progress: Progress, sentence: str) -> Progress:
+    return replace(progress, left_undone=tuple(dict.fromkeys((*progress.left_undone, sentence)))[:_MAX_LISTED])
+
+
+def with_missing_fixes(progress: Progress, by_host: Mapping[str, str]) -> Progress:
+    """Replace what is known of these hosts. An empty text means that the host has all fixes."""
+    known = [(host, fixes) for host, fixes in {**progress.missing_fixes, **by_host}.items() if fixes]
+    return replace(progress, missing_fixes=dict(known[:_MAX_LISTED]))
+
+
+def begin(previous: Progress, opened_at: str) -> Progress:
+    return Progress(opened_at, is_active=True, missing_fixes=previous.missing_fixes)
 
 
 def halt(progress: Progress) -> Progress:
@@ -155,4 +184,5 @@ def halt(progress: Progress) -> Progress:
 
 def finish(progress: Progress, *undone: str) -> Progress:
     """End the window's work, and withdraw its request to the federation."""
-    return Progress(progress.opened_at, done=progress.done, left_undone=(*progress.left_undone, *undone))
+    left_undone = (*progress.left_undone, *undone)
+    return replace(progress, is_active=False, turn=None, request="", waiting="", left_undone=left_undone)

@@ -1,6 +1,7 @@
 """Whether a cluster is well enough to do without a host. Pure."""
 
 from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
 
 from cluster.machinery.objects import Object, annotations_of, is_ready, key_of, labels_of, name_of
 from cluster.maintenance.decoding import decode, text_in
@@ -8,7 +9,24 @@ from cluster.maintenance.records import MAX_AGE, RELAYED, REPORT, Report
 from cluster.pki import vouching
 
 IGNORED = "hanse.io/maintenance-ignores-readiness"
-"""Annotation of a workload or a disruption budget. With "true", a window does not wait for its Pods to be ready."""
+"""Annotation of a workload, a disruption budget or a Namespace. With "true", no update waits for those Pods."""
+
+READY_SECONDS = 600.0
+"""How long hosts and applications may take to become ready after a change."""
+STABLE_SECONDS = 30.0
+"""How long they must then stay ready. Right after a reboot, the API still has the status from before it."""
+REBOOT_SECONDS = 600.0
+"""How long a host may take to return. Servers test their memory for minutes."""
+
+
+class Fault(NamedTuple):
+    subject: str
+    state: str
+    missing: int = 1
+    """How many of its Pods are not ready."""
+
+    def __str__(self) -> str:
+        return f"{self.subject} {self.state}"
 
 
 def recent_reports(config_map: Object, nodes: Iterable[Object], now: float) -> dict[str, Report | None]:
@@ -21,12 +39,16 @@ def recent_reports(config_map: Object, nodes: Iterable[Object], now: float) -> d
     return {name: report if report and abs(now - report.time) <= MAX_AGE else None for name, report in reports.items()}
 
 
-def host_faults(nodes: Iterable[Object], reports: Mapping[str, Report | None]) -> Iterator[str]:
+def node_faults(nodes: Iterable[Object], boot_ids: Mapping[str, str]) -> Iterator[Fault]:
+    """A Node whose status is from another boot than its host's current one, if that is known, is not ready either."""
     for node in nodes:
-        report = reports.get(name_of(node))
         boot_id = ((node.get("status") or {}).get("nodeInfo") or {}).get("bootID")
-        if not is_ready(node) or (report and boot_id and boot_id != report.boot_id):
-            yield f"Node {name_of(node)} is not ready"
+        if not is_ready(node) or (boot_id and boot_ids.get(name_of(node), boot_id) != boot_id):
+            yield Fault(f"Node {name_of(node)}", "is not ready")
+
+
+def host_faults(nodes: Iterable[Object], reports: Mapping[str, Report | None]) -> Iterator[str]:
+    yield from map(str, node_faults(nodes, {name: report.boot_id for name, report in reports.items() if report}))
     for name, report in reports.items():
         if report is None:
             yield f"{name} has not reported, or its clock is wrong"
@@ -36,8 +58,9 @@ def host_faults(nodes: Iterable[Object], reports: Mapping[str, Report | None]) -
         yield "no master has reported"
 
 
-def application_faults(kind: str, objects: Iterable[Object]) -> Iterator[str]:
-    """Describe those that lack ready Pods. Disruption budgets stand for the Pods that operators manage themselves."""
+def application_faults(kind: str, objects: Iterable[Object], namespaces: Iterable[Object]) -> Iterator[Fault]:
+    """Yield those that lack ready Pods. Disruption budgets stand for the Pods that operators manage themselves."""
+    ignored = {name_of(namespace) for namespace in namespaces if _is_ignored(namespace)}
     for obj in objects:
         status = obj.get("status") or {}
         if kind == "PodDisruptionBudget":
@@ -47,5 +70,9 @@ def application_faults(kind: str, objects: Iterable[Object]) -> Iterator[str]:
             ready, wanted = status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)
         else:
             ready, wanted = status.get("readyReplicas", 0), obj["spec"].get("replicas", 1)
-        if ready < wanted and annotations_of(obj).get(IGNORED) != "true":
-            yield f"{kind} {key_of(obj)} has {ready} of {wanted} Pods ready"
+        if ready < wanted and not _is_ignored(obj) and key_of(obj).namespace not in ignored:
+            yield Fault(f"{kind} {key_of(obj)}", f"has {ready} of {wanted} Pods ready", wanted - ready)
+
+
+def _is_ignored(obj: Object) -> bool:
+    return annotations_of(obj).get(IGNORED) == "true"

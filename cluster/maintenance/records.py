@@ -1,5 +1,8 @@
 """What the controller and the hosts tell each other during a maintenance window. Pure."""
 
+import hashlib
+import textwrap
+from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import Annotated
 
@@ -7,7 +10,7 @@ import msgspec
 
 from cluster.machinery.objects import Object, annotations_of
 from cluster.maintenance.decoding import decode, text_in
-from cluster.maintenance.permission import NAME, NAMESPACE, STOPPED
+from cluster.maintenance.permission import NAME, NAMESPACE, STOPPED, Request
 from cluster.maintenance.window import Window
 from cluster.problems import Problem, Severity
 from cluster.wording import printable
@@ -21,8 +24,10 @@ REPORT = "hanse.io/maintenance-report"
 """Annotation of a Node: its host's Report. A host can write only its own Node."""
 MAX_AGE = 120.0
 """Seconds by which the time of a report may differ from the reader's, so that a wrong clock starts nothing."""
-MAX_TEXT = 400
+MAX_TEXT, MAX_FIXES_TEXT = 400, 2000
 STOPPED_REASON, INCOMPLETE_REASON = "MaintenanceStopped", "MaintenanceIncomplete"
+FIXES_REASON, JOBS_REASON = "SecurityFixesMissing", "JobsInterrupted"
+REASONS = (STOPPED_REASON, INCOMPLETE_REASON, FIXES_REASON, JOBS_REASON)
 RESUME = f"kubectl -n {NAMESPACE} annotate configmap {NAME} {STOPPED}-"
 
 _Text = Annotated[str, msgspec.Meta(max_length=MAX_TEXT)]
@@ -64,6 +69,10 @@ class Progress(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """A sentence for each thing that the next window must try again."""
     failed_host: str = ""
     """The host whose update has stopped the window. Empty if a person has paused it."""
+    missing_fixes: Mapping[str, str] = {}
+    """The security fixes that each host lacked after its last update, also if that was in an earlier window."""
+    ended_jobs: tuple[str, ...] = ()
+    """NAMESPACE/NAME of each Job that a drain has interrupted."""
 
 
 class Report(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -74,15 +83,25 @@ class Report(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """What is wrong with the host's services, or with any etcd member or API server."""
     is_locked: bool = False
     """Whether a command of `provision`, or the defragmentation of etcd, is changing the host."""
+    reboot_obstacle: _Text = ""
+    """In its turn, why the host's packages do not allow a reboot now."""
     installed_for: _Text = ""
     """The ID of the turn whose installation has ended. The remaining fields are its result."""
     packages: int = 0
     needs_reboot: bool = False
     error: _Text = ""
+    is_skipped: bool = False
+    """Whether the error has left the packages as they were, so that the other hosts can continue."""
+    missing_fixes: Annotated[str, msgspec.Meta(max_length=MAX_FIXES_TEXT)] = ""
 
 
 def encode(record: object) -> str:
     return msgspec.json.encode(record).decode()
+
+
+def fixes_text(fixes: Sequence[object]) -> str:
+    """List missing fixes, as far as they fit into a report."""
+    return textwrap.shorten(", ".join(map(str, fixes)), MAX_FIXES_TEXT, placeholder=" and others")
 
 
 def window_in(config_map: Object) -> Window | None:
@@ -91,6 +110,11 @@ def window_in(config_map: Object) -> Window | None:
 
 def progress_in(config_map: Object) -> Progress:
     return decode(text_in(config_map, PROGRESS), Progress) or Progress()
+
+
+def request_of(progress: Progress, window: Window | None) -> Request | None:
+    """Return the window's own request to the federation."""
+    return Request(progress.request, window.reboot_seconds) if progress.request and window else None
 
 
 def is_halted(config_map: Object) -> bool:
@@ -121,3 +145,18 @@ def problems_in(config_map: Object, cluster: str) -> list[Problem]:
         return []
     message = f"{printable(' '.join(progress.left_undone))} The next maintenance window tries again."
     return [Problem(INCOMPLETE_REASON, message, f"provision os-update {cluster}")]
+
+
+def notices_in(config_map: Object, cluster: str) -> list[Problem]:
+    """Return what notifications report besides. `provision status` reads the missing fixes from the hosts."""
+    progress, notices = progress_in(config_map), []
+    for fixes in sorted({*progress.missing_fixes.values()}):
+        hosts = ", ".join(sorted(host for host, missing in progress.missing_fixes.items() if missing == fixes))
+        message = printable(f"These security fixes are not installed on {hosts}: {fixes}.")
+        occurrence = hashlib.sha256(fixes.encode()).hexdigest()[:8]
+        notices.append(Problem(FIXES_REASON, message, f"provision status {cluster}", occurrence=occurrence))
+    for job in progress.ended_jobs:
+        namespace, _, name = job.partition("/")
+        message = f"The maintenance window has stopped a Pod of Job {job}, which had not finished in time."
+        notices.append(Problem(JOBS_REASON, message, f"kubectl describe job {name} -n {namespace}", subject=job))
+    return notices

@@ -23,6 +23,9 @@ class Window:
         """Return when the window opened, or None if it has been closed for `overtime`."""
         return max((start for start, end in self._around(now) if start <= now < end + overtime), default=None)
 
+    def seconds_left(self, now: dt.datetime) -> float:
+        return max(((end - now).total_seconds() for start, end in self._around(now) if start <= now < end), default=0.0)
+
     def next_opening(self, now: dt.datetime) -> dt.datetime:
         return min(start for start, _ in self._around(now) if start > now)
 

@@ -52,7 +52,8 @@ def active_remedies(cluster: Object, selecting: Iterable[Object], now: dt.dateti
             entries.append(_entry(name, spec, format_time(now)))
         else:
             waits.append(left)
-    for announcement in status.get("maintenance") or ():
+    in_turn = (status.get("turn") or {}).get("announcement")
+    for announcement in (*(status.get("maintenance") or ()), *filter(None, [in_turn])):
         name = f"{_ANNOUNCED}{announcement['id']}"
         since = before.get(name, {}).get("since") or format_time(now)
         until = format_time(parse_time(since) + dt.timedelta(seconds=announcement["seconds"]))
@@ -77,7 +78,7 @@ def _with_turn(entries: Iterable[Object], cluster: Object) -> Iterator[Object]:
     if turn and granted.startswith(WINDOW):
         until = format_time(parse_time(turn.phase_time) + dt.timedelta(seconds=turn.tolerated_seconds))
         entry = _entry(granted, {"traffic": DRAIN, "failover": SUSPEND, "suspendUntil": until}, turn.phase_time)
-        yield {**entry, "reason": "its maintenance window"}
+        yield {**entry, "reason": "its hosts are being updated"}
 
 
 def requested_turns(cluster: Object) -> dict[str, int]:

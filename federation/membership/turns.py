@@ -5,11 +5,14 @@ from enum import StrEnum
 
 import msgspec
 
+from cluster.fencing.maintenance import Announcement
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 
 WINDOW, REMEDY = "window/", "remedy/"
-"""The prefixes of a request: the ID from the member's window follows, or the name of a ClusterRemedy."""
+"""The prefixes of a request: the ID from the member's window or command follows, or the name of a ClusterRemedy."""
+MEMBER, TURN = "federation.hanse.io/maintained-cluster", "federation.hanse.io/turn"
+"""Labels of a DataOperation: the UID of the Cluster, and a digest of its turn. Admission reserves them."""
 _MARGIN_SECONDS = 300
 
 
@@ -46,6 +49,8 @@ class Turn(msgspec.Struct, frozen=True, rename="camel"):
     is_moving: bool = False
     affected: tuple[str, ...] = ()
     """NAMESPACE/SCHEDULE of each application that had its data or a standby in the member when the turn began."""
+    announcement: Announcement | None = None
+    """The member's last drain or reboot."""
 
     @property
     def is_active(self) -> bool:

@@ -20,10 +20,12 @@ _HARMLESS = (
     *("machines", "nodes accept-key", "pools", "state"),
 )
 """The beginnings of the commands that change a cluster without interrupting it. Every other one is announced."""
+_TAKES_TURN = "os-update"
+"""It announces each reboot in its turn. Two members that announced first would each wait for the other."""
 
 
 def is_disruptive(verb: str) -> bool:
-    return not verb.startswith(_HARMLESS)
+    return not verb.startswith((*_HARMLESS, _TAKES_TURN))
 
 
 @contextlib.asynccontextmanager

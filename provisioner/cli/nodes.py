@@ -58,7 +58,11 @@ DEAD = click.option(
     help="The hosts are permanently lost: delete their Pods without draining. Rejected if a host is reachable.",
 )
 DRAIN_TIMEOUT = click.option(
-    "--drain-timeout", type=float, default=300.0, show_default=True, help="Seconds to wait for Pods to be evicted."
+    "--drain-timeout",
+    type=float,
+    default=300.0,
+    show_default=True,
+    help="Seconds to wait for running Jobs, and then for Pods to be evicted.",
 )
 
 DELETE_VOLUMES = click.option(

@@ -1,9 +1,13 @@
 """The `provision os-update` command, which updates the hosts' OS packages."""
 
+from dataclasses import asdict
+
 import click
 
-from cluster.maintenance.drain import DRAIN_SECONDS
-from provisioner.actions.os_update.apply import UpdateOptions, update_os
+from cluster.maintenance.drain_rules import DRAIN_SECONDS
+from cluster.wording import printable
+from provisioner.actions.os_update.apply import update_os
+from provisioner.actions.os_update.host import UpdateOptions
 from provisioner.cli.frame import ASK_BECOME_PASS, JSON, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, approval
 
@@ -23,7 +27,12 @@ from provisioner.cli.plans import DRY_RUN_PLAN, approval
     type=click.FloatRange(1),
     default=DRAIN_SECONDS,
     show_default=True,
-    help="Seconds to wait for Pods to be evicted.",
+    help="Seconds to wait for running Jobs, and then for Pods to be evicted.",
+)
+@click.option(
+    "--turn/--no-turn",
+    default=True,
+    help="In a member of a federation, wait for its permission before the first reboot (the default).",
 )
 @DRY_RUN_PLAN
 @JSON
@@ -33,6 +42,7 @@ def os_update(
     reboot: bool,
     batch: int,
     drain_timeout: float,
+    turn: bool,
     dry_run: bool,
     digest: str,
     as_json: bool,
@@ -40,9 +50,24 @@ def os_update(
     """Update the OS packages on every host. Updates masters one at a time, then workers in batches."""
     with working_on(name, as_json) as work:
         run, approve = work.run(), approval(digest, dry_run=dry_run, as_json=as_json)
-        done = work.finish(run, update_os(run, UpdateOptions(reboot, batch, drain_timeout), approve, dry=dry_run))
-        if done is None:
+        options = UpdateOptions(reboot, batch, drain_timeout, takes_turn=turn)
+        if (done := work.finish(run, update_os(run, options, approve, dry=dry_run))) is None:
             return
-        changed = sorted({action.host for action in done if action.host})
-        text = f"{work.home.kind.capitalize()} {name}: the packages of {', '.join(changed)} are up to date."
-        work.print_result(text if changed else "Nothing to do: every host has the newest packages.", changed=changed)
+        plan, results = done
+        changed = sorted({action.host for action in plan if action.host})
+        missing = {host: fixes for host, fixes in sorted(results.missing_fixes.items()) if fixes}
+        ended_jobs = sorted({job for jobs in results.ended_jobs.values() for job in jobs})
+        title, hosts = f"{work.home.kind.capitalize()} {name}", ", ".join(changed)
+        if missing:
+            lines = [f"{title}: updated {hosts}." if changed else f"{title}: no update can be installed."]
+        else:
+            nothing = "Nothing to do: every host has the newest packages."
+            lines = [f"{title}: the packages of {hosts} are up to date." if changed else nothing]
+        lines += [f"{host} lacks security fixes: {', '.join(map(str, fixes))}." for host, fixes in missing.items()]
+        lines += [f"Job {job} was interrupted." for job in ended_jobs]
+        work.print_result(
+            "\n".join(map(printable, lines)),
+            changed=changed,
+            missing_fixes={host: [asdict(fix) for fix in fixes] for host, fixes in missing.items()},
+            ended_jobs=ended_jobs,
+        )

@@ -1,6 +1,7 @@
 """Execute a plan: run each action as soon as its dependencies are done, and skip actions that are already done."""
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import TypeVar
@@ -63,6 +64,10 @@ async def ignore_entry(_: Entry) -> None:
     """Ignore a ledger entry."""
 
 
+class SkippedError(ProvisionError):
+    """An action has failed without harm, and the plan continues. The step has reported it."""
+
+
 class _NotReachedError(Exception):
     """A dependency of the action failed."""
 
@@ -103,7 +108,8 @@ async def execute_plan(
                     if need not in completed:
                         raise _NotReachedError
                 async with slots:
-                    await _perform(action, steps[action.id], ledger, on_entry)
+                    with contextlib.suppress(SkippedError):
+                        await _perform(action, steps[action.id], ledger, on_entry)
                 completed.add(action.id)
         except Exception:
             for task in tasks if cancel_on_failure else ():

@@ -55,6 +55,7 @@ FOLDERS = (
     "/run/hanse-etcd-guard",
     "/run/hanse-ingress",
     "/run/hanse-lease-guard",
+    "/run/hanse-packages",
     "/var/lib/hanse",
     "/var/lib/hanse-federation",
     "/var/lib/hanse-federation-dns",

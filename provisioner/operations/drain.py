@@ -1,20 +1,15 @@
-"""
-Cordon and drain a Node through the API.
+"""Cordon and drain a Node for a command. `cluster/maintenance/drain.py` decides what is evicted, and when."""
 
-Evictions use the eviction subresource, so disruption budgets apply; rejected evictions are retried until the timeout.
-DaemonSet Pods and mirror Pods are not evicted.
-"""
-
+import asyncio
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.machinery.objects import Object, is_ready, key_of
+from cluster.machinery.objects import is_ready, key_of
 from cluster.machinery.status_errors import Conflict, NotFound
-from cluster.maintenance.drain import evict, is_skipped, pods_to_evict
-from cluster.waiting import Wait
-from cluster.wording import pluralize
+from cluster.maintenance.drain import Drain
+from cluster.maintenance.drain_rules import is_skipped
 from provisioner.errors import ProvisionError
 
 _POLL_INTERVAL = 0.5  # seconds
@@ -46,32 +41,43 @@ async def has_active_pods(client: ApiClient, node: str) -> bool:
     return any(not pod["metadata"].get("deletionTimestamp") and (not is_skipped(pod) or is_ready(pod)) for pod in pods)
 
 
-async def drain(client: ApiClient, node: str, max_wait: float) -> None:
+async def drain(
+    client: ApiClient,
+    node: str,
+    max_wait: float,
+    report: Callable[[str], None],
+    *,
+    evicts: bool = True,
+    before_each_step: Callable[[], Awaitable[None]] | None = None,
+) -> list[str]:
     """
-    Evict Pods until none is left.
+    Run a `Drain` to its end, and return the Jobs that it has interrupted. Jobs and evictions each get `max_wait`.
 
     Raises:
-        ProvisionError: Pods remain after the timeout. The error lists them and what blocks them.
+        ProvisionError: The drain cannot finish. The error says what blocks it.
     """
-    wait = Wait(max_wait, _POLL_INTERVAL)
-    while left := await pods_to_evict(client, node):
-        rejected = {}
-        for pod in left:
-            if not pod["metadata"].get("deletionTimestamp") and (why := await evict(client, pod)):
-                rejected[str(key_of(pod))] = why
-        if not await wait.pause():
-            raise _drain_timeout_error(node, left, rejected, max_wait)
+    work, reported = Drain(client, node, seconds=max_wait, job_seconds=max_wait, evicts=evicts), ""
+    try:
+        while True:
+            if before_each_step:
+                await before_each_step()
+            if not (obstacle := await work.step()):
+                return work.ended_jobs
+            if work.is_overdue:
+                raise _timeout_error(node, obstacle, max_wait, has_evicted=work.has_evicted)
+            if work.is_waiting_for_jobs and obstacle != reported:
+                report(f"waiting for up to {max_wait:g} s, because {(reported := obstacle)}")
+            await asyncio.sleep(_POLL_INTERVAL)
+    finally:
+        for job in work.ended_jobs:
+            report(f"warning: Job {job} has not finished in time, and loses its Pod")
 
 
-def _drain_timeout_error(
-    node: str, left: Sequence[Object], rejected: dict[str, str], max_wait: float
-) -> ProvisionError:
-    names = [str(key_of(pod)) for pod in left]
-    reported = "; ".join(f"{name}: {rejected.get(name, 'still terminating')}" for name in names[:5])
-    more = f" and {len(names) - 5} more" if len(names) > 5 else ""
+def _timeout_error(node: str, obstacle: str, max_wait: float, *, has_evicted: bool) -> ProvisionError:
+    unchanged = f"node {node} cannot be drained, so none of its Pods was evicted"
     return ProvisionError(
-        f"node {node} still has {pluralize(len(names), 'Pod')} after {max_wait:g} s",
-        why=reported + more,
-        next_step="Add capacity on other nodes or change their disruption budgets, then run again. Use "
+        f"node {node} still has Pods after {max_wait:g} s" if has_evicted else unchanged,
+        why=obstacle,
+        next_step="Add replicas or capacity on other nodes, or change the disruption budgets, then run again. Use "
         "--drain-timeout to wait longer.",
     )

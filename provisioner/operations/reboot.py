@@ -3,7 +3,7 @@
 import contextlib
 from collections.abc import Awaitable, Callable
 
-from cluster.maintenance.drain import REBOOT_SECONDS
+from cluster.maintenance.health import REBOOT_SECONDS
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.polling import still_pending
 from provisioner.transports.base import Transport

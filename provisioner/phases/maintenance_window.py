@@ -1,5 +1,6 @@
 """What a maintenance window needs: a release that has it, and its ConfigMap."""
 
+from collections.abc import Mapping
 from dataclasses import asdict
 from typing import Any
 
@@ -7,6 +8,7 @@ from msgspec.structs import replace
 
 from cluster.api.resources import CONFIG_MAPS
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.maintenance.decide import with_missing_fixes
 from cluster.maintenance.permission import NAME, NAMESPACE
 from cluster.maintenance.records import PROGRESS, WINDOW, encode, progress_in
 from inventory.model import Role
@@ -42,10 +44,12 @@ def require_window_support(run: Run, release: str) -> None:
         )
 
 
-async def forget_undone_work(client: ApiClient) -> None:
-    """End the warning about what the last window left undone, after `provision os-update` has done it."""
-    stored = await get_or_none(client, CONFIG_MAPS, NAME, NAMESPACE)
-    if stored and (progress := progress_in(stored)).left_undone and not progress.is_active:
-        data = {PROGRESS: encode(replace(progress, left_undone=()))}
-        change = {"metadata": {"resourceVersion": stored["metadata"]["resourceVersion"]}, "data": data}
-        await client.patch(CONFIG_MAPS, NAME, change, namespace=NAMESPACE)
+async def record_command(client: ApiClient, missing_fixes: Mapping[str, str], *, is_complete: bool) -> None:
+    """Bring the window's warnings up to date after `provision os-update`, which may have done what it left undone."""
+    if stored := await get_or_none(client, CONFIG_MAPS, NAME, NAMESPACE):
+        progress = with_missing_fixes(progress_in(stored), missing_fixes)
+        progress = replace(progress, left_undone=()) if is_complete else progress
+        if progress != progress_in(stored) and not progress.is_active:
+            data = {PROGRESS: encode(progress)}
+            change = {"metadata": {"resourceVersion": stored["metadata"]["resourceVersion"]}, "data": data}
+            await client.patch(CONFIG_MAPS, NAME, change, namespace=NAMESPACE)

@@ -87,7 +87,7 @@ _ON_HOSTS = {
     # The first four each create the five-node cluster.
     "applications": _machines(20, "1_*", "2_*", "3_*", "9_destroy"),
     "maintenance": _machines(
-        15, "6_certificates", "6_damaged_files", "6_diagnosis", "6_*snapshots", "6_nodes", "8_os_update"
+        18, "6_certificates", "6_damaged_files", "6_diagnosis", "6_*snapshots", "6_nodes", "8_os_update"
     ),
     "rolling-upgrade": _machines(15, "8_upgrade"),
     "runbooks": _machines(20, "7_rotations", "7_runbooks"),
@@ -115,7 +115,7 @@ _ONLY_IN_POOL = {
     "simulated-lost-sites": _simulated(3, "lost_sites"),
     "simulated-groups": _simulated(4, "groups"),
     "simulated-keys": _simulated(2, "key_replacement"),
-    "simulated-windows": _simulated(1, "window_controller"),
+    "simulated-windows": _simulated(3, "window_controller drains"),
     "simulated-leases": _simulated(3, "lease_faults"),
     "simulated-move-to-hosts": _simulated(1, "move_to_hosts"),
     "simulated-upgrades": _simulated(5, "released_operations"),
@@ -167,7 +167,7 @@ FIXED = {
 QUICK = {
     **{f"quick-{name}": _quick(group, group.minutes) for name, group in _SLOW_INTEGRATION.items()},
     "quick-applications": _quick(_ON_HOSTS["applications"], 15),
-    "quick-maintenance": _quick(_ON_HOSTS["maintenance"], 8),
+    "quick-maintenance": _quick(_ON_HOSTS["maintenance"], 11),
     "quick-rolling-upgrade": _quick(_ON_HOSTS["rolling-upgrade"], 8),
     "quick-runbooks": _quick(_ON_HOSTS["runbooks"], 5),
     "quick-existing-hosts": _quick(_ON_HOSTS["existing-hosts"], 10),
@@ -235,6 +235,7 @@ POOL = {
     **_ON_HOSTS,
     **_divided("clouds", _CLOUDS, documented=8, lifecycle=15, outage=15),
     "host-faults": _machines(15, "6_killed_storage", "6_*_faults", "6_out_of_service"),
+    "packages": _machines(4, "8_packages"),
     "node-disks": _machines(3, "8_node_disks"),
     "offsite": _machines(5, "8_offsite"),
     "host-repair": _machines(4, "8_repair"),
@@ -276,10 +277,10 @@ POOL = {
     "adopting-operators": _soak(6, "adopting_operators"),
     "agent-image": _soak(5, "agent_image"),
     "maintenance-window": _machines(25, "8_window"),
-    "maintenance-window-small": _machines(18, "8_window_small"),
+    "maintenance-window-small": _machines(24, "8_window_small"),
     "repair-in-namespaces": _soak(2, "repair_in_namespaces"),
     "maintenance-turns": _soak(8, "maintenance_turns"),
-    "maintained-sites": _soak(12, "maintained_sites", on_hosts=True),
+    "maintained-sites": _soak(17, "maintained_sites", on_hosts=True),
     "emptied-bucket": _soak(3, "emptied_bucket", on_hosts=True),
     "fencing": _soak(15, "fencing", on_hosts=True),
     "lease-guard": _soak(10, "lease_guard", on_hosts=True),

@@ -6,11 +6,13 @@ import pytest
 
 from cluster.api.resources import NAMESPACES, NODES, PODS, named
 from cluster.client.rest import ApiClient
+from cluster.maintenance.cordons import FOR_COMMAND, cordon_for
 from cluster.testing import control_plane
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.ownership import mark
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.os_update.apply import OsState, UpdateOptions, is_federation_member, plan_os_update
+from provisioner.actions.os_update.host import HostUpdate, OsState, Results, UpdateOptions
+from provisioner.actions.os_update.turn import FederationTurn, is_federation_member
 from provisioner.errors import ProvisionError
 from provisioner.execution.execute import Step
 from provisioner.operations import drain
@@ -27,9 +29,10 @@ async def client() -> AsyncIterator[ApiClient]:
 
 
 def steps_for(client: ApiClient, *, is_only_node: bool) -> dict[str, Step]:
-    run = planning_run(local_cluster("dev", 1, "10.89.0.0/24", "/key"))
-    states = {NODE: OsState(reboot_due="libc6", is_only_node=is_only_node)}
-    return plan_os_update(run, client, None, states, UpdateOptions(True, 20, 0.1)).steps
+    run, turn = planning_run(local_cluster("dev", 1, "10.89.0.0/24", "/key")), FederationTurn(client, 300, print)
+    state = OsState(reboot_due="libc6", is_only_node=is_only_node)
+    update = HostUpdate(run, client, None, turn, Results(), run.spec.hosts[0], state)
+    return {action.id: step for action, step in update.actions(UpdateOptions(True, 20, 0.1))}
 
 
 async def test_the_only_node_keeps_its_pods_and_a_failed_drain_undoes_only_its_own_cordon(client: ApiClient) -> None:
@@ -47,7 +50,7 @@ async def test_the_only_node_keeps_its_pods_and_a_failed_drain_undoes_only_its_o
     assert f"{NODE}/cordon" not in steps
 
     steps = steps_for(client, is_only_node=False)
-    await steps[f"{NODE}/cordon"].do()
+    await cordon_for(client, NODE, FOR_COMMAND)
     with pytest.raises(ProvisionError, match="disruption budget"):
         await steps[f"{NODE}/drain"].do()
     assert not await drain.is_cordoned(client, NODE)

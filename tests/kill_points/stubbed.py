@@ -220,7 +220,8 @@ async def _quorum(*_: object, **__: object) -> tuple[Quorum, FakeTransport]:
 
 async def _connect(host: HostSpec, _: object) -> FakeTransport:
     transport = FakeTransport(host.name)
-    transport.answers |= {"python3": _facts, "env": _apt, "sh": _reboot_due}
+    transport.answers |= {"python3": _facts, "env": _apt, "sh": _script}
+    transport.answers |= dict.fromkeys(("find", "uname"), lambda *_: CommandResult(0, "", ""))
     return transport
 
 
@@ -242,9 +243,11 @@ def _apt(argv: Sequence[str], _: bytes) -> CommandResult:
     return CommandResult(0, "Inst libc6 [1] (2 Debian [amd64])\n" if "--simulate" in argv else "", "")
 
 
-def _reboot_due(argv: Sequence[str], _: bytes) -> CommandResult:
+def _script(argv: Sequence[str], _: bytes) -> CommandResult:
     if "command -v apt-get" in argv[2]:
         return CommandResult(0, "apt\n", "")
+    if "dpkg-query" in argv[2]:
+        return CommandResult(0, "amd64\nii libc6 amd64 1\n", "")
     return CommandResult(0, "required by a package\n" if "reboot-required" in argv[2] else "", "")
 
 

@@ -13,6 +13,7 @@ from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
 from tests.machines.conftest import run
+from tests.machines.used_hosts import without_greeting
 from tests.waiting import eventually
 
 
@@ -34,9 +35,9 @@ class Hosts:
         return [*argv, f"root@{self.spec.hosts[number].address}"]
 
     def sh(self, number: int, script: str) -> str:
-        done = run([*self.ssh(number), "sh", "-s"], stdin=script, timeout=60)
+        done = run([*self.ssh(number), "sh", "-s"], stdin=script)
         assert done.code == 0, done.err
-        return done.out
+        return without_greeting(done.out)
 
     def root(self, number: int) -> pathlib.Path:
         return self.home.machines / self.spec.hosts[number].name / "root"
@@ -45,7 +46,7 @@ class Hosts:
         ssh, *options = self.ssh(number)
         argv = [ssh, "-oConnectTimeout=2", *options, "systemctl is-system-running --wait"]
         # Degraded: systemd-modules-load fails in a container without libkmod.
-        eventually(lambda: run(argv).out.strip() in ("running", "degraded"), "the machine has booted")
+        eventually(lambda: without_greeting(run(argv).out).strip() in ("running", "degraded"), "the machine has booted")
 
 
 @contextlib.contextmanager

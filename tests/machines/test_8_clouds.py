@@ -21,7 +21,7 @@ from tests.long_runs import LONG, long_run
 from tests.machines.conftest import BIN, WEB, Kubectl, Operator, address_of, run
 from tests.machines.instances import Instances, booted
 from tests.machines.other_releases import other_release
-from tests.machines.package_archive import ARCHIVE, ONLY_THAT_ARCHIVE
+from tests.machines.package_archive import ONLY_THAT_ARCHIVE, security_update
 from tests.machines.simulated_clouds import (
     REGION,
     Aws,
@@ -243,8 +243,8 @@ def test_cloud_cluster_lifecycle(person, cloud, inventory, tmp_path):
         assert {host["release"] for host in reported["hosts"]} == {digest}
 
         for node in nodes(person):
-            newer = ARCHIVE if node["metadata"]["name"] == f"{NAME}-2" else ""
-            on_instance(person, address_of(node), newer + ONLY_THAT_ARCHIVE)
+            has_update = node["metadata"]["name"] == f"{NAME}-2"
+            on_instance(person, address_of(node), security_update() if has_update else ONLY_THAT_ARCHIVE)
         booted_before = boots(person)
         must("os-update", NAME)
         after = boots(person)

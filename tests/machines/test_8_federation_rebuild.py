@@ -15,7 +15,7 @@ from provisioner.actions.describe import machine_provider
 from provisioner.state import FEDERATION, ClusterHome
 from tests.machines.conftest import BIN, WEB, Kubectl, long_run, run, run_runbook
 from tests.machines.hosted_federation import ZONE, Federation, staying_available
-from tests.machines.package_archive import ARCHIVE, ONLY_THAT_ARCHIVE
+from tests.machines.package_archive import ONLY_THAT_ARCHIVE, security_update
 from tests.s3_server import ENVIRONMENT, offsite_settings, seaweedfs
 from tests.waiting import eventually
 
@@ -88,8 +88,8 @@ def test_a_destroyed_host_is_replaced_under_load(site):
 
 def test_the_hosts_update_their_packages_and_reboot(site):
     first, *others = (host["address"] for host in site.hosts())
-    site.sh(first, ARCHIVE)
-    for address in (first, *others):
+    site.sh(first, security_update())
+    for address in others:
         site.sh(address, ONLY_THAT_ARCHIVE)
     started = site.sh(first, "cat /proc/sys/kernel/random/boot_id")
     with staying_available(site):

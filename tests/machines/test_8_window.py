@@ -10,8 +10,9 @@ from http.client import HTTPConnection, HTTPException
 import pytest
 
 from tests.fakes.notification_receiver import listening
-from tests.machines.conftest import Operator
+from tests.machines.conftest import WEB, Operator
 from tests.machines.package_archive import VERSIONS, security_update
+from tests.machines.used_hosts import HELD, HELD_FIX, USED, tolerant_deployment
 from tests.machines.windows import Maintained, local_cluster
 from tests.waiting import eventually
 
@@ -54,7 +55,10 @@ def always_serving(site: Maintained) -> Iterator[None]:
 
 
 def test_every_host_is_patched_and_rebooted(site: Maintained, tmp_path: pathlib.Path) -> None:
+    site.on_hosts(USED, only=FIRST)
     site.on_hosts(security_update())
+    site.on_hosts(HELD_FIX, only=FIRST)
+    site.kubectl("apply", "-f-", stdin=tolerant_deployment(WEB, FIRST))
 
     with always_serving(site):
         site.set_window(tmp_path)
@@ -64,7 +68,9 @@ def test_every_host_is_patched_and_rebooted(site: Maintained, tmp_path: pathlib.
     assert site.on_hosts(f"test ! -e /run/reboot-required && {VERSIONS}") == ["2 1 "] * 5
     status = site.status()
     assert status["healthy"]
-    assert all(host["patched"] and not host["takes_no_pods"] for host in status["hosts"])
+    assert progress.missing_fixes == {FIRST: f"{HELD} (it is held)"}
+    assert all(bool(host["patched"]) == (host["name"] != FIRST) for host in status["hosts"])
+    assert not any(host["takes_no_pods"] for host in status["hosts"])
 
 
 def test_an_update_that_breaks_the_boot_stops_the_window_with_one_message(

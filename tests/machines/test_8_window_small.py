@@ -2,14 +2,18 @@
 
 import json
 import pathlib
+import time
 
 import pytest
 
+from cluster.maintenance.permission import NAME, NAMESPACE
 from provisioner.machines.base_image import DEFAULT_IMAGE
-from tests.machines.conftest import Operator
+from tests.machines.conftest import WEB, Operator
 from tests.machines.existing_hosts import OTHER, plain_machines, second_operator, static
-from tests.machines.package_archive import VERSIONS, security_update
+from tests.machines.package_archive import ONLY_THAT_ARCHIVE, VERSIONS, security_update, update
+from tests.machines.used_hosts import USED, job, tolerant_deployment
 from tests.machines.windows import Maintained, local_cluster
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -34,6 +38,36 @@ def test_the_only_node_gets_security_updates_and_reboots_despite_a_budget(
 
         assert site.on_hosts("systemctl list-units --no-legend 'host-maintenance*'") == [""]
         assert "maintenance" not in site.kubectl("get", "configmaps", "-n", "kube-system")
+
+
+def test_a_window_gets_past_a_used_host_and_odd_workloads(operator: Operator, tmp_path: pathlib.Path) -> None:
+    master, used, last = (f"used-{number}" for number in "123")
+    with local_cluster(operator, "used", 3, "--masters=1") as site:
+        site.on_hosts(USED, only=used)
+        site.on_hosts(update("hanse-security"), only=used)
+        site.on_hosts(ONLY_THAT_ARCHIVE + update("hanse-security"), only=master)
+        site.on_hosts(security_update() + update("hanse-stuck", fields="Depends: hanse-absent"), only=last)
+        site.kubectl("apply", "-f-", stdin=tolerant_deployment(WEB, last))
+        site.kubectl("apply", "-f-", stdin=job("import", WEB, last, "until [ -e /tmp/end ]; do sleep 1; done"))
+
+        site.set_window(tmp_path)
+
+        def waits_for_job() -> bool:
+            time.sleep(5)
+            return "Job default/import" in site.kubectl("get", "configmap", NAME, "-n", NAMESPACE, "-oyaml")
+
+        eventually(waits_for_job, "the drain waits", 400)
+        site.kubectl("exec", "job/import", "--", "touch", "/tmp/end")
+        progress = site.wait_for_end()
+
+        [skipped] = progress.left_undone
+        assert skipped.startswith(f"{used} was skipped: cannot refresh the package indexes")
+        assert (progress.ended_jobs, site.get("job", "import")["status"]["succeeded"]) == ((), 1)
+        versions = "test ! -e /run/reboot-required && dpkg-query --show --showformat='${Version}' hanse-security"
+        assert site.on_hosts(versions) == ["2", "1", "2"]
+        status = site.operator.provision("status", site.name).out
+        assert f"not installed on {last}: hanse-stuck (its dependencies cannot be met" in status
+        assert f"unattended-upgrades is on for {used}" in status
 
 
 def test_a_master_and_an_etcd_host_without_a_node_are_patched(operator: Operator, tmp_path: pathlib.Path) -> None:

@@ -12,6 +12,7 @@ from cluster.maintenance.permission import NAME, NAMESPACE, STOPPED
 from cluster.maintenance.records import Progress, progress_in
 from tests.machines.conftest import KEEP, WEB, KubectlUser, Operator, run
 from tests.machines.package_archive import open_window
+from tests.machines.used_hosts import without_greeting
 from tests.waiting import eventually
 
 
@@ -29,12 +30,12 @@ class Maintained(KubectlUser):
     def status(self) -> Any:
         return json.loads(self.operator.provision("status", self.name, "--json").out.splitlines()[-1])
 
-    def on_hosts(self, script: str, without: str = "") -> list[str]:
+    def on_hosts(self, script: str, without: str = "", only: str = "") -> list[str]:
         ssh = ["ssh", "-i", str(self._key), f"-oUserKnownHostsFile={self.home / 'known_hosts'}"]
-        addresses = [address for name, address in self.addresses.items() if name != without]
+        addresses = [address for name, address in self.addresses.items() if name != without and only in ("", name)]
         results = [run([*ssh, f"root@{address}", "sh", "-s"], stdin=script) for address in addresses]
         assert not [done.err for done in results if done.code]
-        return [done.out for done in results]
+        return [without_greeting(done.out) for done in results]
 
     def deploy(self) -> None:
         """Run two replicas, of which a budget keeps one."""
@@ -68,9 +69,9 @@ class Maintained(KubectlUser):
 
 
 @contextlib.contextmanager
-def local_cluster(operator: Operator, name: str, nodes: int) -> Iterator[Maintained]:
+def local_cluster(operator: Operator, name: str, nodes: int, *options: str) -> Iterator[Maintained]:
     try:
-        done = operator.provision("cluster", name, f"--nodes={nodes}", timeout=900)
+        done = operator.provision("cluster", name, f"--nodes={nodes}", *options, timeout=900)
         assert done.code == 0, done.err + done.out
         yield Maintained(operator, name)
     finally:

@@ -432,6 +432,12 @@ def lose_everything(team: Team) -> Sequence[str]:
     return team.remedy
 
 
+@command(Ability.WINDOWS, failpoints=60, weight=2)
+def update_packages(team: Team) -> Sequence[str]:
+    team.site.offer_updates(team.hosts())
+    return ["os-update", team.cluster]
+
+
 @command(Ability.WINDOWS, failpoints=1, weight=3, causes_fault=True)
 def maintenance_window(team: Team) -> Sequence[str]:
     run_window(team, team.chance.choices(list(WindowFault), k=2))

@@ -16,6 +16,7 @@ class WindowFault(Enum):
     POWER_OFF = "a host loses power"
     BROKEN_BOOT = "the update breaks the boot"
     HOST_CLOCK = "a host's clock is wrong"
+    DEAD_REPOSITORY = "a host's repository is dead"
     COMMAND_BEGINS = "a command begins"
     COMMAND_RUNS = "a long command holds the free locks"
 
@@ -38,6 +39,16 @@ def run_window(team: Team, faults: Sequence[WindowFault]) -> None:
     assert all(host["patched"] and not host["takes_no_pods"] for host in team.status["hosts"])
 
 
+def _skip_one(team: Team, window: SimulatedWindow, name: str) -> None:
+    [host] = [each for each in window.hosts if each.name == name]
+    host.has_dead_repository = True
+    window.resume()
+    window.run(3600)
+    assert {*window.unpatched()} <= {name}, "one host keeps the others from being patched"
+    host.has_dead_repository = False
+    team.succeed("os-update", team.cluster)
+
+
 def _cause(team: Team, window: SimulatedWindow, fault: WindowFault) -> None:
     """Let the window run with the fault, and then remove the fault."""
     host, before = team.chance.choice(team.hosts()), set(window.unpatched())
@@ -49,6 +60,9 @@ def _cause(team: Team, window: SimulatedWindow, fault: WindowFault) -> None:
         is_locked = any(each.lock_holder for each in window.hosts)
         result = run_checked(team, [*team.chance.choice([["os-update"], ["certs", "rotate"]]), team.cluster])
         assert not (is_locked and result.exit_code == 0), "a command changes a host during its maintenance"
+        return
+    if fault is WindowFault.DEAD_REPOSITORY:
+        _skip_one(team, window, host)
         return
     if fault is WindowFault.POWER_OFF:
         team.site.power_off(host)

@@ -164,7 +164,7 @@ def test_a_slow_reboot_by_os_update_causes_no_failover(guestbook: Guestbook, wri
 
     output = guestbook.terminal.run(
         """
-        provision os-update east > os-update.log 2>&1 &
+        provision os-update east --no-turn > os-update.log 2>&1 &
         while kill -0 $! 2>/dev/null; do
           kubectl get cluster east -ojsonpath='{.status.phase}: {.status.remedies[*].reason}{"\\n"}'
           kubectl -n guestbook get dataoperations -ojsonpath='{.items[*].status.holds[*].message}{"\\n"}'
@@ -177,7 +177,6 @@ def test_a_slow_reboot_by_os_update_causes_no_failover(guestbook: Guestbook, wri
 
     east.shell("rm /etc/systemd/system/kube-apiserver.service.d/slow.conf; systemctl daemon-reload")
     print("\n".join(dict.fromkeys(output.splitlines())))
-    assert "announced maintenance" in output
     away = [line for line in output.splitlines() if line.startswith("Unreachable:")]
     assert "provision os-update" in away[0]
     assert f"node {east.name}-1 shuts down" in away[0]

@@ -1,4 +1,4 @@
-"""The windows of two one-node sites patch and reboot them, while a client writes to a protected database."""
+"""Two windows and a command patch and reboot two one-node sites, while a client writes to a protected database."""
 
 import contextlib
 import itertools
@@ -13,7 +13,7 @@ import dns.resolver
 import pytest
 
 from tests.machines.conftest import Operator, operator as operator
-from tests.machines.package_archive import VERSIONS, open_window, security_update
+from tests.machines.package_archive import NEEDS_REBOOT, VERSIONS, open_window, security_update
 from tests.soak.guestbook import (
     HOST,
     IMAGES,
@@ -96,9 +96,22 @@ def test_both_sites_reboot_and_no_write_is_lost(guestbook: Guestbook, tmp_path: 
     assert acknowledged.keys() <= guestbook.names(guestbook.east)
     operations = guestbook.federation.get("dataoperations", "--all-namespaces")["items"]
     assert [(each["spec"]["type"], each["status"]["result"]) for each in operations] == [("Move", "Succeeded")] * 2
+    earlier = {each["metadata"]["uid"] for each in operations}
     print(
         f"{len(acknowledged)} writes; the moves took {[each['status']['move'].get('downtime') for each in operations]}"
     )
     for site, boot in zip(sites, boots, strict=True):
         assert (site.shell(VERSIONS), site.shell(BOOT_ID) != boot) == ("2 1 ", True)
     guestbook.wait_until_protected(guestbook.east)
+
+    with writing_by_name(guestbook) as acknowledged:
+        guestbook.east.shell(NEEDS_REBOOT)
+        done = guestbook.operator.provision("os-update", guestbook.east.name, timeout=1200)
+        assert done.code == 0, done.out + done.err
+        print(done.err)
+        wait_until(have_ended, "the command's turn has ended", timeout=600)
+    assert acknowledged.keys() <= guestbook.names(guestbook.east)
+    operations = guestbook.federation.get("dataoperations", "--all-namespaces")["items"]
+    assert [each["status"]["result"] for each in operations if each["metadata"]["uid"] not in earlier] == [
+        "Succeeded"
+    ] * 2

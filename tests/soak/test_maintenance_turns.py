@@ -1,12 +1,14 @@
 """A simulated federation maintains one site at a time, and moves applications out of the way."""
 
 import asyncio
+import contextlib
 from unittest import mock
 
 import pytest
 
 from cluster.api.resources import SECRETS
 from cluster.backups.kinds import SCHEDULES
+from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import name_of
 from cluster.notifications import receivers
@@ -16,11 +18,13 @@ from federation.api.resources import CLUSTER_REMEDIES, PLACEMENTS
 from federation.failover.moves import steps
 from federation.host.protection.options import Options
 from federation.membership.leave import leave
-from federation.membership.remedies import is_drained
+from federation.membership.remedies import is_announced, is_drained
 from federation.membership.turns import Phase, turn_of
 from federation.migration.promote import Refused
 from federation.problems import reporter
 from federation.problems.find import Observed, find_problems
+from provisioner.actions.os_update.turn import FederationTurn
+from provisioner.errors import ProvisionError
 from tests.fakes.notification_receiver import serving
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_generator import run_window_history
@@ -216,6 +220,49 @@ async def test_the_database_of_an_operator_switches_over_and_back(app, before):
     window.close()
     await app.until(lambda _: not turn_of(east(app)))
     assert (await app.results(), app.has_all_writes(app.east)) == ([("Restore", "Succeeded")] * 2, True)
+
+
+@contextlib.asynccontextmanager
+async def command_in(site):
+    """Yield the turn of `provision os-update` in a site that has no window."""
+    async with ApiClient(site.member.config) as client:
+        yield FederationTurn(client, 300, print)
+
+
+@protected_scenario(*DATABASE, drills=False)
+async def test_the_commands_of_two_members_take_turns_and_one_answer_suspends_the_failover(app, before):
+    async with command_in(app.east) as first, command_in(app.west) as second:
+        await first.take()
+        waiting = asyncio.create_task(second.take())
+        await first.confirm("east-1")
+        await asyncio.sleep(60)
+        assert (app.writers(), waiting.done(), is_announced(east(app))) == (["west"], False, True)
+        assert not east(app)["status"].get("maintenance"), "the second ConfigMap is not needed"
+
+        async with command_in(app.east) as resumed:  # the first has been killed
+            assert await resumed.is_open()
+            await resumed.take()
+            await resumed.end()
+        await waiting
+        await second.end()
+
+    await app.until(lambda _: not any(map(turn_of, app.history.clusters())))
+    assert (await app.results(), app.has_all_writes(app.east)) == ([MOVED] * 2, True)
+
+
+@protected_scenario(*DATABASE, drills=False)
+async def test_a_command_uses_the_turn_of_a_remedy_and_needs_a_running_federation(app, before):
+    spec = {"clusterAffinity": {"clusterNames": ["west"]}, "downtimeSeconds": 600}
+    await put(app.api, CLUSTER_REMEDIES, "", "new-disk", spec=spec)
+    async with command_in(app.west) as command:
+        await command.take()
+        await command.confirm("west-1")
+
+        await app.history.stack.stop_manager()
+
+        with pytest.raises(ProvisionError, match="--no-turn"):
+            await command.confirm("west-2")
+        await app.history.stack.start_manager("--multicluster-services=false")
 
 
 @pytest.mark.parametrize("number", seeds(12))

@@ -1,110 +1,177 @@
 """The `PackageManager` for Debian and Ubuntu."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 
-from cluster.maintenance.packages.model import BOOT_TIME, WITH_PROXY, Package, PackageError, Shell
+from cluster.maintenance.packages import apt_output
+from cluster.maintenance.packages.commands import Tool
+from cluster.maintenance.packages.model import (
+    BOOT_TIME,
+    REQUESTED,
+    WITH_PROXY,
+    Installed,
+    MissingFix,
+    Package,
+    PackageError,
+    Shell,
+    Updates,
+)
 
-# Inst libc6 [2.36-9] (2.36-9+deb12u10 Debian:12.10/stable [amd64]); a new package has no version in brackets.
-_LINE = re.compile(r"^Inst (?P<name>\S+) (?:\[(?P<before>[^\]\s]+)\] )?\((?P<after>\S+) ")
-# 500 http://deb.debian.org/debian-security bookworm-security/main amd64 Packages
-_SECURITY_SOURCE = re.compile(r"^ +\d+ \S+ \S+-security/", re.MULTILINE)
+ADVICE = "Correct the host's /etc/apt or its packages (`apt-get check`, `dpkg --audit`)."
+_TOOL = Tool(ADVICE)
+_ENV = ("env", "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive", "APT_LISTCHANGES_FRONTEND=none")
+_KEEP_CONFIGURATION = ("--force-confdef", "--force-confold")
+"""Without these, dpkg asks about each configuration file that the administrator has changed."""
 _APT = (
-    "env", "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive", *WITH_PROXY, "apt-get", "-q", "-y",
-    "-o", "DPkg::Lock::Timeout=60",
-    "-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold",
-)  # fmt: skip
-"""Configuration files that the administrator has changed are kept."""
+    *(
+        *_ENV,
+        *WITH_PROXY,
+        "apt-get",
+        "-q",
+        "-y",
+    ),
+    *("-oAPT::Get::AutomaticRemove=false", "-oAPT::Keep-Downloaded-Packages=false"),
+    *(f"-oDpkg::Options::={option}" for option in _KEEP_CONFIGURATION),
+)
+_INSTALL = ("--no-remove", "--only-upgrade", "install")
 _TEMPORARY_LISTS = "/var/lib/hanse/apt-lists"
+_JOURNAL = "dpkg's database"
+"""Stands for the packages of a run that was killed before dpkg had recorded their state."""
+_STATUS = f"dpkg --print-architecture && dpkg-query --show --showformat='{apt_output.STATUS_FORMAT}'"
+_HAS_JOURNAL = ("find", "/var/lib/dpkg/updates", "-name", "[0-9]*")
 _REBOOT_DUE = rf"""
-if [ -e /run/reboot-required ]; then echo required by a package; exit; fi
+if [ -e /run/reboot-required ]; then echo {REQUESTED}; exit; fi
 boot=@$({BOOT_TIME}) || exit 1
 cd /var/lib/dpkg/info || exit 1
 find . -maxdepth 1 \( -name 'libc6*.list' -o -name systemd.list -o -name dbus.list -o -name 'linux-image-*.list' \) \
-    -newermt "$boot" | sed -n '1s,^\./\(.*\)\.list$,\1,p'
+    -newermt "$boot" ! -newermt now | sed -n '1s,^\./\(.*\)\.list$,\1,p'
 """
 """Prints why a reboot is required, or nothing. Minimal installations do not create /run/reboot-required."""
 
 
-def parse_simulation(simulated: str) -> tuple[Package, ...]:
-    """Parse the output of `apt-get --simulate` in the C locale, which omits held packages."""
-    matches = (_LINE.match(line) for line in simulated.splitlines())
-    return tuple(
-        sorted((Package(m["name"], m["before"] or "", m["after"]) for m in matches if m), key=lambda p: p.name)
-    )
+async def read_installed(shell: Shell) -> Installed:
+    read = partial(_TOOL.read, shell, "list the installed packages")
+    installed = apt_output.parse_installed(await read(["sh", "-c", _STATUS]))
+    if not installed.unfinished and await read(_HAS_JOURNAL):
+        return Installed(installed.versions, (_JOURNAL,))
+    return installed
 
 
-async def list_updates(shell: Shell, *, dry: bool = False) -> tuple[Package, ...]:
+async def list_updates(
+    shell: Shell, *, only_security: bool = False, refresh: bool = True, dry: bool = False
+) -> Updates:
     options = [f"-o{place}={_TEMPORARY_LISTS}/" for place in ("Dir::State::Lists", "Dir::Cache")] if dry else []
     try:
         if dry:
             await shell.run(["mkdir", "-p", f"{_TEMPORARY_LISTS}/partial", f"{_TEMPORARY_LISTS}/archives/partial"])
-        await _apt(shell, "refresh the package indexes", *options, "--error-on=any", "update")
-        simulated = await _apt(shell, "list the updates", *options, "--simulate", "--with-new-pkgs", "upgrade")
+        if refresh:
+            await _TOOL.read(shell, "refresh the package indexes", [*_APT, *options, "--error-on=any", "update"])
+        return await _Indexes(shell, options).updates(only_security=only_security)
     finally:
         if dry:
             await shell.run(["rm", "-rf", _TEMPORARY_LISTS])
-    return parse_simulation(simulated)
 
 
-def parse_security_fixes(policy: str) -> set[str]:
-    """
-    Return the packages in the output of `apt-cache policy` for which a security suite has a newer version.
+class _Indexes:
+    """Asks apt about the indexes that `options` select. It changes nothing."""
 
-    Versions are listed newest first, and `***` marks the installed one. The newest alone would not do: Ubuntu's
-    `-updates` can have a later version than the fix in `-security`.
-    """
-    _, *parts = re.split(r"^(\S+):\n", policy, flags=re.MULTILINE)
-    tables = zip(parts[::2], parts[1::2], strict=True)
-    return {name for name, table in tables if _SECURITY_SOURCE.search(table.rpartition("\n *** ")[0])}
+    def __init__(self, shell: Shell, options: Sequence[str]) -> None:
+        self._shell, self._options = shell, options
+
+    async def updates(self, *, only_security: bool) -> Updates:
+        if only_security and not apt_output.has_security_source(await self._policy(())):
+            raise PackageError(
+                "cannot find the security updates",
+                why="no package source has a suite whose name ends in -security",
+                next_step="Add that source in the host's /etc/apt, or set `maintenance_window.updates` to `all`.",
+            )
+        versions = dict((await read_installed(self._shell)).versions)
+        fixes = apt_output.parse_security_fixes(await self._policy(versions))
+        offered = apt_output.parse_installations(await self._simulate("--with-new-pkgs", "upgrade"))
+        upgrades = {package.name for package in offered if package.before}
+        reasons = await self._obstacles({name: fixes[name] for name in fixes if name not in upgrades})
+        wanted = (fixes.keys() - reasons.keys()) | (set() if only_security else upgrades)
+        packages = apt_output.parse_installations(await self._simulate(*_INSTALL, *sorted(wanted))) if wanted else ()
+        missing = tuple(MissingFix(name, versions[name], why) for name, why in sorted(reasons.items()))
+        others = upgrades - {package.name for package in packages}
+        return Updates(packages, frozenset(fixes.keys() - reasons.keys()), missing, len(others))
+
+    async def _obstacles(self, kept_back: Mapping[str, bool]) -> dict[str, str]:
+        """Return why these fixes cannot be installed. Some can if they are named, such as Ubuntu's phased updates."""
+        held = (await self._read("apt-mark", "showhold")).split() if kept_back else []
+        reasons = {}
+        for name, is_candidate in kept_back.items():
+            if name in held:
+                reasons[name] = "it is held"
+            elif not is_candidate:
+                reasons[name] = "a pin in /etc/apt selects another version"
+            elif why := await self._why_kept_back(name):
+                reasons[name] = why
+        return reasons
+
+    async def _why_kept_back(self, name: str) -> str:
+        done = await self._shell.run([*_APT, *self._options, "--simulate", "--only-upgrade", "install", name])
+        if done.exit_code:
+            unmet = re.search(r"^ \S+ : (.+)$", done.stdout, re.MULTILINE)
+            return f"its dependencies cannot be met: {unmet[1]}" if unmet else "its dependencies cannot be met"
+        removed = ", ".join(package.name for package in apt_output.parse_removals(done.stdout))
+        return removed and f"it would remove {removed}"
+
+    async def _policy(self, names: Collection[str]) -> str:
+        return await self._read("apt-cache", *self._options, "policy", *names)
+
+    async def _simulate(self, *arguments: str) -> str:
+        return await _TOOL.read(self._shell, "list the updates", [*_APT, *self._options, "--simulate", *arguments])
+
+    async def _read(self, *argv: str) -> str:
+        return await _TOOL.read(self._shell, "list the sources of the updates", [*_ENV, *argv])
 
 
-async def list_security_updates(shell: Shell) -> tuple[Package, ...]:
-    """New packages are left out. apt installs those that the updates depend on, such as a kernel."""
-    updates, policy = await list_updates(shell), ["env", "LC_ALL=C", "apt-cache", "policy"]
-    if not _SECURITY_SOURCE.search(await _run(shell, "list the package sources", policy)):
-        raise PackageError(
-            "cannot find the security updates",
-            why="no package source has a suite whose name ends in -security",
-            next_step="Add that source in the host's /etc/apt, or set `maintenance_window.updates` to `all`.",
-        )
-    names = [package.name for package in updates]
-    fixed = parse_security_fixes(await _run(shell, "list the sources of the updates", [*policy, *names]))
-    return tuple(package for package in updates if package.name in fixed)
+async def list_old_kernels(shell: Shell) -> tuple[Package, ...]:
+    """Return those that `apt autoremove` would remove. It keeps the newest, and any that was installed by name."""
+    read = partial(_TOOL.read, shell, "list the old kernels")
+    unneeded = apt_output.parse_removals(await read([*_APT, "--simulate", "autoremove"]))
+    running = (await read(["uname", "-r"])).strip()
+    kernels = tuple(package for package in unneeded if apt_output.is_other_kernel(package.name, running))
+    if not kernels:
+        return ()
+    # Modules that were built for these kernels go with them.
+    removed = apt_output.parse_removals(await read([*_APT, "--simulate", *_arguments(kernels)]))
+    return removed if {*removed} <= {*unneeded} else ()
 
 
-async def install(shell: Shell, packages: Sequence[Package]) -> None:
-    """First finish any installation that an interrupted run left incomplete."""
-    configure = ["env", "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive", "dpkg", "--configure", "-a"]
-    await _run(shell, "finish an interrupted dpkg run", configure)
-    wanted = [f"{package.name}={package.after}" for package in packages]
-    await _apt(shell, "install packages", "--no-remove", "install", *wanted)
-    if new := [package.name for package in packages if not package.before]:  # they are only dependencies
-        await _run(shell, "mark new dependencies as automatically installed", ["apt-mark", "auto", *new])
+async def download(shell: Shell, packages: Sequence[Package]) -> int:
+    """Return the whole size of the packages, because dpkg unpacks each beside its old version."""
+    await _TOOL.read(shell, "download the packages", [*_APT, "--download-only", *_arguments(packages)])
+    show = [*_ENV, "apt-cache", "show", *(f"{package.name}={package.after}" for package in packages)]
+    sizes = re.findall(r"^Installed-Size: (\d+)$", await _TOOL.read(shell, "read their sizes", show), re.MULTILINE)
+    return 1024 * sum(map(int, sizes))
 
 
-async def is_installed(shell: Shell, packages: Sequence[Package]) -> bool:
-    query = ["dpkg-query", "--show", "--showformat=${Package} ${Version} ${db:Status-Abbrev}\n"]
-    done = await shell.run([*query, *(package.name for package in packages)])
-    present = {tuple(line.split()[:3]) for line in done.stdout.splitlines()}
-    return all((package.name.partition(":")[0], package.after, "ii") in present for package in packages)
+async def change(shell: Shell, packages: Sequence[Package]) -> None:
+    what = "install packages" if packages[0].after else "remove old kernels"
+    await _TOOL.change(shell, what, [*_APT, *_arguments(packages)])
+
+
+def _arguments(packages: Sequence[Package]) -> list[str]:
+    """New packages are not named, so that apt marks them as dependencies, and can remove an old kernel later."""
+    if not packages[0].after:
+        return ["purge", *(package.name for package in packages)]
+    return [*_INSTALL, *(f"{package.name}={package.after}" for package in packages if package.before)]
+
+
+async def finish_interrupted(shell: Shell) -> None:
+    """Let dpkg configure what is unpacked. apt then unpacks the rest, and supplies missing dependencies."""
+    what = "finish an interrupted installation"
+    try:
+        await _TOOL.change(shell, what, [*_ENV, *WITH_PROXY, "dpkg", *_KEEP_CONFIGURATION, "--configure", "-a"])
+    except PackageError:
+        if not (await read_installed(shell)).unfinished:
+            raise
+    if (await read_installed(shell)).unfinished:
+        await _TOOL.change(shell, what, [*_APT, "--fix-broken", "--no-remove", "install"])
 
 
 async def reboot_due(shell: Shell) -> str:
-    return (await _run(shell, "check whether a reboot is required", ["sh", "-c", _REBOOT_DUE])).strip()
-
-
-async def _apt(shell: Shell, what: str, *arguments: str) -> str:
-    return await _run(shell, what, [*_APT, *arguments], once=True)  # an interrupted dpkg needs repair, not a retry
-
-
-async def _run(shell: Shell, what: str, argv: Sequence[str], *, once: bool = False) -> str:
-    done = await shell.run(argv, once=once)
-    if done.exit_code == 0:
-        return done.stdout
-    errors = [line for line in done.stderr.splitlines() if line.startswith(("E:", "dpkg:"))] or done.stderr.splitlines()
-    raise PackageError(
-        f"cannot {what}",
-        why=" / ".join(errors[-3:]) or f"exit code {done.exit_code}",
-        next_step="Correct the host's /etc/apt or its packages (`apt-get check`).",
-    )
+    return (await _TOOL.read(shell, "check whether a reboot is required", ["sh", "-c", _REBOOT_DUE])).strip()

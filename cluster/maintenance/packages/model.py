@@ -4,11 +4,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-PATCHED = "/var/lib/hanse/patched"
-"""Has the time at which Hanse last brought the host's packages up to date."""
 _PROXY = "/etc/kubernetes/proxy.env"
-BOOT_TIME = 'date -d "$(LC_ALL=C TZ=UTC systemctl show --property=UserspaceTimestamp --value)" +%s'
-"""Shell command that prints when systemd started. Before systemd 251, systemctl cannot print Unix time itself."""
+BOOT_TIME = 'echo "$(($(sed -n "s/^btime //p" /proc/stat) + $(cut -d" " -f22 /proc/1/stat) / $(getconf CLK_TCK) + 1))"'
+"""
+Shell command that prints when systemd started, in Unix time.
+
+It counts back from the current time. systemd's own timestamp is from before the clock was corrected, and is years too
+early on a host without a hardware clock.
+"""
+REQUESTED = "required by a package"
+"""The reason for a reboot while /run/reboot-required exists."""
 WITH_PROXY = ("sh", "-c", f'set -a; [ ! -e {_PROXY} ] || . {_PROXY}; exec "$@"', "sh")
 """Runs the command that follows with the inventory's proxy, whose password therefore is in no command line."""
 
@@ -35,33 +40,80 @@ class Shell(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Package:
-    """A pending update. `before` is empty if the package is not installed yet."""
+    """A pending change. `before` is empty if the package is not installed yet, and `after` if it is removed."""
 
     name: str
     before: str
     after: str
 
 
+@dataclass(frozen=True, slots=True)
+class MissingFix:
+    """A security fix that is not installed."""
+
+    package: str
+    version: str
+    """The installed version, which lacks the fix."""
+    reason: str
+
+    def __str__(self) -> str:
+        return f"{self.package} ({self.reason})"
+
+
+@dataclass(frozen=True, slots=True)
+class Installed:
+    """The state of a host's package database."""
+
+    versions: frozenset[tuple[str, str]]
+    """The name and the version of each package. dnf keeps several versions of the kernel."""
+    unfinished: tuple[str, ...] = ()
+    """The packages whose installation or removal has begun and not ended."""
+
+    def has(self, package: Package) -> bool:
+        """Return whether the change has been made."""
+        if not package.after:
+            return (package.name, package.before) not in self.versions
+        return (package.name, package.after) in self.versions
+
+
+@dataclass(frozen=True, slots=True)
+class Updates:
+    """What the package indexes offer."""
+
+    packages: tuple[Package, ...] = ()
+    """The updates that were asked for and can be installed, with their new dependencies."""
+    fixes: frozenset[str] = frozenset()
+    """The names of those that are security fixes."""
+    missing_fixes: tuple[MissingFix, ...] = ()
+    """The security fixes that cannot be installed."""
+    others: int = 0
+    """How many updates were not asked for, because they are not security fixes."""
+
+
 class PackageManager(Protocol):
-    """Implemented by the modules `apt` and `dnf`. All functions raise PackageError."""
+    """Implemented by the modules `apt` and `dnf`. All functions raise PackageError. `update.py` puts them in order."""
 
-    async def list_updates(self, shell: Shell, *, dry: bool = False) -> tuple[Package, ...]:
-        """Refresh the package indexes and return the updates. A `dry` run uses a temporary copy of the indexes."""
+    ADVICE: str
+    """What to do about an error."""
 
-    async def list_security_updates(self, shell: Shell) -> tuple[Package, ...]:
-        """Like `list_updates`, but return only the packages for which the distribution has a security fix."""
+    async def read_installed(self, shell: Shell) -> Installed: ...
 
-    async def install(self, shell: Shell, packages: Sequence[Package]) -> None:
-        """Install exactly these versions."""
+    async def list_updates(
+        self, shell: Shell, *, only_security: bool = False, refresh: bool = True, dry: bool = False
+    ) -> Updates:
+        """Return the updates. A `dry` run refreshes a temporary copy of the package indexes."""
 
-    async def is_installed(self, shell: Shell, packages: Sequence[Package]) -> bool:
-        """Return whether all packages are installed in these versions."""
+    async def list_old_kernels(self, shell: Shell) -> tuple[Package, ...]:
+        """Return the removals of the kernels that are no longer needed. The running kernel is never among them."""
+
+    async def download(self, shell: Shell, packages: Sequence[Package]) -> int:
+        """Download the packages. Return the bytes to keep free in /usr, or 0 if the installation checks that first."""
+
+    async def change(self, shell: Shell, packages: Sequence[Package]) -> None:
+        """Install exactly these versions, or else remove these packages. A lost connection does not stop it."""
+
+    async def finish_interrupted(self, shell: Shell) -> None:
+        """Complete the installation of the unfinished packages."""
 
     async def reboot_due(self, shell: Shell) -> str:
         """Return why the host must reboot, or an empty string."""
-
-
-async def record_patched(shell: Shell) -> None:
-    done = await shell.run(["sh", "-c", f"date -u +%FT%TZ > {PATCHED}"])
-    if done.exit_code:
-        raise PackageError(f"cannot write {PATCHED}", why=done.stderr.strip(), next_step="Check the host's disk.")

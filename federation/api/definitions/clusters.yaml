@@ -269,7 +269,7 @@ spec:
                           timeAdded: {type: string, format: date-time}
               turn:
                 type: object
-                description: The member's turn for maintenance, while its window or a ClusterRemedy asks for one.
+                description: The member's turn for maintenance, while its window, provision os-update or a ClusterRemedy asks for one.
                 required: [request, downtimeSeconds, startTime, phaseTime, phase]
                 properties:
                   request: {type: string, maxLength: 300, description: window/ID or remedy/NAME.}
@@ -280,6 +280,14 @@ spec:
                   message: {type: string, maxLength: 1000, description: What the turn waits for.}
                   failure: {type: string, maxLength: 1000}
                   isMoving: {type: boolean, description: Set while a DataOperation of the turn runs.}
+                  announcement:
+                    type: object
+                    description: The member's last drain or reboot. It becomes an entry of remedies.
+                    required: [id, reason, seconds]
+                    properties:
+                      id: {type: string, maxLength: 32}
+                      reason: {type: string, maxLength: 300}
+                      seconds: {type: integer, minimum: 1, maximum: 3600}
                   affected:
                     type: array
                     description: NAMESPACE/SCHEDULE of each application that had its data or a standby in the member.

@@ -29,14 +29,12 @@ from federation.failover.records.operation import Operation, Result, operation_o
 from federation.membership.health import LEAVING, READY
 from federation.membership.ownership.mark import is_released
 from federation.membership.remedies import requested_turns
-from federation.membership.turns import WINDOW, Phase, Turn, describe_turn, turn_of
+from federation.membership.turns import MEMBER, TURN, WINDOW, Phase, Turn, describe_turn, turn_of
 
 log = logging.getLogger(__name__)
 
 IDLE_SECONDS, ACTIVE_SECONDS = 15.0, 2.0
 """Seconds between the rounds of a member without a turn, and with one."""
-MEMBER, TURN = "federation.hanse.io/maintained-cluster", "federation.hanse.io/turn"
-"""Labels of a DataOperation: the UID of the Cluster, and a digest of its turn."""
 _MAX_MESSAGE = 1000
 
 
@@ -99,16 +97,17 @@ class MaintenanceController:
             clusters = {name_of(cluster): cluster for cluster in (await self._client.list(CLUSTERS))["items"]}
             if (cluster := clusters.get(name)) is None:
                 return None
-            before = turn_of(cluster)
+            before, request = turn_of(cluster), request_in(window or {})
             facts = Facts(
                 member=name,
                 now=utc_now(),
                 clusters=clusters,
                 requests=_requests(cluster, window),
-                stopped=annotations_of(window or {}).get(STOPPED, ""),
+                stopped="" if request and request.is_command else annotations_of(window or {}).get(STOPPED, ""),
                 lost_hosts=lost_hosts,
                 applications=applications,
                 operations=await self._operations(cluster, before) if before else (),
+                announcement=request.announcement if request else None,
             )
             turn, move = next_step(before, facts)
             turn = turn and replace(turn, message=turn.message[:_MAX_MESSAGE], failure=turn.failure[:_MAX_MESSAGE])

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from cluster.fencing.maintenance import RECOVERY_SECONDS, Announcement
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.controller_manager.maintenance.applications import Application
@@ -34,6 +35,8 @@ class Facts:
     applications: Mapping[Key, Application]
     operations: Sequence[Operation]
     """Those of this turn, oldest first."""
+    announcement: Announcement | None = None
+    """The drain or the reboot that the member's request announces."""
 
 
 class Step(NamedTuple):
@@ -57,7 +60,10 @@ def next_step(turn: Turn | None, facts: Facts) -> Step:
         return Step(_begin(replace(turn, downtime_seconds=facts.requests[turn.request]), facts))
     if turn.phase == Phase.LEAVING:
         return _leave(turn, facts)
-    return Step(replace(turn, message=_why_no_reboot(turn, facts)) if turn.phase == Phase.GRANTED else turn)
+    if turn.phase != Phase.GRANTED:
+        return Step(turn)
+    why = _why_no_reboot(turn, facts)
+    return Step(replace(turn, message=why, announcement=(None if why else facts.announcement) or turn.announcement))
 
 
 def must_cancel(operation: Operation, facts: Facts) -> bool:
@@ -136,6 +142,10 @@ def _return(turn: Turn, facts: Facts) -> Step:
     """The turn lasts until the member is healthy, so that an update which has broken it reaches no other member."""
     if why := _why_unhealthy(facts.member, facts):
         return Step(replace(turn, message=why))
+    if turn.announcement:  # the applications that have stayed may still be starting
+        has_expired = not 0 <= turn.seconds_in_phase(facts.now) < RECOVERY_SECONDS
+        message = f"the announcement of {facts.member} has not expired"
+        return Step(replace(turn, message=message, announcement=None if has_expired else turn.announcement))
     for application in _away(turn, facts):
         if failure := _failure(application, facts.member, facts):
             turn = replace(turn, failure=failure)

@@ -116,7 +116,7 @@ class Leaving:
         self._client = client
         self._dead = dead
         self._keeps_data = keeps_data
-        self._cleaned = False
+        self._drained = self._cleaned = False
 
     def cordon(self) -> tuple[Action, Step]:
         node = (self._client, self._host.name)
@@ -138,7 +138,7 @@ class Leaving:
             step = Step(partial(drain.force_delete_pods, *node), self._has_given_up_pods)
             yield self._action("pods", "force-delete its Pods", Difference("pods", "on a dead host", "")), step
         else:
-            step = Step(partial(drain.drain, *node, drain_timeout), self._is_empty)
+            step = Step(partial(self._drain, drain_timeout), self._is_empty)
             step = with_hooks(self._run, self._host, step, **hooks, unless=self._has_no_node)
             what = "drain the Node, respecting disruption budgets"
             yield self._action("drain", what, Difference("pods", "running", "elsewhere")), step
@@ -171,8 +171,14 @@ class Leaving:
     async def _has_no_data(self) -> bool:
         return not await self._data_to_delete()
 
+    async def _drain(self, max_wait: float) -> None:
+        name = self._host.name
+        await drain.drain(self._client, name, max_wait, lambda text: self._run.progress.line(text, name))
+        self._drained = True
+
     async def _is_empty(self) -> bool:
-        return not await pods_to_evict(self._client, self._host.name)
+        """A Pod that tolerates the cordon may have returned since the drain."""
+        return self._drained or not await pods_to_evict(self._client, self._host.name)
 
     async def _has_given_up_pods(self) -> bool:
         return not await drain.has_active_pods(self._client, self._host.name)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from cluster.api.storage.volume_problems import Reason
 from cluster.fencing import fences
-from cluster.maintenance.drain import UNDO_CORDON
+from cluster.maintenance.cordons import UNDO_CORDON
 from cluster.snapshots.guard.layout import WAITING
 from cluster.wording import are
 from inventory.model import Provider, Role
@@ -57,7 +57,7 @@ def advise(status: ClusterStatus) -> list[Advice]:
         *_waiting(status),
     ]
     advice = [*advice, *_volumes(status, critical=True), *_lost_claims(status), *_fenced_pods(status)]
-    advice += _cordons(status)
+    advice += [*_cordons(status), *_unfinished_packages(status)]
     advice = advice or list(_other_faults(status))
     advice += volume_warnings(status)
     advice += unacknowledged(status, _upkeep(status))
@@ -318,6 +318,12 @@ def _cordons(status: ClusterStatus) -> Iterator[Advice]:
             reason = f"An interrupted update has left {host.name} cordoned, so Pods that need this node cannot run."
             patch = json.dumps(UNDO_CORDON, separators=(",", ":"))
             yield _about([host], f"kubectl patch node {host.name} -p '{patch}'", reason)
+
+
+def _unfinished_packages(status: ClusterStatus) -> Iterator[Advice]:
+    if hosts := [host for host in status.hosts if host.unfinished_packages]:
+        listed = "; ".join(f"{', '.join(host.unfinished_packages)} on {host.name}" for host in hosts)
+        yield _about(hosts, status.command("os-update"), f"The installation of these packages is incomplete: {listed}.")
 
 
 def _other_faults(status: ClusterStatus) -> Iterator[Advice]:

@@ -1,12 +1,13 @@
-"""Reads when each host was patched, and what the maintenance window is doing."""
+"""Reads the state of each host's packages, and what the maintenance window is doing."""
 
 import datetime as dt
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import annotations_of
-from cluster.maintenance.packages.detect import package_manager_of
-from cluster.maintenance.packages.model import PATCHED, PackageError
+from cluster.maintenance.packages.detect import packages_of
+from cluster.maintenance.packages.model import PackageError
+from cluster.maintenance.packages.updaters import other_updaters
 from cluster.maintenance.permission import NAME, NAMESPACE, STOPPED
 from cluster.maintenance.records import is_halted, problems_in, progress_in, window_in
 from cluster.wording import printable
@@ -15,11 +16,19 @@ from provisioner.transports.base import Transport
 
 
 async def add_patch_status(status: HostStatus, transport: Transport) -> None:
-    status.patched = printable((await transport.run(["cat", PATCHED])).stdout.strip())
     try:
-        status.needs_reboot = bool(await (await package_manager_of(transport)).reboot_due(transport))
-    except PackageError:
-        status.needs_reboot = None
+        packages = await packages_of(transport)
+    except PackageError:  # the host has other tools, which Hanse does not check
+        return
+    status.other_updaters = await other_updaters(transport)
+    try:
+        state = await packages.read_state()
+    except PackageError as error:
+        status.packages_error = printable(f"{error.what}: {error.why}")
+        return
+    status.patched, status.needs_reboot = printable(state.patched), bool(state.reboot_due)
+    status.unfinished_packages = list(map(printable, state.unfinished))
+    status.missing_fixes, status.other_updates = list(state.remaining.missing_fixes), state.remaining.other_updates
 
 
 async def read_window(client: ApiClient, cluster: str, now: dt.datetime) -> WindowStatus:
@@ -30,6 +39,7 @@ async def read_window(client: ApiClient, cluster: str, now: dt.datetime) -> Wind
         return WindowStatus(problem=problem, command=f"provision cluster {cluster}")
     progress, is_stopped = progress_in(stored), STOPPED in annotations_of(stored)
     status = WindowStatus(f"{window.next_opening(now):%Y-%m-%dT%H:%M:%SZ}", is_stopped=is_stopped)
+    status.ended_jobs = list(map(printable, progress.ended_jobs))
     if progress.is_active and not is_halted(stored):
         status.is_active, status.waiting = True, printable(progress.waiting)
         if progress.turn:

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass, field
 
+from cluster.maintenance.packages.model import MissingFix
+from cluster.maintenance.packages.updaters import Updater
 from cluster.snapshots.guard.decide import Store
 from provisioner.actions.status.offsite import OffsiteStatus
 from provisioner.actions.status.unfinished import Unfinished
@@ -70,9 +72,18 @@ class HostStatus:
     cordoned_for: str = ""
     """os-update or maintenance-window, if that has cordoned the Node."""
     patched: str = ""
-    """RFC 3339 time at which Hanse last updated the host's packages; empty if it has not, or if that is unknown."""
+    """RFC 3339 time at which Hanse last left the host without a missing fix; empty if it has not, or is unknown."""
     needs_reboot: bool | None = None
     """None if that is unknown."""
+    unfinished_packages: list[str] = field(default_factory=list)
+    """The packages whose installation was interrupted."""
+    missing_fixes: list[MissingFix] = field(default_factory=list)
+    """The security fixes that the last update could not install, and that no one has installed since."""
+    other_updates: int = 0
+    """How many updates the last window has left, because they are not security fixes."""
+    other_updaters: list[Updater] = field(default_factory=list)
+    packages_error: str = ""
+    """Why the packages were not checked."""
 
     @property
     def is_unknown(self) -> bool:
@@ -140,6 +151,8 @@ class WindowStatus:
     problem: str = ""
     command: str = ""
     """Solves the problem."""
+    ended_jobs: list[str] = field(default_factory=list)
+    """NAMESPACE/NAME of each Job that the current or the last window has interrupted."""
 
 
 @dataclass(slots=True)

@@ -12,7 +12,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import ApiError
-from cluster.maintenance.drain import CORDONED_FOR
+from cluster.maintenance.cordons import CORDONED_FOR
 from cluster.pki import vouching
 from cluster.pki.validity import read_validity
 from cluster.snapshots.guard.decide import outdated_hosts
@@ -121,7 +121,7 @@ async def read_status(run: Run) -> ClusterStatus:
         and not s.idle_units
         and not (s.has_outdated_store or s.is_excluded or s.hold)
         and not s.sandboxes
-        and not s.cordoned_for
+        and not (s.cordoned_for or s.unfinished_packages)
         and not _is_etcd_disk_full(run, s)
         and not s.stuck_controllers
         and s.etcd in ("", "healthy")

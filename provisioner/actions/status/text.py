@@ -6,6 +6,7 @@ from dataclasses import asdict
 from cluster.wording import pluralize
 from provisioner.actions.status.advice import Advice, advise, take_over, unacknowledged, volume_warnings
 from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus, UnsupportedComponent
+from provisioner.actions.status.packages import package_findings, package_lines
 from provisioner.operations.prometheus_probe import Monitoring
 
 _COLUMNS = ("HOST", "ADDRESS", "ROLES", "MACHINE", "ETCD", "APISERVER", "NODE", "RELEASE", "CERTIFICATES")
@@ -57,7 +58,7 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *_components(status.hosts),
         *(" ".join(describe_unsupported(component)) for component in status.unsupported_components),
         *remarks,
-        *_patches(status),
+        *package_lines(status),
         *_window(status),
         *monitored,
         *snapshots,
@@ -80,6 +81,7 @@ def left_behind(status: ClusterStatus) -> Iterator[Advice]:
     """Yield what only a person can decide on."""
     if (window := status.maintenance_window) and window.problem:
         yield Advice(window.command, window.problem, finding="" if window.is_stopped else "maintenance")
+    yield from package_findings(status)
     for name in status.nodes_without_host:
         yield Advice(f"kubectl delete node {name}", f"Node {name} has no host.", finding=f"node.{name}")
     for key in status.suspended_schedules:
@@ -102,17 +104,6 @@ def left_behind(status: ClusterStatus) -> Iterator[Advice]:
         yield Advice(listing, f"BackupSchedule {key}: {why}", finding=f"retention.{namespace}.{name}")
 
 
-def _patches(status: ClusterStatus) -> Iterator[str]:
-    by_day: dict[str, list[str]] = {}
-    for host in (host for host in status.hosts if not host.reachable):
-        by_day.setdefault(host.patched.partition("T")[0], []).append(host.name)
-    if status.maintenance_window or any(by_day):
-        for day, names in sorted(by_day.items()):
-            yield f"{f'Last patched on {day}' if day else 'Not yet patched by Hanse'}: {', '.join(names)}."
-    if due := [host.name for host in status.hosts if host.needs_reboot]:
-        yield f"A reboot is required on {', '.join(due)}."
-
-
 def _window(status: ClusterStatus) -> Iterator[str]:
     if (window := status.maintenance_window) is None:
         return
@@ -126,6 +117,8 @@ def _window(status: ClusterStatus) -> Iterator[str]:
         yield f"The next maintenance window opens at {window.next_opening}."
     else:
         yield "The state of the maintenance window is unknown."
+    if window.ended_jobs:
+        yield f"The last maintenance has interrupted these Jobs: {', '.join(window.ended_jobs)}."
 
 
 def _monitored(reported: Monitoring) -> str:

@@ -13,11 +13,10 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
-from cluster.maintenance.packages.model import PATCHED
 from inventory.settings.offsite import CONFIG as OFFSITE_CONFIG
 from provisioner.transports.base import CommandResult
 from tests.fakes.fit_host import examined, fresh_facts
-from tests.operators.simulated import releases
+from tests.operators.simulated import packages, releases
 from tests.operators.simulated.api import SEALED_WITH
 from tests.operators.simulated.etcd import SCRATCH_UNIT, etcdctl, etcdutl
 from tests.operators.simulated.offsite import snapshot_and_upload
@@ -94,7 +93,7 @@ def _failure(message: str = "") -> CommandResult:
     return CommandResult(1, "", message)
 
 
-@_handles(_PROGRAMS, "true", "install", "chown", "journalctl", "zstd")
+@_handles(_PROGRAMS, "true", "install", "chown", "journalctl", "zstd", "find", "mkdir")
 @_handles(_SCRIPTS, "grep -qxFe", '"/healthz"', ":10253/healthz", "mkdir -p -m 700")
 async def _without_effect(call: Call) -> Output:
     """The model has no owners, modes, logs, stuck controllers or automatic snapshots."""
@@ -140,6 +139,8 @@ async def _speed(call: Call) -> Output:
 
 @_handles(_PROGRAMS, "date")
 async def _date(call: Call) -> Output:
+    if "+%FT%TZ" in call.arguments:
+        return "2027-01-01T00:00:00Z\n"
     return f"{int(call.world.time_on(call.host))}\n"
 
 
@@ -178,6 +179,7 @@ async def _systemctl(call: Call) -> Output:
     if "--property=ActiveState,StatusText" in call.arguments:
         return f"ActiveState={'active' if host.is_active(units[0]) else 'inactive'}\n"
     if "reboot" in call.arguments:
+        packages.require_fit_to_reboot(host)
         host.power_off()
         host.power_on()
         return world.changed()
@@ -396,16 +398,39 @@ async def _package_manager(call: Call) -> Output:
 
 @_handles(_PROGRAMS, "env")
 async def _apt(call: Call) -> Output:
-    if not {"apt-get", "dpkg"}.intersection(call.arguments):
+    if not {"apt-get", "apt-cache"}.intersection(call.arguments):
         raise call.world.unknown(f"env {call.arguments}")
-    if "probe=2" in call.arguments:
-        call.host.has_update, call.host.files[REBOOT_REQUIRED] = False, b""
-    return "Inst probe [1] (2 local [all])\n" if "--simulate" in call.arguments and call.host.has_update else None
+    return packages.apt(call.host, call.arguments)
 
 
-@_handles(_PROGRAMS, "dpkg-query")
-async def _installed_version(call: Call) -> Output:
-    return f"probe {1 if call.host.has_update else 2} ii\n"
+@_handles(_SCRIPTS, "dpkg-query --show")
+async def _installed_packages(call: Call) -> Output:
+    return packages.status(call.host)
+
+
+@_handles(_SCRIPTS, "/proc/locks")
+async def _running_package_manager(call: Call) -> Output:
+    return "an earlier update\n" if packages.is_installing(call.host) else None
+
+
+@_handles(_SCRIPTS, "--property=RefuseManualStop")
+async def _start_installation(call: Call) -> Output:
+    packages.start(call.host, call.arguments[0])
+
+
+@_handles(_SCRIPTS, "hanse-packages/last.exit")
+async def _await_installation(call: Call) -> Output:
+    return await packages.wait(call.host)
+
+
+@_handles(_SCRIPTS, "vmlinu")
+async def _free_space(call: Call) -> Output:
+    return "1000000 4096\n" * 3 + "\n\n"
+
+
+@_handles(_PROGRAMS, "uname")
+async def _kernel(call: Call) -> Output:
+    return "6.1.0-1-amd64\n"
 
 
 @_handles(_SCRIPTS, "echo required by a package")
@@ -413,6 +438,6 @@ async def _reboot_due(call: Call) -> Output:
     return "required by a package\n" if REBOOT_REQUIRED in call.host.files else None
 
 
-@_handles(_SCRIPTS, f"> {PATCHED}")
-async def _record_patched(call: Call) -> Output:
-    call.host.files[PATCHED] = b"2027-01-01T00:00:00Z\n"
+@_handles(_SCRIPTS, 'sync "$1.new"')
+async def _write_record(call: Call) -> Output:
+    call.host.files[call.arguments[0]] = call.arguments[1].encode()

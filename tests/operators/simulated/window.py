@@ -21,7 +21,7 @@ from cluster.maintenance.coordinator import Coordinator
 from cluster.maintenance.permission import NAME, NAMESPACE, STOPPED
 from cluster.maintenance.records import progress_in
 from provisioner.transports.base import CommandResult
-from tests.operators.simulated import shell
+from tests.operators.simulated import packages, shell
 from tests.operators.simulated.world import NODES, REBOOT_REQUIRED, Host, World
 
 _HOLDER = "the maintenance window"
@@ -40,6 +40,7 @@ class _Machine(Machine):
             members = self._window.world.member_on(self._host).etcd.members
             return CommandResult(int(not all(map(self._window.world.host_of, members))), "", "")
         output = await shell.run(self._window.world, self._host, argv, b"")
+        output = output.decode() if isinstance(output, bytes) else output
         return output if isinstance(output, CommandResult) else CommandResult(0, output or "", "")
 
     def boot_id(self) -> str:
@@ -69,7 +70,11 @@ class SimulatedWindow:
             host.has_update = True
 
     def unpatched(self) -> list[str]:
-        return [host.name for host in self.hosts if host.has_update or REBOOT_REQUIRED in host.files]
+        return [
+            host.name
+            for host in self.hosts
+            if host.has_update or host.is_half_configured or REBOOT_REQUIRED in host.files
+        ]
 
     def resume(self) -> None:
         annotations_of(self._etcd.objects[_CONFIG_MAP]).pop(STOPPED, None)
@@ -77,6 +82,7 @@ class SimulatedWindow:
     def shut_down(self, host: Host) -> CommandResult:
         """Check what must hold for each reboot, and begin it."""
         assert not self._booting, f"{host.name} reboots together with another host"
+        packages.require_fit_to_reboot(host)
         assert REBOOT_REQUIRED in host.files, f"{host.name} reboots without need"
         assert host.lock_holder == _HOLDER, f"{host.name} reboots during a command"
         is_cordoned = bool(self._etcd.objects[f"{NODES}/{host.name}"]["spec"].get("unschedulable"))

@@ -66,6 +66,8 @@ class Host:
     boots: int = 0
     has_update: bool = False
     """Whether its repository has an update, which requires a reboot."""
+    is_half_configured: bool = False
+    has_dead_repository: bool = False
     lock_holder: str = ""
     """Who has the host's lock, other than the current run of `provision`."""
     files: dict[str, bytes] = field(default_factory=dict)

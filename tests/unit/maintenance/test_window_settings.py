@@ -8,8 +8,9 @@ import pytest
 
 from cluster.host_maintenance.agent import Agent
 from cluster.host_maintenance.machine import Machine
-from cluster.maintenance.packages import apt, dnf
-from cluster.maintenance.packages.model import WITH_PROXY, PackageError
+from cluster.maintenance.packages import apt, apt_output, dnf
+from cluster.maintenance.packages.model import WITH_PROXY, MissingFix, PackageError
+from cluster.maintenance.packages.updaters import Updater
 from cluster.maintenance.records import Progress
 from cluster.maintenance.window import Window
 from inventory.errors import InvalidInventoryError
@@ -26,6 +27,7 @@ NIGHT = 'days: [sat], start: "23:00", end: "01:00"'
 BERLIN = 'days: [sun], start: "02:00", end: "03:00", time_zone: Europe/Berlin'
 POLICY = """\
 superseded:i386:
+  Candidate: 3
   Version table:
      3 500
         500 http://mirror/ubuntu noble-updates/main i386 Packages
@@ -87,30 +89,32 @@ def test_an_invalid_window_is_rejected(fields, field):
 
 
 def test_a_security_fix_counts_even_if_another_suite_has_a_later_version():
-    assert apt.parse_security_fixes(POLICY) == {"superseded:i386"}
+    assert apt_output.parse_security_fixes(POLICY) == {"superseded:i386": True}
 
 
 async def test_a_host_without_a_security_suite_does_not_count_as_patched():
     host = FakeTransport()
     host.answers["env"] = lambda *_: CommandResult(0, " 500 http://mirror/debian bookworm/main amd64 Packages\n", "")
     with pytest.raises(PackageError, match="no package source"):
-        await apt.list_security_updates(host)
+        await apt.list_updates(host, only_security=True)
 
 
-@pytest.mark.parametrize("advised", ["", "htop-3.3-1.el9.x86_64", "microcode_ctl-4:2-1.el9.noarch"])
-async def test_dnf_needs_advisories_for_the_base_system(advised):
+@pytest.mark.parametrize("days", [None, 3, 60], ids=["none", "recent", "stalled"])
+async def test_dnf_needs_recent_advisories_for_the_base_system(days):
     def answer(argv, _):
         if "updateinfo" in argv:
-            return CommandResult(0, advised and f"i RLSA-2026:1 Important/Sec. {advised}\n", "")
+            return CommandResult(0, f"    Updated: {dt.date.today() - dt.timedelta(days)} 00:00\n" if days else "", "")
         return CommandResult(0, "", "") if "--security" in argv else CommandResult(100, "glibc.x86_64 2-1 base\n", "")
 
     host = FakeTransport()
     host.answers |= {"env": answer, "rpm": lambda *_: CommandResult(0, "", "")}
-    if advised.startswith("microcode"):
-        assert await dnf.list_security_updates(host) == ()
+    if days:
+        updates = await dnf.list_updates(host, only_security=True)
+        assert (updates.packages, updates.others) == ((), 1)
+        assert [fix.package for fix in updates.missing_fixes] == ["glibc.x86_64"] * (days > 45)
     else:
         with pytest.raises(PackageError, match="no repository has advisories"):
-            await dnf.list_security_updates(host)
+            await dnf.list_updates(host, only_security=True)
 
 
 def test_the_hosts_of_a_federation_reject_a_window_with_the_alternative():
@@ -123,11 +127,6 @@ async def test_a_host_checks_no_service_while_the_window_has_no_work():
     machine, channel = mock.Mock(Machine), mock.Mock(read=mock.AsyncMock(return_value=Progress()))
     assert not await Agent(mock.Mock(), machine, channel, None).step()
     machine.fault.assert_not_called()
-
-
-async def test_dnf_upgrades_nothing_without_security_updates():
-    await dnf.install(host := FakeTransport(), [])
-    assert host.commands == []
 
 
 def test_package_managers_read_the_proxy_of_the_inventory():
@@ -145,3 +144,19 @@ def test_the_status_names_the_way_out_of_a_cordon_unless_the_window_still_needs_
 
     assert {"Last patched on 2027-01-03: a.", "A reboot is required on a."} <= set(lines)
     assert lines[-1].strip().startswith(command)
+
+
+@pytest.mark.parametrize("window", [None, WindowStatus()], ids=["without a window", "with a window"])
+def test_the_status_names_missing_fixes_and_other_updaters(window):
+    host = HostStatus("a", "192.0.2.1", ["node"], "running", patched="2027-01-03T02:00:00Z")
+    status = ClusterStatus("c", "cluster", "static", True, [], [host], maintenance_window=window)
+    host.other_updaters = [Updater("unattended-upgrades", "turn-off")]
+    lines = status_lines(status)
+    assert "`turn-off`" in " ".join(lines)
+    assert ("needs attention" in lines[0]) == bool(window)
+
+    host.missing_fixes = [MissingFix("openssl", "1", "it is held")]
+    lines = status_lines(status)
+    assert "needs attention" in lines[0]
+    assert "These security fixes are not installed on a: openssl (it is held)." in lines
+    assert "Last patched" not in " ".join(lines)

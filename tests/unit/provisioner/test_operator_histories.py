@@ -453,6 +453,24 @@ def test_os_update_reboots_no_master_while_another_etcd_member_is_down(tmp_path)
     assert result.events[-1]["what"].startswith("etcd is not healthy")
 
 
+@pytest.mark.parametrize("fault", [Fault.KILL, Fault.OUTAGE])
+def test_an_interrupted_installation_is_finished_before_its_host_reboots(fault, tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [Step("update_packages", fault, "installing host-2", "host-2")], size=(1, 1))
+
+        assert [(bool(host["patched"]), host["needs_reboot"]) for host in team.status["hosts"]] == [(True, False)] * 2
+        assert team.succeed("os-update", "sim").events[-1]["changed"] == []
+
+
+def test_os_update_skips_a_host_with_a_dead_repository_and_fails_after_the_others(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        window = site.offer_updates(run_history(site, 1, [], size=(1, 1)).hosts())
+        window.hosts[0].has_dead_repository = True
+        result = site.provision(0, ["os-update", "sim", "--json"])
+
+    assert (result.exit_code, result.events[-1]["host"], window.unpatched()) == (1, "host-1", ["host-1"]), result
+
+
 def test_a_window_is_rejected_if_the_only_node_would_not_shut_down_gracefully(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=True) as site:
         team = run_history(site, 1, [], size=(1, 0))

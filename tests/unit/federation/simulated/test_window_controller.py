@@ -7,20 +7,22 @@ import dataclasses
 import pytest
 from msgspec.structs import replace
 
-from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NODES, PODS, SECRETS, named
+from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, NODES, PODS, SECRETS, named
 from cluster.client.rest import ApiClient
 from cluster.clock import unix_time, utc_now
 from cluster.fencing import maintenance as announcements
 from cluster.host_maintenance.channels import NodeChannel
 from cluster.machinery.objects import name_of
 from cluster.machinery.status_errors import Forbidden
-from cluster.maintenance.coordinator import NEW_SECONDS
+from cluster.maintenance.decide import JOB_SECONDS
+from cluster.maintenance.handshake import NOTICE_SECONDS
 from cluster.maintenance.health import IGNORED
 from cluster.maintenance.permission import ANSWER, NAME, NAMESPACE, STOPPED, Answer, request_in
-from cluster.maintenance.records import Phase, Report, encode, problems_in, progress_in
+from cluster.maintenance.records import Phase, Report, encode, notices_in, problems_in, progress_in
 from cluster.pki import vouching
+from cluster.single_process.hollow.pod_status import RUN_SECONDS
 from inventory.settings_model import MaintenanceWindow
-from provisioner.phases.maintenance_window import config_map, forget_undone_work
+from provisioner.phases.maintenance_window import config_map, record_command
 from tests.fakes.notification_receiver import serving
 from tests.federations.simulated.stack import real_member
 
@@ -83,7 +85,7 @@ async def open_site():
             await api.patch(NODES, name, {"metadata": {"labels": {vouching.LABEL: "127.0.0.1"}}})
         now = f"{utc_now():%H:%M}"
         await api.create(CONFIG_MAPS, config_map(MaintenanceWindow(start=now, end=now)))
-        await asyncio.sleep(NEW_SECONDS + 5)
+        await asyncio.sleep(NOTICE_SECONDS + 5)
         yield Site(api, names)
 
 
@@ -100,11 +102,12 @@ async def test_a_host_whose_budget_blocks_keeps_its_pods_and_the_other_is_patche
         assert [pod["status"]["phase"] for pod in (await site.api.list(PODS))["items"]] == ["Running"] * replicas
         [problem] = problems_in(await site.stored(), "c")
         assert "disruption budget" in problem.message
-        await forget_undone_work(site.api)
+        await record_command(site.api, {}, is_complete=True)
         assert not problems_in(await site.stored(), "c")
 
 
-async def test_an_application_that_stays_down_stops_the_window_until_a_person_resumes_it(stack):
+@pytest.mark.parametrize("annotated", [DEPLOYMENTS, NAMESPACES], ids=lambda resource: resource.kind)
+async def test_an_application_that_stays_down_stops_the_window_until_a_person_resumes_it(stack, annotated):
     async with serving() as listener, open_site() as site:
         receivers = {"metadata": {"name": "hanse-notifications"}, "stringData": {"webhook": f"{listener.url}/hook"}}
         await site.api.create(SECRETS, receivers, namespace=NAMESPACE)
@@ -118,7 +121,11 @@ async def test_an_application_that_stays_down_stops_the_window_until_a_person_re
         assert request_in(await site.stored()), "the federation must not let the next site go"
         await site.annotate(STOPPED, None)
         assert (await site.run(20)).turn is None
-        await site.api.patch(DEPLOYMENTS, "web", {"metadata": {"annotations": {IGNORED: "true"}}}, namespace="default")
+        ignored = {"metadata": {"annotations": {IGNORED: "true"}}}
+        if annotated is NAMESPACES:  # a tenant cannot remove this one
+            await site.api.patch(NAMESPACES, "default", ignored)
+        else:
+            await site.api.patch(DEPLOYMENTS, "web", ignored, namespace="default")
         assert not (await site.run(130)).is_active
         assert site.rebooted == [site.first, site.second]
         assert [status for status, kind, _ in listener.told() if kind.startswith("Maintenance")] == [
@@ -137,6 +144,59 @@ async def test_no_host_is_drained_without_the_permission_and_the_receipt_of_the_
 
         assert "did not confirm" in (await site.run(90)).left_undone[0]
         assert (site.rebooted, site.cordons, request_in(await site.stored())) == ([], set(), None)
+
+
+async def test_a_grant_alone_does_not_count_while_the_federation_is_down(stack):
+    async with open_site() as site:
+        await site.annotate(ANSWER, encode(Answer()))
+        await site.run(30)
+        request = request_in(await site.stored()).id
+        await site.annotate(ANSWER, encode(Answer(request, received="")))
+        await site.run(20)
+        assert not site.cordons
+
+        await site.annotate(ANSWER, encode(Answer(request, received=request_in(await site.stored()).announcement.id)))
+
+        assert f"did not confirm the announced reboot of {site.second}" in (await site.run(200)).left_undone[0]
+        assert site.rebooted == [site.first]
+
+
+@pytest.mark.parametrize("is_skipped", [True, False], ids=["before a change", "after a change"])
+async def test_only_a_failure_after_a_change_keeps_the_next_host_from_its_update(stack, is_skipped):
+    async with open_site() as site:
+        site.reports[site.first] = replace(site.reports[site.first], error="apt has failed.", is_skipped=is_skipped)
+
+        await site.run(150)
+
+        [problem] = problems_in(await site.stored(), "c")
+        assert site.rebooted == [site.second] * is_skipped
+        assert problem.reason == ("MaintenanceIncomplete" if is_skipped else "MaintenanceStopped")
+        assert all(text in problem.message for text in (site.first, "apt has failed"))
+
+
+async def test_missing_fixes_and_ended_jobs_are_notified_and_a_busy_host_does_not_reboot(stack):
+    async with serving() as listener, open_site() as site:
+        receivers = {"metadata": {"name": "hanse-notifications"}, "stringData": {"webhook": f"{listener.url}/hook"}}
+        await site.api.create(SECRETS, receivers, namespace=NAMESPACE)
+        pod = {"nodeName": site.first, "restartPolicy": "Never", "containers": [{"name": "job", "image": "job"}]}
+        template = {"metadata": {"annotations": {RUN_SECONDS: "forever"}}, "spec": pod}
+        job = {"metadata": {"name": "import"}, "spec": {"backoffLimit": 0, "template": template}}
+        await site.api.create(named("jobs.batch"), job, namespace="default")
+        site.reports[site.first] = replace(site.reports[site.first], missing_fixes="openssl (it is held)")
+        site.reports[site.second] = replace(site.reports[site.second], reboot_obstacle="apt is running")
+
+        assert (await site.run(int(JOB_SECONDS))).waiting == "Job default/import is still running"
+        progress = await site.run(450)
+
+        assert (site.rebooted, progress.left_undone) == (
+            [site.first],
+            (f"{site.second} was not rebooted: apt is running.",),
+        )
+        messages = {body["kind"]: body["message"] for body in listener.bodies()}
+        assert f"on {site.first}: openssl (it is held)" in messages["SecurityFixesMissing"]
+        assert "Job default/import" in messages["JobsInterrupted"]
+        await record_command(site.api, {site.first: ""}, is_complete=True)
+        assert [notice.reason for notice in notices_in(await site.stored(), "c")] == ["JobsInterrupted"]
 
 
 @pytest.mark.parametrize("end", ["closed", "paused", "removed"])
