@@ -20,6 +20,7 @@ from federation.host.retained import choose, choose_all, delete_retained
 from federation.membership.join import join
 from federation.membership.leave import HasDataError, expel, leave
 from federation.membership.ownership.claim import Claim
+from federation.membership.turns import TURN
 from federation.migration.recovery.run import overwrite
 from federation.migration.recovery.survey import survey
 from tests.fakes.member.controllers import STATEFUL_SETS
@@ -361,6 +362,8 @@ async def test_requests_need_the_rights_that_they_use(app, status):
         await app.tenant.patch(
             DATA_OPERATIONS, "first", {"spec": {"replaces": [status["origin"]]}}, namespace=NAMESPACE
         )
+    with pytest.raises(Forbidden, match="cannot update clusters"):  # the label would hold a member's turn
+        await app.tenant.patch(DATA_OPERATIONS, "first", {"metadata": {"labels": {TURN: "seen"}}}, namespace=NAMESPACE)
     kinds = [
         {"apiGroups": [kind.group], "resources": [kind.plural, f"{kind.plural}/status"], "verbs": ["*"]}
         for kind in (SCHEDULES, DATA_OPERATIONS)

@@ -26,6 +26,7 @@ from federation.apiserver.admission.annotations import annotation_of
 from federation.failover.records.operation import Type, operation_of
 from federation.failover.records.requests import DATA_IN, MOVING, RESTORE_IN
 from federation.membership.leave import why_data_stays
+from federation.membership.turns import MEMBER, TURN
 
 _POLICIES = (PROPAGATION_POLICIES.qualified, CLUSTER_PROPAGATION_POLICIES.qualified)
 _CHANGEABLE = ("cancel", "force")
@@ -40,6 +41,9 @@ class DataOperations(Plugin):
 
     async def validate(self, request: AdmissionRequest) -> None:
         new, old, kind = request.obj, request.old, request.resource.qualified
+        if kind == DATA_OPERATIONS.qualified and new and _turn_labels(new) != _turn_labels(old):
+            # An unfinished operation with these labels holds a member's turn, and so the updates of all members.
+            await self._require(request, "", [("update", CLUSTERS, "status")])
         if kind == CLUSTERS.qualified:
             if (
                 request.operation == DELETE
@@ -95,6 +99,11 @@ class DataOperations(Plugin):
             scope = f'the namespace "{namespace}"' if namespace else "all namespaces"
             why = f'user "{request.user.name}" cannot {missing} in {scope}'
             raise refuse(request, f"the federation acts on the data for the author, and {why}")
+
+
+def _turn_labels(operation: Object | None) -> list[str | None]:
+    labels = ((operation or {}).get("metadata") or {}).get("labels") or {}
+    return [labels.get(key) for key in (MEMBER, TURN)]
 
 
 def _fixed(operation: Object) -> Object:
