@@ -41,6 +41,7 @@ from federation.trial import REGIONS, Region, Trial
 from provisioner.bundle.debian.fetch import unpack_packages
 from tests.docs.guides import Terminal, guide
 from tests.long_runs import LONG, long_run as long_run
+from tests.machines import used_hosts
 from tests.waiting import eventually
 
 ROOT = pathlib.Path(__file__).parents[2]
@@ -48,6 +49,7 @@ BIN = ROOT / ".venv" / "bin"
 WEB = "hanse.local/web:1"
 """An image on every node, with a web server, a shell and curl."""
 NAME = os.environ.get("HANSE_TEST_CLUSTER", "story")
+USED_HOST = 4
 ETCDCTL = (
     "/opt/hanse/current/bin/etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt"
     " --cert=/etc/kubernetes/pki/etcd/healthcheck-client.crt --key=/etc/kubernetes/pki/etcd/healthcheck-client.key"
@@ -195,9 +197,9 @@ def shell_on(cluster: Operator, number: int, *, address: str = "") -> list[str]:
 
 def on_host(cluster: Operator, number: int, script: str, *, address: str = "") -> str:
     """Run a shell script on a machine and return its output."""
-    done = run([*shell_on(cluster, number, address=address), "sh", "-s"], stdin=script, timeout=60)
+    done = run([*shell_on(cluster, number, address=address), "sh", "-s"], stdin=script)
     assert done.code == 0, done.err
-    return done.out
+    return used_hosts.without_greeting(done.out)
 
 
 def ansible_of(home: pathlib.Path) -> list[str]:
@@ -261,16 +263,27 @@ def operator() -> Operator:
 
 @pytest.fixture(scope="session")
 def cluster(operator: Operator) -> Iterator[Operator]:
-    """The operator, with a cluster of five machines."""
+    """The operator, with a cluster of five machines. The fourth is a used host."""
     if not KEEP:
         operator.provision("destroy", NAME, "--purge")
     try:
         done = operator.provision(*documented("quickstart", "Create a cluster"), timeout=900)
         assert done.code == 0, f"provision cluster ended with {done.code}:\n{done.err}\n{done.out}"
+        _give_it_a_past(operator)
         yield operator
     finally:
         if not KEEP:
             operator.provision("destroy", NAME, "--purge")
+
+
+def _give_it_a_past(cluster: Operator) -> None:
+    if "past" not in cluster.kubectl("get", "namespaces", "-oname"):
+        on_host(cluster, USED_HOST, used_hosts.USED)
+        cluster.create_namespace("past")
+        node = f"{NAME}-{USED_HOST}"
+        for manifest in (used_hosts.tolerant_deployment(WEB, node), used_hosts.job("finished", WEB, node, "true")):
+            cluster.kubectl("apply", "-n", "past", "-f-", stdin=manifest)
+        cluster.kubectl("rollout", "status", "deployment/tolerant", "-n", "past", "--timeout=100s")
 
 
 @pytest.fixture(scope="session")
