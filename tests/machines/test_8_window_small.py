@@ -54,7 +54,7 @@ def test_a_window_gets_past_a_used_host_and_odd_workloads(operator: Operator, tm
 
         def waits_for_job() -> bool:
             time.sleep(5)
-            return "Job default/import" in site.kubectl("get", "configmap", NAME, "-n", NAMESPACE, "-oyaml")
+            return "Job default/import" in site.kubectl("get", "configmap", NAME, "-n", NAMESPACE, "-ojson")
 
         eventually(waits_for_job, "the drain waits", 400)
         site.kubectl("exec", "job/import", "--", "touch", "/tmp/end")
