@@ -17,10 +17,18 @@ log = logging.getLogger(__name__)
 
 
 async def rotate_logs(runtime: ContainerRuntime, containers: Iterable[Container], settings: KubeletSettings) -> None:
-    """Rename each log over the size limit to NAME.log.TIME and make the runtime open a new one."""
+    """
+    Rename each log over the size limit to NAME.log.TIME and make the runtime open a new one.
+
+    A log that was deleted is also opened again. The runtime would keep writing to it, unread and without a limit.
+    """
     for run in containers:
+        if run.state is not ContainerState.RUNNING or not run.log_path:
+            continue
         path = Path(run.log_path)
-        if run.state is not ContainerState.RUNNING or not _is_over(path, settings.log_max_size):
+        if not await asyncio.to_thread(path.exists):
+            await _reopen_deleted(runtime, run)
+        if not _is_over(path, settings.log_max_size):
             continue
         aside = path.with_name(f"{path.name}.{time.strftime('%Y%m%d-%H%M%S', time.gmtime())}")
         await asyncio.to_thread(path.rename, aside)
@@ -32,6 +40,13 @@ async def rotate_logs(runtime: ContainerRuntime, containers: Iterable[Container]
             continue
         for old in old_logs(path)[: -(settings.log_max_files - 1) or None]:
             old.unlink(missing_ok=True)
+
+
+async def _reopen_deleted(runtime: ContainerRuntime, run: Container) -> None:
+    try:
+        await runtime.reopen_log(run.id)
+    except ContainerRuntimeError as error:
+        log.warning("cannot reopen the deleted log of container %s: %s", run.id, error)
 
 
 def _is_over(path: Path, limit: int) -> bool:
