@@ -14,7 +14,11 @@ from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient
 from cluster.client.server_pool import SHARED_WITH_WATCHES
 from cluster.kube_proxy import rules
-from cluster.kube_proxy.announced_address import VirtualAddress, VirtualAddressError, remove_all as remove_addresses
+from cluster.kube_proxy.announced_address import (
+    VirtualAddressError,
+    on_present_interface,
+    remove_all as remove_addresses,
+)
 from cluster.kube_proxy.load_balancer.routed_addresses import DEVICE, delete_device
 from cluster.kube_proxy.localhost_ports import route_localhost_to
 from cluster.kube_proxy.network_policy import rules as policy_rules
@@ -121,7 +125,7 @@ def settings_from(flags: argparse.Namespace) -> KubeProxySettings:
     """Build the settings from the flags. Raises ValueError for an invalid address or CIDR."""
     virtual = None
     if flags.api_virtual_address:
-        virtual = VirtualAddress(
+        virtual = on_present_interface(
             ipaddress.IPv4Interface(flags.api_virtual_address), flags.api_virtual_address_interface
         )
     return KubeProxySettings(

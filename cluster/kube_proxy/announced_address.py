@@ -15,7 +15,7 @@ from typing import Any
 
 import orjson
 
-from cluster.net.families import FAMILIES, Family, family_of
+from cluster.net.families import FAMILIES, IPV4, Family, family_of
 
 ANNOUNCEMENTS = (0.0, 0.2, 1.0, 2.0, 3.0, 4.0, 5.0, 7.0, 10.0)
 """Announcement times in seconds after acquiring the address. A host that is shutting down may still claim it."""
@@ -39,6 +39,18 @@ class VirtualAddress:
 
 class VirtualAddressError(Exception):
     """The address cannot be added to or removed from the interface."""
+
+
+def on_present_interface(address: IPv4Interface, interface: str) -> VirtualAddress:
+    """Use the interface on whose link the address is if the named one is gone, as after an upgrade that renames it."""
+    if all(name != interface for _, name in socket.if_nameindex()):
+        links = (row for row in _list_addresses(IPV4) for held in row.get("addr_info", ()) if _covers(held, address))
+        interface = next((str(row["ifname"]) for row in links), interface)
+    return VirtualAddress(address, interface)
+
+
+def _covers(held: dict[str, Any], address: IPv4Interface) -> bool:
+    return "local" in held and address.ip in IPv4Interface(f"{held['local']}/{held['prefixlen']}").network
 
 
 def arp_announcement(mac: bytes, address: bytes) -> bytes:

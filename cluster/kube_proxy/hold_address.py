@@ -12,7 +12,7 @@ import sys
 from collections.abc import Sequence
 
 from cluster.client.kubeconfig import KubeconfigError, load_kubeconfig
-from cluster.kube_proxy.announced_address import VirtualAddress, VirtualAddressError
+from cluster.kube_proxy.announced_address import VirtualAddressError, on_present_interface
 from cluster.kube_proxy.virtual_address import hold_virtual_address
 from cluster.process.service import run_until_signal, start_logging
 from cluster.process.systemd import notify_ready
@@ -32,7 +32,7 @@ def parse_flags(argv: Sequence[str]) -> argparse.Namespace:
 
 async def run(flags: argparse.Namespace) -> None:
     """Run until SIGTERM. Raises KubeconfigError or VirtualAddressError."""
-    wanted = VirtualAddress(flags.api_virtual_address, flags.api_virtual_address_interface)
+    wanted = on_present_interface(flags.api_virtual_address, flags.api_virtual_address_interface)
     server = load_kubeconfig(flags.kubeconfig).servers[0]
     notify_ready()
     work = hold_virtual_address(wanted, flags.kubeconfig, server, flags.hostname_override)

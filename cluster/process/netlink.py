@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 ROUTE, NETFILTER = 0, 12
 REQUEST, ACK, DUMP = 0x1, 0x4, 0x300
 ERROR, DONE, OVERRUN = 2, 3, 4
-_LINKS, _NEIGHBOURS, _ADDRESSES, _ROUTES = 0x1, 0x4, 0x110, 0x440  # masks of groups, for IPv4 and IPv6
+_LINKS, _NEIGHBOURS, _ADDRESSES, _ROUTES = 0x1, 0x4, 0x110, 0x404C0  # masks of groups, for IPv4 and IPv6
 _NEW_ADDRESS, _NEW_NEIGHBOUR, _GET_NEIGHBOUR = 20, 28, 30
 
 
@@ -67,7 +67,7 @@ def network_changes(*, routes: bool = False, neighbours_of: str = "") -> Iterato
     Yield a function that returns whether an interface has changed or lost an address since its last call.
 
     Args:
-        routes: Whether changes of routes count too.
+        routes: Whether changes of routes and of routing rules count too.
         neighbours_of: The interface whose neighbour and forwarding entries count. Those of others change all the time.
     """
 

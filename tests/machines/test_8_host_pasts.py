@@ -28,7 +28,11 @@ mkdir -p /run/systemd/resolve
 echo 'nameserver 127.0.0.2' > /run/systemd/resolve/resolv.conf
 echo 'nameserver 127.0.0.53' > /etc/resolv.conf
 """
-INVENTORY = {"hosts": [{"roles": ["control_plane", "etcd", "node"]}] * 3, "image_archives": ["listed.tar"]}
+INVENTORY = {
+    "hosts": [{"roles": ["control_plane", "etcd", "node"]}] * 3,
+    "control_plane": {"audit": True},
+    "image_archives": ["listed.tar"],
+}
 
 
 def write_archive(path, name, architecture=None):
@@ -68,6 +72,38 @@ def test_pods_get_the_hosts_name_servers_after_resolved_is_turned_off(site):
 
     assert site.outcome(pod) == "Running"
     assert site.kubectl("exec", pod, "--", "cat", "/etc/resolv.conf").split() == ["nameserver", "127.0.0.3"]
+
+
+def fetch(site, source, target):
+    url = f"http://{site.get('pod', target)['status']['podIP']}/"
+    return site.try_kubectl("exec", source, "--", "curl", "--silent", "--max-time", "2", url).code == 0
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "sysctl net.ipv4.conf.all.arp_ignore=2",
+        "ip route add blackhole 10.244.0.0/15 table 52; ip rule add priority 5270 lookup 52",
+    ],
+    ids=["strict ARP", "policy routing"],
+)
+def test_a_new_pod_reaches_another_node_after_the_hosts_network_is_changed(site, change):
+    site.hosts.sh(2, change)
+
+    source, target = (site.create_pod(WEB, node=node) for node in ("n2", "n0"))
+
+    assert (site.outcome(source), site.outcome(target)) == ("Running", "Running")
+    eventually(lambda: fetch(site, source, target), "the Pod gets a response")
+
+
+def test_services_and_logs_work_after_var_log_is_emptied(site):
+    command = ["/bin/busybox", "sh", "-c", "while echo alive; do /bin/busybox sleep 1; done"]
+    pod = site.create_pod(WEB, node="n2", containers=[{"name": "main", "image": WEB, "command": command}])
+    assert site.outcome(pod) == "Running"
+
+    site.hosts.sh(2, "set -e; rm -r /var/log/*; systemctl restart kube-apiserver; test -d /var/log/hanse/audit")
+
+    eventually(lambda: "alive" in site.try_kubectl("logs", pod).out, "the Pod has a log again")
 
 
 def test_pruned_images_return(site):
@@ -118,3 +154,4 @@ def test_destroy_keeps_what_belongs_to_the_hosts(site):
     assert "kept /var/lib/containerd" in done.out + done.err
     assert site.hosts.sh(0, "cat /etc/containerd/* /var/lib/containerd/own") == "# own settings\nown image\n"
     assert site.hosts.sh(1, "find /var/lib/kubelet/ /var/lib/hanse/ -mindepth 1") == ""
+    assert "proto 142" not in site.hosts.sh(2, "ip -N rule")

@@ -73,7 +73,11 @@ class PodNetworkAgent:
         async def relax_filter() -> bool:
             return links.relax_reverse_path_filter()
 
+        async def relax_arp() -> bool:
+            return links.relax_arp_filter()
+
         async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(HostItem("the setting arp_ignore", relax_arp).keep())
             tasks.create_task(HostItem("the setting rp_filter", relax_filter).keep())
             with network_changes(routes=True, neighbours_of=DEVICE) as changed:
                 await self._item.keep(lambda: changed() or self._have_files_changed())
@@ -116,6 +120,7 @@ class PodNetworkAgent:
         if written:
             log.info("pods on this node get IPs from %s", " and ".join(cidrs))
         restored = [own.reconcile(cidr, self._pods()) for own, cidr in zip(self._pod_links, cidrs, strict=True)]
+        restored += [links.prefer_main_table(pods) for pods, _ in self._networks.values()]
         return bool(changes) or written or any(restored) or not was_forwarding
 
     def _transport_family(self, family: Family) -> Family:

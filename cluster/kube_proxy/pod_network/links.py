@@ -29,6 +29,8 @@ from cluster.net.families import IPV4, IPV6, Family, family_of
 
 _SETTINGS = Path("/proc/sys/net")
 IP_FORWARD = {IPV4: _SETTINGS / "ipv4/ip_forward", IPV6: _SETTINGS / "ipv6/conf/all/forwarding"}
+_BUILT_IN_PRIORITIES = (0, 32766, 32767)
+_OWN_RULE = ("priority", "10", "protocol", str(ROUTE_PROTOCOL), "lookup", "main")
 
 
 class PodNetworkError(Exception):
@@ -73,6 +75,47 @@ def relax_reverse_path_filter() -> bool:
                 switch.write_text("0\n")
                 was_on = True
     return was_on
+
+
+def relax_arp_filter() -> bool:
+    """
+    Lower arp_ignore from 2 to 1, and return whether it was 2. Raises OSError.
+
+    With 2, the host ignores a Pod that asks for its gateway, because the gateway's address has no subnet. The kernel
+    uses the higher one of an interface's value and that of `all`.
+    """
+    folder, was_strict = _SETTINGS / "ipv4/conf", False
+    for switch in (folder / "all/arp_ignore", folder / "default/arp_ignore", *folder.glob("veth*/arp_ignore")):
+        with contextlib.suppress(FileNotFoundError):  # the interface has just been deleted
+            if switch.read_bytes() == b"2\n":
+                switch.write_text("1\n")
+                was_strict = True
+    return was_strict
+
+
+def _routing_rules(family: Family) -> list[dict[str, Any]]:
+    try:
+        return _json(["ip", "-j", "-N", f"-{family.version}", "rule", "show"])
+    except PodNetworkError:  # the kernel has no policy routing
+        return []
+
+
+def prefer_main_table(pod_network: str) -> bool:
+    """
+    Exempt the Pod network from the host's policy routing, if it has any, and return whether that was missing.
+
+    A VPN's rule otherwise sends packets for Pods to the default route of its own table. Raises PodNetworkError.
+    """
+    family = family_of(pod_network)
+    rules = _routing_rules(family)
+    if any(map(_is_own_rule, rules)) or all(rule["priority"] in _BUILT_IN_PRIORITIES for rule in rules):
+        return False
+    _run(["ip", f"-{family.version}", "rule", "add", *_OWN_RULE, "to", pod_network])
+    return True
+
+
+def _is_own_rule(rule: dict[str, Any]) -> bool:
+    return str(rule.get("protocol")) == str(ROUTE_PROTOCOL)
 
 
 def check_forwarding(family: Family) -> None:
@@ -200,11 +243,13 @@ def remove_device() -> None:
 
 
 def remove_all() -> None:
-    """Remove the pod network's device and routes, in any mode."""
+    """Remove the pod network's device, routes and routing rule, in any mode."""
     remove_device()
     for family in (IPV4, IPV6):
         if IP_FORWARD[family].exists():
             _run(["ip", f"-{family.version}", "route", "flush", "proto", str(ROUTE_PROTOCOL)])
+            if any(map(_is_own_rule, _routing_rules(family))):
+                _run(["ip", f"-{family.version}", "rule", "delete", *_OWN_RULE])
 
 
 def observe(mode: Mode, family: Family) -> Observed:

@@ -73,7 +73,7 @@ class Master:
                 f"--node-ip={address}",
                 "--pod-network=none",
                 f"--api-virtual-address={ADDRESS}/24",
-                "--api-virtual-address-interface=eth0",
+                "--api-virtual-address-interface=renamed0",  # it no longer exists, so eth0 gets the address
                 directory=self.directory,
             )
         )
