@@ -6,7 +6,7 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 
-_NODE_FAULTS = ("failed to setup network for sandbox", "sandbox image")
+_NODE_FAULTS = ("failed to setup network for sandbox", "sandbox image", "failed to create containerd container")
 """Parts of containerd's messages for failures that are caused by the node and not by a Pod's spec."""
 
 

@@ -201,7 +201,8 @@ def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
     if host.node not in ("", "Ready", NO_API) and not host.idle_units:
         remarks.append(f"node{since}: {host.node}.")
     if host.sandboxes:
-        remarks.append(f"cannot create Pod sandboxes: {host.sandboxes}. Check /etc/cni/net.d and /opt/cni/bin.")
+        place = "/etc/cni/net.d and /opt/cni/bin" if "network" in host.sandboxes else "`journalctl -u containerd`"
+        remarks.append(f"cannot create Pod sandboxes: {host.sandboxes}. Check {place}.")
     if host.stuck_controllers:
         remarks.append(
             f"stuck controllers: {', '.join(host.stuck_controllers)}. "

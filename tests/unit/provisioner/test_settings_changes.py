@@ -160,8 +160,11 @@ def test_provisioning_does_not_wait_for_the_operators_cni(tmp_path: pathlib.Path
     assert not_ready(spec, [])
 
 
-def test_sandbox_failure_counts_while_a_pod_waits_for_a_fault_of_the_node() -> None:
-    fault = "Failed to create pod sandbox: failed to setup network for sandbox"
+@pytest.mark.parametrize(
+    "why", ["failed to setup network for sandbox", "failed to create containerd container: failed to stat parent"]
+)
+def test_sandbox_failure_counts_while_a_pod_waits_for_a_fault_of_the_node(why: str) -> None:
+    fault = f"Failed to create pod sandbox: {why}"
     messages = {"waiting": fault, "started": fault, "deleted": fault, "invalid": "runtimeclass not found"}
     events = [{"involvedObject": {"uid": uid}, "message": message} for uid, message in messages.items()]
     pods = [
