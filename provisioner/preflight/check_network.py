@@ -4,7 +4,7 @@ import ipaddress
 from collections.abc import Iterator, Mapping
 
 from inventory.model import HostSpec, PublicPorts, Role
-from provisioner.facts.host_facts import BGP_UNIT
+from provisioner.facts.host_facts import BGP_UNIT, LOG_SHIPPER_UNIT, NODE_EXPORTER_UNIT, PROMETHEUS_UNIT, units_of
 from provisioner.facts.ownership import INSTALLERS, Installer
 from provisioner.preflight.model import WARNING, Finding, HostChecks, Severity, Subject
 
@@ -18,6 +18,10 @@ PORTS: Mapping[Role, Mapping[int, str]] = {
     Role.INGRESS: {80: "ingress-haproxy", 443: "ingress-haproxy", 10254: "cluster-ingress"},
 }
 """The unit that will listen on each TCP port, by role."""
+FURTHER_PORTS = {
+    8181: "cluster-dns", 9153: "cluster-dns", 9154: LOG_SHIPPER_UNIT, 10251: NODE_EXPORTER_UNIT, 10252: PROMETHEUS_UNIT,
+}  # fmt: skip
+"""The ports of units that need them to start. A running unit shows that it can share the port's number."""
 BGP_PORT = 179
 VXLAN_PORT = 8472
 MIN_MTU, USUAL_MTU = 1280, 1450
@@ -54,6 +58,8 @@ def _ports(subject: Subject) -> Iterator[Finding]:
     needed = ports_of(subject.host, subject.host.ports)
     if subject.host.tells_routes:
         needed.append((BGP_PORT, BGP_UNIT))
+    idle = [unit for unit in units_of(subject.host) if not subject.facts.unit(unit).active]
+    needed += [(port, unit) for port, unit in FURTHER_PORTS.items() if unit in idle]
     for port, unit in needed:
         if port in subject.facts.listening and subject.facts.listening_units.get(port) != unit:
             program = subject.facts.listening[port]
@@ -184,6 +190,15 @@ _reject_unit("etcd")
 _reject_unit("crio")
 _reject_unit("docker", WARNING)
 _reject_unit("keepalived", WARNING)
+
+
+@CHECKS.register("remains.drop-ins", "no drop-in replaces the command of a service", "Delete the drop-in.")
+def _drop_ins(subject: Subject) -> Iterator[Finding]:
+    """`kubeadm reset` leaves the drop-in of kubeadm's package."""
+    for unit in () if subject.is_installed else units_of(subject.host):
+        for path in subject.examined["drop_ins"].get(unit, ()):
+            fix = "Uninstall the package that it belongs to, or delete it."
+            yield Finding(f"{path} would replace the command of {unit}", fix)
 
 
 @CHECKS.register("remains.links", "no interfaces of another Pod network exist", "Delete the interfaces.", WARNING)

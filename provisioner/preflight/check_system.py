@@ -126,6 +126,16 @@ def _writable(subject: Subject) -> Iterator[str]:
             yield f"{folder} is not writable"
 
 
+@CHECKS.register("os.parents", "services can enter their directories", "Let all users enter the directory.")
+def _parents(subject: Subject) -> Iterator[Finding]:
+    """Services that run as their own users would not start. Root's services do."""
+    has_such_services = not subject.is_installed and subject.host.roles != {Role.NODE}
+    for folder in subject.examined["closed_parents"] if has_such_services else ():
+        yield Finding(
+            f"the services' users cannot enter {folder}", f"Run `chmod o+x {shlex.quote(folder)}` on the host."
+        )
+
+
 @CHECKS.register("os.noexec", "programs can be executed", "Mount the filesystem without noexec.")
 def _executable(subject: Subject) -> Iterator[str]:
     for folder in ("/opt/hanse/releases", "/var/lib", "/var/lib/containerd", "/var/lib/kubelet"):

@@ -54,6 +54,9 @@ FOREIGN_UNITS = (
     "keepalived",
 )
 REMAINS = ("/etc/kubernetes/admin.conf", "/var/lib/etcd/member", "/etc/cni/net.d")
+UNIT_FOLDERS = tuple(f"{top}/systemd/system" for top in ("/lib", "/usr/lib", "/usr/local/lib", "/run", "/etc"))
+"""A drop-in hides those with its name in the earlier directories."""
+SHARED_UNITS = ("kubelet", "containerd", "etcd")
 
 
 def text(path: str) -> str:
@@ -349,6 +352,23 @@ def remains(paths: "list[str]") -> "list[str]":
     return [path for path in paths if os.path.isfile(path) or glob.glob(f"{path}/*")]
 
 
+def overriding_drop_ins(unit: str, folders: "tuple[str, ...]" = UNIT_FOLDERS) -> "list[str]":
+    """Return the drop-ins that replace a unit's command. They apply to any unit of that name, so also to Hanse's."""
+    paths = [path for folder in folders for path in sorted(glob.glob(f"{folder}/{unit}.service.d/*.conf"))]
+    in_effect = {os.path.basename(path): path for path in paths}.values()
+    return [path for path in in_effect if re.search(r"^\s*ExecStart\s*=", text(path), re.MULTILINE)]
+
+
+def closed_parents(folders: "list[str]") -> "list[str]":
+    """Return the directories above these that only their owner and group may enter."""
+    parents = set()
+    for path in folders:
+        folder = os.path.realpath(path)
+        while (folder := os.path.dirname(folder)) != "/":
+            parents.add(folder)
+    return sorted(parent for parent in parents if os.path.isdir(parent) and not os.stat(parent).st_mode & 0o001)
+
+
 def controllers() -> "list[str]":
     unified = text("/sys/fs/cgroup/cgroup.controllers").split()
     if unified:
@@ -419,6 +439,8 @@ def main() -> None:
         "selinux": text("/sys/fs/selinux/enforce"),
         "selinux_unconfined_services": selinux_has_unconfined_services(),
         "reboot_required": os.path.exists("/run/reboot-required"),
+        "drop_ins": {unit: overriding_drop_ins(unit) for unit in SHARED_UNITS},
+        "closed_parents": closed_parents(["/opt/hanse", "/etc/kubernetes", "/var/lib/etcd"]),
         "remains": remains([*REMAINS, *request["installer_paths"]]),
     }
     print(json.dumps(result))  # noqa: T201 - the provisioner reads stdout

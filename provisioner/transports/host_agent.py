@@ -156,6 +156,12 @@ def watch() -> None:
     finish()
 
 
+def forget_etcdctl_settings() -> None:
+    """Remove the login's ETCDCTL_ variables. etcdctl exits if both a variable and a flag set an option."""
+    for name in [name for name in os.environ if name.startswith("ETCDCTL_")]:
+        del os.environ[name]
+
+
 def serve() -> None:
     global _last_request
     os.umask(0o022)  # a hardened login has 077, but services must be able to read new files
@@ -186,6 +192,7 @@ def serve() -> None:
 
 
 if __name__ == "__main__":
+    forget_etcdctl_settings()
     if sys.argv[1:2] == ["--"]:
         relay(sys.argv[2:])
     else:

@@ -32,6 +32,7 @@ FIT: dict[str, Any] = {
     "routes": [["default", "eth0"], ["10.89.0.0/24", "eth0"]], "resolvers": ["10.0.0.1"],
     "units": ["systemd-timesyncd"],
     "failed_units": [], "clock_synchronized": True, "selinux": "", "reboot_required": False,
+    "drop_ins": {}, "closed_parents": [],
     "mount_obstacles": [], "foreign_files": [], "iptables": {}, "nftables": [], "fapolicyd": [],
     "remains": [], "loadable_modules": [], "ufw": None, "firewalld": None, "selinux_unconfined_services": False,
 }  # fmt: skip

@@ -130,6 +130,8 @@ SEEDED: list[tuple[str, dict[str, Any], str]] = [
     ("net.resolvers", {"resolvers": ["127.0.0.1", "::1"]}, "only loopback name servers"),
     ("net.firewall", {"firewalld": {"zone": "public", "ports": [], "trusted": []}}, "firewalld is running"),
     ("remains.kubeadm", {"remains": ["/etc/kubernetes/manifests"]}, "kubeadm created /etc/kubernetes/manifests"),
+    ("remains.drop-ins", {"drop_ins": {"kubelet": ["/a/10-kubeadm.conf"]}}, "would replace the command of kubelet"),
+    ("os.parents", {"closed_parents": ["/opt"]}, "cannot enter /opt"),
     ("remains.k3s", {"remains": ["/var/lib/rancher/k3s"]}, "k3s created"),
     ("remains.rke2", {"remains": ["/var/lib/rancher/rke2"]}, "RKE2 created"),
     ("remains.k0s", {"remains": ["/var/lib/k0s"]}, "k0s created"),
@@ -171,6 +173,7 @@ FACTS: list[tuple[str, dict[str, Any]]] = [
     ("net.address", {"addresses": {"192.0.2.7": "eth0"}}),
     ("net.interface", {"addresses": {"10.89.0.11": "eth1"}, "mtu": {"eth1": 1500}}),
     ("net.ports", {"listening": {6443: "haproxy"}}),
+    ("net.ports", {"listening": {8181: "java"}}),
 ]
 
 
