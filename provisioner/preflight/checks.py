@@ -28,6 +28,10 @@ RETIRED = frozenset({"os.python", "os.glibc"})
 TRAFFIC_TEST = "net.traffic"
 """The ID with which `--skip-check` skips the test that ends the creation of a cluster."""
 
+DROPS_POD_TRAFFIC = "net.forward-rules"
+"""The check whose findings are certain. A host with ufw may forward packets by rules that ufw does not list."""
+FORWARD_CHECKS = ("net.firewall-forward", DROPS_POD_TRAFFIC)
+
 FOR_PODS = frozenset(
     {
         "cgroup.controllers", "cgroup.cpuset", "disk.containerd", "disk.containerd-filesystem", "kernel.bridge",
@@ -50,6 +54,11 @@ def run_checks(fleet: Fleet, skipped: Collection[str] = (), *, facts_only: bool 
     """Return all findings: errors first, and otherwise in the order of the checks."""
     selected = [check for check in CHECKS if not check.offline and (check.by_facts or not facts_only)]
     return _run_all(selected, fleet, skipped)
+
+
+def run_forward_checks(fleet: Fleet) -> list[Result]:
+    """Return the findings of the checks whether the hosts' firewalls forward Pod traffic."""
+    return _run_all([check for check in CHECKS if check.id in FORWARD_CHECKS], fleet, ())
 
 
 def run_offline_checks(spec: ClusterSpec, skipped: Collection[str] = ()) -> list[Result]:

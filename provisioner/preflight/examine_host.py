@@ -376,9 +376,17 @@ def controllers() -> "list[str]":
     return [row[0] for row in table("/proc/cgroups")[1:] if len(row) == 4 and row[3] == "1"]
 
 
+def forward_rules() -> "dict[str, Any]":
+    saved = iptables()
+    return {"ufw": ufw(), "iptables": saved, "nftables": forwarding_tables(saved)}
+
+
 def main() -> None:
     request = json.loads(sys.argv[1])
     os.environ.update(PATH=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin", LC_ALL="C")
+    if request.get("only_forward_rules"):
+        print(json.dumps(forward_rules()))  # noqa: T201 - the provisioner reads stdout
+        return
     known = mounts()
     folders = (
         "/",
@@ -393,7 +401,7 @@ def main() -> None:
         "/tmp",  # noqa: S108 - only inspected
     )
     places = {folder: request.get("data_directories", {}).get(folder, folder) for folder in folders}
-    units, saved_rules = active_units(), iptables()
+    units = active_units()
     result = {
         "kernel": os.uname().release,
         "hostname": socket.gethostname(),
@@ -425,10 +433,8 @@ def main() -> None:
         "routes": routes(),
         "resolvers": [row[1] for row in table(request["resolv_conf"]) if row[1:] and row[0] == "nameserver"],
         "units": units,
-        "ufw": ufw(),
+        **forward_rules(),
         "firewalld": firewalld(request["interface"]) if "firewalld" in units else None,
-        "iptables": saved_rules,
-        "nftables": forwarding_tables(saved_rules),
         "fapolicyd": fapolicyd_rules() if "fapolicyd" in units else [],
         "failed_units": [
             line.split()[0]

@@ -12,7 +12,7 @@ from typing import Any
 
 from cluster.clock import monotonic
 from cluster.maintenance.packages.updaters import other_updaters
-from inventory.model import HostSpec, PublicPorts
+from inventory.model import HostSpec, PublicPorts, Role
 from inventory.settings.export import bind_mounts
 from provisioner.errors import HostUnfitError, InventoryError
 from provisioner.execution.fan_out import for_each
@@ -55,6 +55,17 @@ async def preflight(run: Run, only: Sequence[HostSpec] = ()) -> list[Result]:
     if any(probe.closed for probe in reach) and (factor := await slowdown(map(run.transport, hosts))) > 1:
         reach = await _probe_each_other(run, subjects, 2 * factor)  # a slow host may not have been listening yet
     return checks.run_checks(Fleet(run.spec, subjects, reach), run.skipped_checks)
+
+
+async def check_forwarding(run: Run) -> list[Result]:
+    """Check the firewalls of the connected nodes, which may have changed since preflight. Raises ProvisionError."""
+
+    async def subject(host: HostSpec) -> Subject:
+        data = await _run_script(run.transport(host), _EXAMINE, json.dumps({"only_forward_rules": True}))
+        return Subject(run.spec, host, run.facts_of(host), Examined(data))
+
+    nodes = [host for host in run.spec.with_role(Role.NODE) if host.name in run.facts and host.name in run.transports]
+    return checks.run_forward_checks(Fleet(run.spec, tuple((await for_each(nodes, subject)).values())))
 
 
 async def _examine(run: Run, host: HostSpec) -> Examined:

@@ -18,6 +18,7 @@ systemctl daemon-reexec
 """
 MOVED_DIRECTORIES = "for name in kubelet hanse; do mkdir -p /data/$name; ln -s /data/$name /var/lib/$name; done"
 OWN_CONTAINERD = """
+echo ETCDCTL_ENDPOINTS=https://127.0.0.1:2379 >> /etc/environment
 install /bin/true /usr/bin/containerd
 mkdir -p /etc/containerd
 echo '# own settings' > /etc/containerd/config.toml
@@ -116,6 +117,18 @@ def test_pruned_images_return(site):
     assert "n1: import listed.tar" in site.provision(INVENTORY, "--dry-run")
     site.provision(INVENTORY)
     assert site.outcome(site.create_pod("air-gap.test/listed:1", node="n1")) == "Running"
+
+
+def test_the_status_names_a_firewall_that_was_added_later(site):
+    wrapper = "printf '#!/bin/sh\\nexec /opt/hanse/current/bin/nft \"$@\"\\n' > /usr/sbin/nft; chmod +x /usr/sbin/nft"
+    chain = "nft 'add chain inet own forward { type filter hook forward priority 0; policy drop; }'"
+    site.hosts.sh(1, f"set -e; {wrapper}; nft add table inet own; {chain}")
+
+    done = site.operator.provision("status", site.name)
+
+    site.hosts.sh(1, "nft delete table inet own; rm /usr/sbin/nft")
+    assert done.code == 1
+    assert "n1: the nftables chain inet own forward drops forwarded packets" in " ".join(done.out.split())
 
 
 def test_a_loaded_image_is_found_under_its_short_name(site):

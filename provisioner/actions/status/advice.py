@@ -21,6 +21,7 @@ from provisioner.actions.status.unfinished import Unfinished
 from provisioner.machines.base import MachineState
 from provisioner.operations.clock import describe_skew, is_skewed
 from provisioner.operations.etcd import CORRUPT, NOSPACE
+from provisioner.preflight.checks import FORWARD_CHECKS
 from provisioner.state import CLUSTER, RECONCILE
 
 
@@ -78,7 +79,8 @@ def _failed_checks(status: ClusterStatus) -> Iterator[Advice]:
         results = [result for result in status.failed_checks if result.check == check]
         whys = "; ".join(f"{result.host}: {result.why}".removeprefix(": ") for result in results)
         fixes = " ".join(dict.fromkeys(result.fix for result in results))
-        yield Advice(status.command("status"), f"The next change would be rejected. {whys}.", fixes, finding=check)
+        effect = "A firewall blocks Pods" if check in FORWARD_CHECKS else "The next change would be rejected"
+        yield Advice(status.command("status"), f"{effect}. {whys}.", fixes, finding=check)
 
 
 def _lock(status: ClusterStatus) -> list[Advice]:

@@ -68,7 +68,9 @@ from provisioner.phases.served_certificates import in_use, record_served_certifi
 from provisioner.phases.settings.node_metadata import node_change
 from provisioner.phases.settings.variables import desired_versions
 from provisioner.phases.validate_hosts import check_facts
-from provisioner.preflight.model import Severity
+from provisioner.preflight.checks import DROPS_POD_TRAFFIC
+from provisioner.preflight.model import Result, Severity
+from provisioner.preflight.run import check_forwarding
 from provisioner.releases import read_release_state
 from provisioner.run import Run
 from provisioner.sharing.archive import read_files
@@ -115,6 +117,7 @@ async def read_status(run: Run) -> ClusterStatus:
     lost_claims, missing = ([], []) if nodes is None else await _lost_claims(run, backups.problems)
     volume_problems = volume_findings(nodes or (), missing, [claim.name for claim in lost_claims])
     fenced_pods = await _fenced_pods(run, nodes, backups.problems) if nodes else []
+    firewalls = await _firewalls(run, backups.problems)
     await asyncio.gather(*(transport.close() for transport in run.transports.values()))
     healthy = all(
         not s.reachable
@@ -142,6 +145,7 @@ async def read_status(run: Run) -> ClusterStatus:
         open_work += await read_volume_moves(run, CHECKS_TIMEOUT, backups.problems)
     cordoned = {status.name for status in hosts if status.takes_no_pods}
     healthy = healthy and not any(work.stops_pods or cordoned.intersection(work.leaving_hosts) for work in open_work)
+    healthy = healthy and all(result.check != DROPS_POD_TRAFFIC for result in firewalls)
     authorities = [entry.name for entry in invalid_authorities(home.pki, now)]
     certificates = read_certificates(run.spec, home.pki, now)
     has_copy = any(now - snapshot.taken <= MAX_COPY_AGE for snapshot in snapshots_in(home.snapshots))
@@ -183,7 +187,9 @@ async def read_status(run: Run) -> ClusterStatus:
         autoscaler_problem="" if nodes is None else await _autoscaler_problem(run),
         unsupported_components=unsupported_components(hosts, now.date(), monitoring=bool(run.spec.monitoring)),
         failed_checks=[
-            result for result in check_facts(run.spec, run.facts, _CLOCK_CHECKS) if result.severity is Severity.ERROR
+            result
+            for result in (*check_facts(run.spec, run.facts, _CLOCK_CHECKS), *firewalls)
+            if result.severity is Severity.ERROR
         ],
         suspended_schedules=backups.suspended,
         destructible_backups=backups.destructible,
@@ -222,6 +228,16 @@ async def _lost_claims(run: Run, problems: list[str]) -> tuple[list[LostClaim], 
     except (ApiError, ProvisionError, ExceptionGroup, OSError) as error:
         problems.append(f"The files of the claims were not checked: {str(error) or 'no response'}")
         return [], []
+
+
+async def _firewalls(run: Run, problems: list[str]) -> list[Result]:
+    """If the check fails, add that to `problems`."""
+    try:
+        async with asyncio.timeout(CHECKS_TIMEOUT):
+            return await check_forwarding(run)
+    except (ProvisionError, OSError) as error:
+        problems.append(f"The hosts' firewalls were not checked: {str(error) or 'no response'}")
+        return []
 
 
 async def _fenced_pods(run: Run, nodes: Sequence[Object], problems: list[str]) -> list[FencedPod]:
