@@ -109,14 +109,14 @@ def _as_operation(key: str) -> Migration:
 
 
 HOME = Format("the layout of $HANSE_HOME")
-CLUSTER = Format("a cluster's inventory", (_fields_added, _options_as_edits, *[_fields_added] * 4))
+CLUSTER = Format("a cluster's inventory", (_fields_added, _options_as_edits, *[_fields_added] * 5))
 OPERATIONS = Format(
     "the operation record",
     (
         *(_fields_added, _records_with_edits, _as_operation("master_change")),
         *(_fields_added, _fields_added, _with_federation_option),
         _fields_added,  # provisioner/actions/earlier_runs.py adds the open runs, which come from other files
-        _fields_added,
+        *(_fields_added, _fields_added),
     ),
 )
 OPERATION_FILES = {

@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from typing import Any
 
 Edits = Mapping[str, Any]
+_TIMEOUTS = frozenset({"heartbeat_interval", "election_timeout"})
+"""They were measured together, so another value for one of them ends both."""
 
 
 def edited(document: Any, edits: Edits) -> Any:
@@ -33,8 +35,11 @@ def remaining_edits(edits: Edits, previous: Mapping[str, Any], document: Mapping
     remaining = dict(edits)
     if isinstance(network := document.get("network"), dict):
         remaining["network"] = {k: v for k, v in edits.get("network", {}).items() if network.get(k) is None}
-    if isinstance(etcd := document.get("etcd"), dict) and etcd.keys() & edits.get("etcd", {}).keys():
-        del remaining["etcd"]  # measured timeouts
+    if isinstance(etcd := document.get("etcd"), dict):
+        recorded = edits.get("etcd", {})
+        changed = {key for key in recorded if etcd.get(key) not in (None, recorded[key])}
+        changed |= _TIMEOUTS if changed & _TIMEOUTS else set()
+        remaining["etcd"] = {key: value for key, value in recorded.items() if key not in changed}
     if isinstance(addons := document.get("addons"), list):
         remaining["addons"] = [addon for addon in edits.get("addons", ()) if addon not in addons]
     if document.get("logs") not in (None, previous.get("logs")):

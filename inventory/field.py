@@ -2,7 +2,7 @@
 
 import dataclasses
 import functools
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import MISSING, asdict, dataclass, is_dataclass, replace
 from enum import EnumType, StrEnum
 from types import UnionType
@@ -53,6 +53,16 @@ class Field:
     """On a section, it applies to the keys that have none."""
     fixed_value: Callable[[Any], object] | None = None
     """Given the section, returns what a running cluster must keep, if that is not simply the value."""
+    meaning: Callable[[str], Hashable] | None = None
+    """A function of `inventory.meanings`, if the value or each of its items has several spellings."""
+    is_set: bool = False
+    """Whether the order of a list's items has no meaning."""
+    implied: tuple[str, ...] = ()
+    """The items that apply whether or not a list has them."""
+    if_empty: tuple[str, ...] = ()
+    """The items that an empty list stands for."""
+    default_items: Mapping[str, str] | None = None
+    """The values that apply if a mapping does not have their keys."""
     flag: str = ""
     """The API server's flag for the value."""
     variable: str = ""
@@ -108,6 +118,12 @@ def from_json(record: type[SectionT], stored: Mapping[str, Any]) -> SectionT:
     types = {name: _without_none(annotation) for name, annotation in record.__annotations__.items()}
     present = {name: value for name, value in stored.items() if value is not None}
     return record(**{name: _converted(value, types.get(name), from_json) for name, value in present.items()})
+
+
+def converted_from_json(stored: Any, annotation: Any) -> Any:
+    """Like `from_json`, for the value of one attribute."""
+    bare = get_args(annotation)[0] if get_origin(annotation) is Annotated else annotation
+    return _converted(stored, _without_none(bare), from_json)
 
 
 @functools.cache

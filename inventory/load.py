@@ -28,7 +28,7 @@ from inventory.model import (
     SshSettings,
 )
 from inventory.settings import build as settings
-from inventory.validate import validate
+from inventory.validate import role_problems, validate
 from inventory.yaml_tree import Document, parse
 
 _NO_ROLES = "a federation's host runs either everything or, with `roles: [etcd]`, only etcd"
@@ -60,6 +60,7 @@ def load_cluster(
     etcd_members: int | None = None,
     federation: FederationSettings | None = None,
     edits: Edits | None = None,
+    recorded_roles: Mapping[str, Collection[str]] | None = None,
 ) -> ClusterSpec:
     """
     Parse and validate an inventory.
@@ -72,6 +73,7 @@ def load_cluster(
         etcd_members: Number of etcd members, if the hosts specify no roles.
         federation: Set if the hosts form a federation's control plane.
         edits: The changes that options have made to the document.
+        recorded_roles: The roles of an existing cluster's hosts, which replace the default roles.
 
     Raises:
         InvalidInventoryError: Lists every error.
@@ -92,11 +94,22 @@ def load_cluster(
         spec = topology.with_federation_roles(spec)
         errors += validate(spec)
     elif not (errors := topology.validate_counts(len(spec.hosts), masters, etcd_members)):
-        spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
+        spec = _with_roles(spec, recorded_roles or {}, masters, etcd_members)
         errors = validate(spec)
     if errors:
         raise InvalidInventoryError(source, with_positions(errors, document))
     return spec
+
+
+def _with_roles(
+    spec: ClusterSpec, recorded: Mapping[str, Collection[str]], masters: int | None, etcd_members: int | None
+) -> ClusterSpec:
+    """The recorded roles may not form a cluster while members are being replaced. The caller then has other roles."""
+    if recorded and not any(host.roles for host in spec.hosts):
+        kept = topology.with_recorded_roles(spec, recorded)
+        if not any(role_problems(kept)):
+            return kept
+    return topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
 
 
 def checked_document(

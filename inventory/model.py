@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Annotated, NamedTuple
 
+from inventory import meanings
 from inventory.defaults import OLDEST, Defaults
 from inventory.field import Change, setting
 from inventory.hardening_model import HardeningSettings
@@ -248,6 +249,7 @@ class OffsiteSettings:
             "An existing bucket, as `s3://BUCKET/PREFIX`. Clusters can share it.",
             pattern=r"s3://[A-Za-z0-9][-A-Za-z0-9._]*(/(?!\.\.?(/|$))[-A-Za-z0-9._=]+)*/?",
             pattern_help="s3://BUCKET or s3://BUCKET/PREFIX, with letters, digits and -._=",
+            meaning=lambda url: url.removesuffix("/"),
         ),
     ]
     credentials: Annotated[
@@ -356,14 +358,18 @@ class NetworkSettings:
         tuple[str, ...],
         setting(
             "From where nodes accept VXLAN packets: `any`, or `nodes` and further CIDRs, such as that of a gateway "
-            "that translates the nodes' addresses. New clusters default to `[nodes]`, and older ones to `[any]`."
+            "that translates the nodes' addresses. New clusters default to `[nodes]`, and older ones to `[any]`.",
+            meaning=meanings.addresses,
+            is_set=True,
         ),
     ] = ()
     load_balancer_addresses: Annotated[
         tuple[str, ...],
         setting(
             "Unused addresses in the host network for LoadBalancer Services: `192.0.2.7`, `192.0.2.8/29` or "
-            "`192.0.2.20-192.0.2.30`."
+            "`192.0.2.20-192.0.2.30`.",
+            meaning=meanings.address_range,
+            is_set=True,
         ),
     ] = ()
     ingress: Annotated[
@@ -425,6 +431,7 @@ class ControlPlaneSettings:
             default="",
             pattern=rf"{DNS_NAME_PATTERN}|[0-9a-f:]+",
             pattern_help="a DNS name or an address",
+            meaning=meanings.addresses,
         ),
     ] = ""
     extra_names: Annotated[
@@ -433,6 +440,8 @@ class ControlPlaneSettings:
             "Additional DNS names or addresses (SANs) for the API server certificate.",
             pattern=r"[ -~]*",
             pattern_help="ASCII (Punycode) DNS names, such as xn--mnchen-3ya.example",
+            meaning=meanings.addresses,
+            is_set=True,
         ),
     ] = ()
 
@@ -455,7 +464,7 @@ class BgpSettings:
     """Settings for announcing Service addresses with BGP, read from `bgp:`."""
 
     asn: Annotated[int, setting("The nodes' autonomous system number.", minimum=1, maximum=2**32 - 2)]
-    routers: Annotated[tuple[BgpRouter, ...], setting("The BGP peers.")]
+    routers: Annotated[tuple[BgpRouter, ...], setting("The BGP peers.", is_set=True)]
     bfd: Annotated[bool, setting("Use BFD, which detects a failed node in under a second instead of nine seconds.")] = (
         False
     )
@@ -476,6 +485,7 @@ class LogSettings:
             pattern_help="an address like kafka://HOST:9092/TOPIC, without a password",
             hidden="url",
             variable="logs_to",
+            meaning=meanings.url,
         ),
     ] = ""
     credentials: Annotated[
@@ -538,6 +548,8 @@ class MonitoringSettings:
             "Alertmanagers that receive the alerts, as HOST:PORT.",
             pattern=r"[^\s/:@]+:[0-9]{1,5}",
             pattern_help="HOST:PORT",
+            meaning=meanings.endpoint,
+            is_set=True,
         ),
     ] = ()
     remote_write: Annotated[
@@ -548,6 +560,8 @@ class MonitoringSettings:
             pattern=r"https?://[^\s\"'{}]+",
             pattern_help="an http or https URL",
             hidden="url",
+            meaning=meanings.url,
+            is_set=True,
         ),
     ] = ()
 

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Annotated, Any
 
+from inventory import meanings
 from inventory.field import Change, Field, setting
 from inventory.patterns import FILE_NAME, HOST_PATH, LABEL_PATTERN
 from inventory.service_options.flags import NODE_FLAGS, extra_args_setting
@@ -73,6 +74,7 @@ class NodeSettings:
             "Kernel parameters of the host.",
             pattern=r"[a-z0-9_]+(\.[-A-Za-z0-9_]+)+",
             pattern_help="a name such as vm.max_map_count",
+            meaning=meanings.words,
         ),
     ] = field(default_factory=dict)
-    files: Annotated[tuple[ExtraFile, ...], setting("Additional files on the host.")] = ()
+    files: Annotated[tuple[ExtraFile, ...], setting("Additional files on the host.", is_set=True)] = ()

@@ -65,11 +65,8 @@ def resolved_inventory(document: Mapping[str, Any], spec: ClusterSpec, machines:
         values |= _used_groups(values.pop("groups", {}), [*machines.get("pools", {}), *(h.name for h in spec.hosts)])
     else:
         roles = {host.name: sorted(role.value for role in host.roles - {Role.INGRESS}) for host in spec.hosts}
-        values["hosts"] = [
-            host if spec.federation else host | {"roles": roles[host["name"]]}
-            for host in values["hosts"]
-            if host["name"] in roles
-        ]
+        listed = {host["name"]: host for host in values["hosts"]}
+        values["hosts"] = [listed[name] if spec.federation else listed[name] | {"roles": roles[name]} for name in roles]
         values.setdefault("ssh", {})
     return {
         key: _with_defaults(values[key], field) if key in _COMPLETED else values[key]

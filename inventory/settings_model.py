@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Annotated
 
+from inventory import meanings
 from inventory.field import Change, Field, setting
 from inventory.patterns import ENDPOINT, FILE_NAME, HTTP_URL, ISSUER_URL, LABEL_PATTERN
 from inventory.service_options.flags import (
@@ -43,12 +44,15 @@ _NO_PROXY = setting(
     "Destinations to reach directly, in addition to the cluster's own networks and domain.",
     pattern=r"[-A-Za-z0-9.:/*\[\]]+",
     pattern_help="a host, domain or network",
+    meaning=meanings.endpoint,
+    is_set=True,
 )
 
 
 def _proxy_url(description: str, schemes: str = "http") -> Field:
     example = "a URL such as http://proxy.example.com:3128"
-    return setting(description, pattern=rf"{schemes}://{_PROXY_ADDRESS}", pattern_help=example, hidden="url")
+    pattern = rf"{schemes}://{_PROXY_ADDRESS}"
+    return setting(description, pattern=pattern, pattern_help=example, hidden="url", meaning=meanings.url)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -119,6 +123,8 @@ class Oidc:
             "Accepted signing algorithms. Defaults to RS256.",
             choices=tuple(f"{family}{bits}" for family in ("RS", "ES", "PS") for bits in (256, 384, 512)),
             flag="oidc-signing-algs",
+            is_set=True,
+            if_empty=("RS256",),
         ),
     ] = ()
     ca: Annotated[str, setting("File with the CA certificate that verifies the provider.", **FILE_NAME)] = ""
@@ -151,9 +157,13 @@ class Admission:
         setting(
             "Plugins to enable in addition to the defaults.",
             choices=(*OPTIONAL_ADMISSION_PLUGINS, "NodeRestriction", *DEFAULT_ADMISSION_PLUGINS),
+            is_set=True,
+            implied=("NodeRestriction", *DEFAULT_ADMISSION_PLUGINS),
         ),
     ] = ()
-    disable: Annotated[tuple[str, ...], setting("Plugins to disable.", choices=DEFAULT_ADMISSION_PLUGINS)] = ()
+    disable: Annotated[
+        tuple[str, ...], setting("Plugins to disable.", choices=DEFAULT_ADMISSION_PLUGINS, is_set=True)
+    ] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -163,7 +173,13 @@ class PodSecurity:
     warn: Annotated[str, setting("Warn the client of violations.", choices=_LEVELS)] = "privileged"
     exempt_namespaces: Annotated[
         tuple[str, ...],
-        setting("Exempt namespaces, in addition to kube-system.", pattern=LABEL_PATTERN, pattern_help="a namespace"),
+        setting(
+            "Exempt namespaces, in addition to kube-system.",
+            pattern=LABEL_PATTERN,
+            pattern_help="a namespace",
+            is_set=True,
+            implied=("kube-system",),
+        ),
     ] = ()
 
 
@@ -175,7 +191,9 @@ class ServiceAccounts:
     accepted_issuers: Annotated[
         tuple[str, ...] | None,
         setting(
-            "Issuers to accept besides `issuer` and the default one. Defaults to all earlier issuers.", **ISSUER_URL
+            "Issuers to accept besides `issuer` and the default one. Defaults to all earlier issuers.",
+            is_set=True,
+            **ISSUER_URL,
         ),
     ] = None
     """None if the inventory does not say, in which case the cluster's earlier issuers stay accepted."""
@@ -188,6 +206,7 @@ class ServiceAccounts:
             "Audiences of the API server, in addition to the issuers.",
             pattern=r"[^\s,]+",
             pattern_help="an audience without spaces or commas",
+            is_set=True,
         ),
     ] = ()
 
@@ -218,9 +237,9 @@ _DAYS = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MaintenanceWindow:
-    days: Annotated[tuple[str, ...], setting("The days on which it opens. Defaults to every day.", choices=_DAYS)] = (
-        _DAYS
-    )
+    days: Annotated[
+        tuple[str, ...], setting("The days on which it opens. Defaults to every day.", choices=_DAYS, is_set=True)
+    ] = _DAYS
     start: Annotated[str, setting("When it opens.", **_TIME_OF_DAY)]
     end: Annotated[str, setting("When it closes; on the next day, unless that is after `start`.", **_TIME_OF_DAY)]
     time_zone: Annotated[str, setting("The time zone of these times, such as Europe/Berlin.")] = "UTC"
@@ -254,7 +273,10 @@ class ClusterSettings:
         PullProxy | None, setting("Proxy only for image pulls, which then do not use `proxy`.", shorthand="url")
     ] = None
     image_archives: Annotated[
-        tuple[str, ...], setting("Image archives (`docker save` or OCI) that every node keeps.")
+        tuple[str, ...],
+        setting(
+            "Image archives (`docker save` or OCI) that every node keeps.", meaning=meanings.file_name, is_set=True
+        ),
     ] = ()
     maintenance_window: Annotated[
         MaintenanceWindow | None,

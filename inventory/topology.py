@@ -90,6 +90,14 @@ def with_default_roles(
     return dataclasses.replace(spec, hosts=with_taints(hosts))
 
 
+def with_recorded_roles(spec: ClusterSpec, roles: Mapping[str, Collection[str]]) -> ClusterSpec:
+    """Like `with_default_roles`, for a cluster whose hosts have `roles` already. Its other hosts become workers."""
+    hosts = (
+        dataclasses.replace(host, roles=frozenset(map(Role, roles.get(host.name, [Role.NODE])))) for host in spec.hosts
+    )
+    return dataclasses.replace(spec, hosts=with_taints(tuple(hosts)))
+
+
 def with_federation_roles(spec: ClusterSpec) -> ClusterSpec:
     """
     Give every host the federation roles, unless it runs only etcd.

@@ -44,7 +44,7 @@ def _cluster(spec: ClusterSpec) -> Problems:
     if not re.fullmatch(CLUSTER_NAME_PATTERN, spec.name):
         yield ("name",), not_allowed(spec.name, CLUSTER_NAME_PATTERN, CLUSTER_NAME_HINT)
     yield from _unique(spec)
-    yield from _federation(spec, spec.federation) if spec.federation else _roles(spec)
+    yield from _federation(spec, spec.federation) if spec.federation else role_problems(spec)
     yield from _hosts(spec)
     yield from _public_addresses(spec)
     yield from validate_settings(spec)
@@ -91,7 +91,7 @@ def _unique(spec: ClusterSpec) -> Problems:
                 yield ("hosts", number, field), f'"{value}" is already the {field} of hosts[{owner}]'
 
 
-def _roles(spec: ClusterSpec) -> Problems:
+def role_problems(spec: ClusterSpec) -> Problems:
     for number, host in enumerate(spec.hosts):
         if not host.roles:
             yield ("hosts", number), f'"{host.name}" has no roles but other hosts do; specify its roles'

@@ -41,6 +41,7 @@ from inventory.edits import Edits
 from inventory.field import from_json
 from inventory.model import ZoneSettings
 from inventory.pools.model import NO_POOLS, NodePools
+from inventory.recorded import NO_FACTS, RecordedFacts
 from inventory.sources.cloud import CloudSettings
 from provisioner.errors import ProvisionError
 from provisioner.state_files import read_stored, write_stored
@@ -69,6 +70,8 @@ class ClusterRecord:
     inventory_name: str = ""
     edits: Edits = field(default_factory=dict)
     """The changes that options have made to the inventory."""
+    recorded: RecordedFacts = NO_FACTS
+    """The order, roles and spellings that the cluster keeps, although `inventory` words them differently."""
     defaults: Defaults = OLDEST
     """The defaults that the cluster was created with."""
     kubernetes_version: str = "1.36"

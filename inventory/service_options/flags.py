@@ -8,6 +8,7 @@ that have an inventory field. A test checks these lists against the services.
 from collections.abc import Mapping
 from typing import Final
 
+from inventory import meanings
 from inventory.field import Field, setting
 
 _LEADER_ELECTION = ("leader-elect-lease-duration", "leader-elect-renew-deadline", "leader-elect-retry-period")
@@ -141,7 +142,12 @@ DEFAULT_ADMISSION_PLUGINS: Final = (
 
 def extra_args_setting(flags: Mapping[str, tuple[str, ...]], within: str = "") -> Field:
     section = {
-        service: Field(kind="values", choices=names, description="Flag names without dashes, and their values.")
+        service: Field(
+            kind="values",
+            choices=names,
+            description="Flag names without dashes, and their values.",
+            meaning=meanings.duration,
+        )
         for service, names in flags.items()
     }
     return setting("Additional command-line flags, by service.", kind="section", section=section, within=within)

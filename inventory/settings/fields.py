@@ -4,6 +4,7 @@ import dataclasses
 from collections.abc import Mapping
 from typing import Final
 
+from inventory import meanings
 from inventory.field import Change, Field, fields_of
 from inventory.node_settings_model import NodeSettings
 from inventory.settings_model import PLANE, ClusterSettings
@@ -24,7 +25,9 @@ NODE: Final = _rolled_out(fields_of(NodeSettings))
 LABELS_AND_TAINTS: Final[Section] = _rolled_out(
     {
         "labels": Field(kind="labels", description="Labels of the Node."),
-        "taints": Field(kind="words", description="Taints of the Node: key=value:Effect."),
+        "taints": Field(
+            kind="words", description="Taints of the Node: key=value:Effect.", meaning=meanings.taint, is_set=True
+        ),
     }
 )
 

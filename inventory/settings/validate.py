@@ -1,5 +1,6 @@
 """Cross-field validation of the settings. Pure."""
 
+import functools
 import re
 from itertools import permutations
 from pathlib import PurePosixPath
@@ -58,8 +59,14 @@ def _maintenance_window(spec: ClusterSpec) -> Problems:
         return
     if not window.days:
         yield ("maintenance_window", "days"), "must have at least one day"
-    if window.time_zone not in available_timezones() - {"localtime"}:
+    if window.time_zone not in _time_zones():
         yield ("maintenance_window", "time_zone"), "must be the name of a time zone, such as Europe/Berlin"
+
+
+@functools.cache
+def _time_zones() -> set[str]:
+    """Listing them opens hundreds of files."""
+    return available_timezones() - {"localtime"}
 
 
 def _control_plane(spec: ClusterSpec) -> Problems:

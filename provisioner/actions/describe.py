@@ -5,8 +5,10 @@ An option sets a key of the inventory. Keys of `machines` are resolved to the re
 zones and an image ID. The other keys are stored as edits.
 """
 
+import contextlib
 import dataclasses
 import functools
+import itertools
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -15,7 +17,7 @@ from typing import Any, NamedTuple
 import yaml
 
 from cluster.settings import REGION_LABEL, ZONE_LABEL
-from inventory import defaults, fields, topology
+from inventory import defaults, fields, meanings, topology
 from inventory.edits import Edits, edited, remaining_edits, without_empty
 from inventory.errors import FieldError, InvalidInventoryError, field_errors
 from inventory.load import checked_section, load_cluster
@@ -30,6 +32,7 @@ from inventory.model import (
     ZoneSettings,
 )
 from inventory.pools.model import NO_POOLS, NodePool
+from inventory.recorded import NO_FACTS, RecordedFacts, hosts_of, values_to_record, with_recorded_facts
 from inventory.resolved import resolved_inventory
 from inventory.settings.service_accounts import issuers_to_remember, with_earlier_issuers
 from inventory.sources.cloud import cloud_cluster
@@ -138,6 +141,7 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
         )
         if pools is not None:
             record = _with_pools(home, record, pools)
+        record = with_kept_facts(home, known, record) if known else record
         spec = _spec_of(home, record)
         if spec.federation and (errors := topology.validate_federation_size(len(spec.hosts))):
             raise InvalidInventoryError(_source(source), errors)
@@ -160,7 +164,23 @@ def with_inventory(record: ClusterRecord, file: InventoryFile) -> ClusterRecord:
     """Return the record with an inventory that lists other hosts. Edits and Ingress serving stay as they are."""
     edits = {**record.edits, "network": {"ingress": False, **record.edits.get("network", {})}}
     text = with_stored_secrets(file, record).text
-    return dataclasses.replace(record, inventory=text, inventory_name=file.source, edits=edits)
+    return dataclasses.replace(record, inventory=text, inventory_name=file.source, edits=edits, recorded=NO_FACTS)
+
+
+def with_kept_facts(home: ClusterHome, known: ClusterRecord, record: ClusterRecord) -> ClusterRecord:
+    """Return the record with the facts of the cluster `known` that its inventory words differently."""
+    if dataclasses.replace(record, recorded=known.recorded) == known:
+        return known
+    current = describe_record(home, known)
+    has_same_counts = (record.masters, record.etcd_members) == (known.masters, known.etcd_members)
+    hosts = hosts_of(current) if has_same_counts and not current.provider.makes_machines else {}
+    with contextlib.suppress(InvalidInventoryError):  # it may be valid only with the recorded roles
+        derived = _spec_of(home, dataclasses.replace(record, recorded=NO_FACTS))
+        if list(hosts_of(derived).items()) == list(hosts.items()) or not hosts:
+            return dataclasses.replace(record, recorded=RecordedFacts(values=values_to_record(current, derived)))
+    with located_errors(record.inventory):
+        wanted = _spec_of(home, dataclasses.replace(record, recorded=RecordedFacts(hosts=hosts)))
+    return dataclasses.replace(record, recorded=RecordedFacts(hosts=hosts, values=values_to_record(current, wanted)))
 
 
 def with_applied_settings(home: ClusterHome, record: ClusterRecord) -> ClusterRecord:
@@ -173,6 +193,7 @@ def with_applied_settings(home: ClusterHome, record: ClusterRecord) -> ClusterRe
         inventory=known.inventory,
         inventory_name=known.inventory_name,
         edits=known.edits,
+        recorded=known.recorded,
         earlier_issuers=known.earlier_issuers,
     )
 
@@ -347,7 +368,7 @@ def _static_record(home: ClusterHome, known: ClusterRecord | None, options: Clus
     if options.hosts:
         return ClusterRecord(
             provider=Provider.STATIC,
-            inventory=_listed(home.name, options.hosts),
+            inventory=_listed(home.name, options.hosts, known),
             inventory_name="command line",
             quorum_formed=known.quorum_formed if known else False,
         )
@@ -410,9 +431,13 @@ def free_subnet(home: ClusterHome, networks: NetworkSettings, *more: str) -> str
     return choose_subnet((*own, *more, *home.subnets_of_others()))
 
 
-def _listed(name: str, addresses: Sequence[str]) -> str:
-    """Return an inventory for hosts that are given only by address."""
-    hosts = [{"name": f"{name}-{number}", "address": address} for number, address in enumerate(addresses, 1)]
+def _listed(name: str, addresses: Sequence[str], known: ClusterRecord | None) -> str:
+    """Return an inventory for hosts that are given only by address. A known address keeps its host's name."""
+    earlier = values_of(known.inventory).get("hosts", ()) if known and known.inventory_name == "command line" else ()
+    named = {meanings.addresses(host["address"]): host["name"] for host in earlier}
+    names = [named.pop(meanings.addresses(address), "") for address in addresses]
+    unused = (f"{name}-{number}" for number in itertools.count(1) if f"{name}-{number}" not in names)
+    hosts = [{"name": own or next(unused), "address": address} for own, address in zip(names, addresses, strict=True)]
     return yaml.safe_dump({"hosts": hosts})
 
 
@@ -449,6 +474,7 @@ def _spec_of(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
             etcd_members=record.etcd_members,
             federation=federation,
             edits=record.edits,
+            recorded_roles=record.recorded.hosts,
         )
     spec = with_absolute_paths(spec, record.inventory_name)
     spec = dataclasses.replace(
@@ -457,7 +483,7 @@ def _spec_of(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
     if record.absent or record.roles:
         spec = topology.with_changes(spec, record.absent, record.roles)
         spec = topology.with_federation_roles(spec) if federation else spec  # they follow from the settings
-    return topology.with_services(spec)
+    return topology.with_services(with_recorded_facts(spec, record.recorded))
 
 
 def _provided_machines(

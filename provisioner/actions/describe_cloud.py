@@ -263,7 +263,7 @@ def _is_same_image(current: CloudSettings, options: CloudOptions) -> bool:
 def _reject_immutable_changes(home: ClusterHome, current: CloudSettings, options: CloudOptions) -> None:
     requested = {
         "--region": (options.region, current.region),
-        "--zones": (options.zones, current.zones),
+        "--zones": (tuple(sorted(options.zones)), tuple(sorted(current.zones))),
         "--instance-type": (options.instance_types, (current.instance_type, *current.substitutes)),
         "--spot-workers": ("yes" if options.spot_workers else "", "yes" if current.spot_workers else "no"),
         "--image": ("" if _is_same_image(current, options) else options.image, current.image_name or current.image),

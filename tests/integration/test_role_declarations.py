@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import random
 import re
 from collections.abc import Sequence
 from pathlib import Path
@@ -23,7 +24,10 @@ from provisioner.phases.configure_hosts import export_inventory
 from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.phases.settings.templates import templates_of
 from tests.compare.node.isolation import TUNABLES
+from tests.rewordings import draw_cluster, write_inventory
+from tests.seeds import SEED
 from tests.unit.provisioner.counted_work import run_of
+from tests.unit.provisioner.recorded_cluster import RELEASE, RecordedCluster
 
 RECORDER = """#!/bin/sh
 tail -n 1 > "$0.json"
@@ -75,6 +79,29 @@ async def test_frozen_templates_work_with_the_variables_of_this_version(tmp_path
     assert ("LD_LIBRARY_PATH=/opt/hanse/current/lib" in units["containerd.service"]) == (not features)
     assert ("images import --local " in units["hanse-images.service"]) == bool(features)
     assert ("etcd-guard.service" in units) == any(role.get("sysctls") for role in worker["roles"]) == bool(features)
+
+
+async def test_an_inventory_in_other_words_renders_the_same_files(tmp_path, monkeypatch):
+    monkeypatch.setenv("HANSE_SSH_CONFIG", "/dev/null")
+    chance, cluster = random.Random(SEED), RecordedCluster(tmp_path / "home")
+    description, hosts = draw_cluster(chance), {}
+    for wording in ("first", "second"):
+        described = cluster.describe(write_inventory(description, chance, tmp_path / wording, is_new=not hosts))
+        cluster.apply(described)
+        exported = export_inventory(run := cluster.run(described), described.spec.hosts, RELEASE)["all"]
+        for name, own in exported["hosts"].items():
+            (python := tmp_path / wording / f"python-{name}").write_text(RECORDER)
+            python.chmod(0o755)
+            connection = {"ansible_connection": "local", "ansible_python_interpreter": str(python)}
+            hosts[f"{wording}-{name}"] = exported["vars"] | own | connection
+
+    async with start_ansible("site.yml", check=True) as ansible:
+        results = await ansible.run({"all": {"hosts": hosts}}, templates=templates_of(run, RELEASE))
+
+    assert {result.failed for result in results.values()} == {""}
+    for name in exported["hosts"]:
+        first, second = ((tmp_path / wording / f"python-{name}.json").read_text() for wording in ("first", "second"))
+        assert json.loads(first) == json.loads(second)
 
 
 async def test_each_host_gets_the_files_of_its_roles(tmp_path: Path) -> None:

@@ -65,7 +65,12 @@ def pinned_to_plan(team: Team, arguments: Sequence[str]) -> Sequence[str]:
 
 
 def check_inventory_is_applied(team: Team) -> None:
-    plan = team.succeed("cluster", team.cluster, team.inventory_option(team.inventory()), "--dry-run").events[-1]
+    """The printed inventory plans no change, also with its hosts in reverse order and without their roles."""
+    inventory = team.inventory()
+    if "hosts" in inventory:
+        hosts = reversed(inventory["hosts"])
+        inventory["hosts"] = [host if team.site.is_federation else host | {"roles": None} for host in hosts]
+    plan = team.succeed("cluster", team.cluster, team.inventory_option(inventory), "--dry-run").events[-1]
     if changes := [f"{change['host']}: {change['what']}" for change in plan["changes"]]:
         raise PendingChangeError("; ".join(changes[:8]))
 

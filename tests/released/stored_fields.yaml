@@ -62,7 +62,7 @@ CLAIMED_VOLUMES:
   - .volumes.*.claim str
   - .volumes.*.is_kept bool
 CLUSTER:
-  format: 7
+  format: 8
   fields:
   - .absent[] str
   - .cloud.address_of_host.* str
@@ -165,6 +165,8 @@ CLUSTER:
   - .pools.pools[].taints[] str
   - .provider str
   - .quorum_formed bool
+  - .recorded.hosts.*[] str
+  - .recorded.values.* str
   - .region str
   - .release str
   - .roles.*[] str
@@ -318,7 +320,7 @@ MOVE:
   - .workloads[][2] str
   - .workloads[][3] str
 OPERATIONS:
-  format: 9
+  format: 10
   fields:
   - .adoption.command str
   - .adoption.since str
@@ -434,6 +436,8 @@ OPERATIONS:
   - .master_change.after.pools.pools[].taints[] str
   - .master_change.after.provider str
   - .master_change.after.quorum_formed bool
+  - .master_change.after.recorded.hosts.*[] str
+  - .master_change.after.recorded.values.* str
   - .master_change.after.region str
   - .master_change.after.release str
   - .master_change.after.roles.*[] str
@@ -551,6 +555,8 @@ OPERATIONS:
   - .move.after.pools.pools[].taints[] str
   - .move.after.provider str
   - .move.after.quorum_formed bool
+  - .move.after.recorded.hosts.*[] str
+  - .move.after.recorded.values.* str
   - .move.after.region str
   - .move.after.release str
   - .move.after.roles.*[] str
@@ -662,6 +668,8 @@ OPERATIONS:
   - .move.before.pools.pools[].taints[] str
   - .move.before.provider str
   - .move.before.quorum_formed bool
+  - .move.before.recorded.hosts.*[] str
+  - .move.before.recorded.values.* str
   - .move.before.region str
   - .move.before.release str
   - .move.before.roles.*[] str

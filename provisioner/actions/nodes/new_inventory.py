@@ -4,9 +4,10 @@ import dataclasses
 from collections.abc import Iterator
 
 from inventory.model import ClusterSpec, HostSpec, Provider
+from inventory.recorded import RecordedFacts, values_to_record, with_recorded_facts
 from inventory.topology import CONTROL_PLANE_TAINT
 from inventory.yaml_tree import to_yaml
-from provisioner.actions.describe import current_inventory, describe_record, with_inventory
+from provisioner.actions.describe import current_inventory, describe_record, with_inventory, with_kept_facts
 from provisioner.actions.immutable_fields import reject_immutable_changes
 from provisioner.actions.inventory_file import InventoryFile, values_of
 from provisioner.actions.kubernetes_version import require_same_version
@@ -23,7 +24,7 @@ def with_listed_hosts(home: ClusterHome, record: ClusterRecord, file: InventoryF
 
     A file may still list hosts that were removed. They return only if it has no other new host.
     """
-    wider = with_inventory(record, file)
+    wider = with_kept_facts(home, record, with_inventory(record, file))
     known = {host.name for host in describe_record(home, record).hosts}
     listed = _listed_names(home, wider)
     require_same_version(home, record, file)
@@ -48,6 +49,7 @@ def _listed_names(home: ClusterHome, record: ClusterRecord) -> set[str]:
 def require_same_settings(home: ClusterHome, before: ClusterRecord, after: ClusterRecord) -> None:
     """Raise InventoryError if `after` changes a setting that is fixed, or that needs a rollout with health checks."""
     current, wanted = _resolved(home, before), _resolved(home, after)
+    wanted = with_recorded_facts(wanted, RecordedFacts(values=values_to_record(current, wanted)))
     changed = with_settings_of(wanted, current)
     reject_immutable_changes(home, current, dataclasses.replace(wanted, hosts=changed.hosts))
     names = _differences(current, changed)
