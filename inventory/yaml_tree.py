@@ -44,7 +44,7 @@ def parse(text: str) -> Document:
     try:
         node = yaml.compose(text, Loader=yaml.CSafeLoader)
     except (yaml.YAMLError, ValueError) as error:
-        return Document(faults=[_syntax_error(error)])
+        return Document(faults=[_syntax_error(error, text)])
     if node is None:
         return Document(faults=[FieldError((), "the file is empty", 1, 1)])
     return _Builder().build(node)
@@ -79,14 +79,19 @@ def _unsafe(text: str) -> FieldError | None:
             if documents > 1:
                 return FieldError((), "the file has more than one YAML document", *location)
     except (yaml.YAMLError, ValueError) as error:
-        return _syntax_error(error)
+        return _syntax_error(error, text)
     return None
 
 
-def _syntax_error(error: Exception) -> FieldError:
+def _syntax_error(error: Exception, text: str) -> FieldError:
     if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
         message = " ".join(part for part in (error.context, error.problem) if part)
         message = _TOO_DEEP if "maximum nesting depth" in message else f"invalid YAML: {message}"  # libyaml's own limit
+        lines = text.split("\n")[: error.problem_mark.line + 1]
+        if spaced := [number for number, line in enumerate(lines, 1) if "\xa0" in line]:
+            message += f"; line {spaced[-1]} has a no-break space, which YAML does not read as a space"
+        elif "\t" in lines[-1]:
+            message += "; indent with spaces instead of tabs"
         return FieldError((), message, error.problem_mark.line + 1, error.problem_mark.column + 1)
     return FieldError((), f"invalid YAML: {error}", 1, 1)
 

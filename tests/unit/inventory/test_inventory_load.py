@@ -79,8 +79,10 @@ def test_settings_of_every_section_reach_the_model() -> None:
         ("a: 1\n---\nb: 2", "more than one YAML document"),
         ("a: [1", "invalid YAML"),
         ("", "the file is empty"),
+        ("a:\xa01\nb: 2", "line 1 has a no-break space"),
+        ("a:\n\tb: 2", "instead of tabs"),
     ],
-    ids=["nesting", "aliases", "size", "documents", "syntax", "nothing"],
+    ids=["nesting", "aliases", "size", "documents", "syntax", "nothing", "no-break space", "tab"],
 )
 def test_hostile_or_malformed_yaml_is_rejected_safely(text: str, said: str) -> None:
     (fault,) = faults_of(text)
