@@ -30,12 +30,15 @@ from provisioner.transports import container, host_agent
 from provisioner.transports.base import CHUNK_SIZE, CommandResult
 from provisioner.transports.host_python import PYTHON_CHECK, HostRuntime, provide_runtime
 from provisioner.transports.login import SshAccess, find_become, hang_up, log_in, login_error, silent_host_error
+from provisioner.transports.login_shell import Marks, command_line
 from provisioner.transports.session import START_TIMEOUT, NotStartedError, Session, open_channel
 
 HEARTBEAT_INTERVAL = 10.0
 """Seconds between heartbeats. The helper responds to each, and exits after a minute without one."""
 MAX_MISSED_HEARTBEATS = 4
 """The number of missed heartbeats after which the connection is considered dead. TCP would take about 15 minutes."""
+_FORCED = Marks("f0")
+"""The marks of a forced command. It prints them only on request, because earlier releases do not expect them."""
 
 _ResultT = TypeVar("_ResultT")
 
@@ -341,6 +344,13 @@ async def connect(spec: HostSpec, access: SshAccess) -> SshTransport:
     return transport
 
 
+def forced_command_option(argv: Sequence[str]) -> str:
+    """Return the option of authorized_keys that lets a key run only `argv`, for `run_forced_command`."""
+    marked = shlex.join(_FORCED.around([], collect=True))
+    script = f'[ "$SSH_ORIGINAL_COMMAND" = {_FORCED.token} ] || exec "$@"; exec {marked} "$@"'
+    return 'command="{}"'.format(command_line(["/bin/sh", "-c", script, "sh", *argv]).replace('"', r"\""))
+
+
 async def run_forced_command(spec: HostSpec, access: SshAccess, stdin: bytes) -> CommandResult:
     """Log in with a key for which the host runs a fixed command. Raises the errors of `log_in`, or OSError."""
 
@@ -349,7 +359,7 @@ async def run_forced_command(spec: HostSpec, access: SshAccess, stdin: bytes) ->
         try:
             channel = open_channel(connection)
             channel.settimeout(START_TIMEOUT)
-            channel.exec_command("false")
+            channel.exec_command(_FORCED.token)
             for start in range(0, len(stdin), CHUNK_SIZE):
                 channel.sendall(stdin[start : start + CHUNK_SIZE])
             return _finish(channel)
@@ -371,10 +381,12 @@ def remote_command(argv: Sequence[str], runtime: HostRuntime | None) -> list[str
 
 
 def _finish(channel: Any) -> CommandResult:
-    """End the command's input, and wait for its result."""
+    """End a forced command's input, and wait for its result."""
     channel.shutdown_write()
     out, err = channel.makefile("rb").read(), channel.makefile_stderr("rb").read()
-    return CommandResult(_exit_code(channel), out.decode(errors="replace"), err.decode(errors="replace"))
+    code = int(end[1]) if (end := _FORCED.end.search(out)) else _exit_code(channel)
+    out, err = _FORCED.output(out), _FORCED.error_output(err)
+    return CommandResult(code, out.decode(errors="replace"), err.decode(errors="replace"))
 
 
 def _exit_code(channel: Any) -> int:

@@ -17,7 +17,7 @@ from provisioner.transports import session
 from provisioner.transports.host_python import provide_runtime
 from provisioner.transports.login import AuthenticationFailedError, NoLoginError, local_address
 from provisioner.transports.login_shell import command_line
-from provisioner.transports.ssh import connect
+from provisioner.transports.ssh import connect, forced_command_option, run_forced_command
 from tests.integration import loopback_sshd
 from tests.long_runs import long_run
 
@@ -176,6 +176,20 @@ async def test_a_forced_command_that_records_the_session_works(host):
 
     async with login.connected() as transport:
         assert await transport.stream_in(["sh", "-c", "cat; exit 5"], iter([b"data"])) == (5, "data", "")
+
+
+@pytest.mark.parametrize("shell", ["bash", "tcsh"])
+async def test_a_key_with_a_forced_command_gets_only_its_output(host, shell):
+    login = host(shell)
+    authorized = login.sshd.folder / "authorized"
+    option = forced_command_option(["sh", "-c", "cat; printf problem >&2; exit 3"])
+    authorized.write_text(f"restrict,{option} {authorized.read_text()}")
+    known = f"-oUserKnownHostsFile={login.access().known_hosts}"
+    as_earlier = ["ssh", "-Fnone", known, "-i", login.spec.ssh.key, f"-p{login.sshd.port}", "guest@127.0.0.1", "false"]
+    assert subprocess.run(as_earlier, input=b"data", capture_output=True, check=False).stdout == b"data"  # noqa: ASYNC221
+    make_talkative(login, shell)
+
+    assert await run_forced_command(login.spec, login.access(), b"data\n") == (3, "data\n", "problem")
 
 
 async def test_a_wrong_sudo_password_is_reported_without_the_greeting(host):

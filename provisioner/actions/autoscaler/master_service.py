@@ -16,6 +16,7 @@ from provisioner.progress import Progress
 from provisioner.sharing import replicas
 from provisioner.state import ClusterHome
 from provisioner.transports.base import Transport, file_chunks
+from provisioner.transports.ssh import forced_command_option
 
 UNIT = "node-autoscaler"
 _UNIT_FILE = f"/etc/systemd/system/{UNIT}.service"
@@ -108,8 +109,9 @@ async def install(
 async def accept_key(transport: Transport, master: HostSpec, key: str) -> None:
     """Let the autoscaler's key read and write its state on this master, and nothing else."""
     await _run(transport, "\ncat > serve.new; sync serve.new; mv serve.new serve", content=[replicas.SERVE.encode()])
-    command = f"{'sudo -n ' if master.ssh.become else ''}sh {replicas.DIRECTORY}/serve {replicas.DIRECTORY}"
-    await set_keys(transport, master, [f'restrict,command="{command}" {key}'], ())
+    serve = ["sh", f"{replicas.DIRECTORY}/serve", str(replicas.DIRECTORY)]
+    option = forced_command_option(["sudo", "-n", *serve] if master.ssh.become else serve)
+    await set_keys(transport, master, [f"restrict,{option} {key}"], ())
 
 
 async def remove(transport: Transport, master: HostSpec, key: str, progress: Progress) -> None:
