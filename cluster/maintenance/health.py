@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
+from cluster.backups.drills.isolation import is_drill_namespace
 from cluster.machinery.objects import Object, annotations_of, is_ready, key_of, labels_of, name_of
 from cluster.maintenance.decoding import decode, text_in
 from cluster.maintenance.records import MAX_AGE, RELAYED, REPORT, Report
@@ -59,8 +60,14 @@ def host_faults(nodes: Iterable[Object], reports: Mapping[str, Report | None]) -
 
 
 def application_faults(kind: str, objects: Iterable[Object], namespaces: Iterable[Object]) -> Iterator[Fault]:
-    """Yield those that lack ready Pods. Disruption budgets stand for the Pods that operators manage themselves."""
-    ignored = {name_of(namespace) for namespace in namespaces if _is_ignored(namespace)}
+    """
+    Yield those that lack ready Pods. Disruption budgets stand for the Pods that operators manage themselves.
+
+    The copies in a drill's namespace serve no one, and a drill that fails must not stop the updates.
+    """
+    ignored = {
+        name_of(namespace) for namespace in namespaces if _is_ignored(namespace) or is_drill_namespace(namespace)
+    }
     for obj in objects:
         status = obj.get("status") or {}
         if kind == "PodDisruptionBudget":

@@ -6,8 +6,10 @@ from unittest import mock
 
 import pytest
 
+from cluster.backups.drills.isolation import DRILL
 from cluster.host_maintenance.agent import Agent
 from cluster.host_maintenance.machine import Machine
+from cluster.maintenance.health import application_faults
 from cluster.maintenance.packages import apt, apt_output, dnf
 from cluster.maintenance.packages.model import WITH_PROXY, MissingFix, PackageError
 from cluster.maintenance.packages.updaters import Updater
@@ -160,3 +162,9 @@ def test_the_status_names_missing_fixes_and_other_updaters(window):
     assert "needs attention" in lines[0]
     assert "These security fixes are not installed on a: openssl (it is held)." in lines
     assert "Last patched" not in " ".join(lines)
+
+
+def test_the_workloads_of_a_drill_hold_no_update():
+    namespaces = [{"metadata": {"name": name, "labels": {DRILL: "drill"}}} for name in ("drill", "shop")]
+    unready = [{"metadata": {"name": "web", "namespace": name}, "spec": {}} for name in ("drill", "shop")]
+    assert [fault.subject for fault in application_faults("Deployment", unready, namespaces)] == ["Deployment shop/web"]
