@@ -64,7 +64,7 @@ _SLOW_INTEGRATION = {
     ),
     "provisioner": _integration(
         2,
-        *_named("", "aws_commands clouds hetzner libvirt killed_commands packages shared_state"),
+        *_named("", "aws_commands clouds hetzner libvirt killed_commands login_text packages shared_state"),
         "test_cloud_load_balancers.py",
     ),
     "node": _integration(
@@ -280,7 +280,7 @@ POOL = {
     "maintenance-window-small": _machines(24, "8_window_small"),
     "repair-in-namespaces": _soak(2, "repair_in_namespaces"),
     "maintenance-turns": _soak(8, "maintenance_turns"),
-    "maintained-sites": _soak(17, "maintained_sites", on_hosts=True),
+    "maintained-sites": _soak(18, "maintained_sites", on_hosts=True),
     "emptied-bucket": _soak(3, "emptied_bucket", on_hosts=True),
     "fencing": _soak(15, "fencing", on_hosts=True),
     "lease-guard": _soak(10, "lease_guard", on_hosts=True),
