@@ -18,7 +18,9 @@ from provisioner.actions.cluster.disks import are_disks_prepared, disks_action, 
 from provisioner.actions.cluster.observe import has_result
 from provisioner.actions.cluster.traffic import require_traffic, traffic_action
 from provisioner.actions.describe import DescribedCluster, describe_record
+from provisioner.actions.nodes.publish_servers import publish_servers
 from provisioner.actions.pools.apply import PoolUpdater
+from provisioner.actions.renumber import following_host_keys
 from provisioner.bundle.build import expected_digest
 from provisioner.bundle.model import UNBUILT
 from provisioner.execution.actions import Action, ActionPlan, Change, hash_inputs
@@ -75,6 +77,10 @@ async def reconciling(
         end_reconciled_operations(home)
         if merge:
             user_kubeconfigs.merge_login(home)
+        if work.moves:
+            user_kubeconfigs.refresh_login(home)
+        if work.has_changes and work.previous and run.spec.federation:  # a host may have a new address
+            await publish_servers(work.run)
 
     async def execute() -> None:
         await work.execute()
@@ -82,7 +88,10 @@ async def reconciling(
             await finish()
 
     try:
-        async with converging(run, record, new_run, network=network, dry=dry, compare_files=exact) as work:
+        async with (
+            following_host_keys(run, dry=dry),
+            converging(run, record, new_run, network=network, dry=dry, compare_files=exact) as work,
+        ):
             if work.has_changes or exact:
                 await work.check()
             builder = work.builder

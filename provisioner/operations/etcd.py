@@ -71,10 +71,13 @@ async def members(transport: Transport) -> list[EtcdMember]:
     result = await etcdctl(transport, "member", "list", "-w", "json")
     if result.exit_code != 0:
         return []
-    return [
-        EtcdMember(m.get("name", ""), f"{m['ID']:x}", tuple(m.get("peerURLs", ())), m.get("isLearner", False))
-        for m in json.loads(result.stdout)["members"]
-    ]
+    return [parse_member(entry, entry["ID"]) for entry in json.loads(result.stdout)["members"]]
+
+
+def parse_member(entry: Any, member_id: int) -> EtcdMember:
+    """Parse an entry of the client port's or the peer port's member list. They spell only the ID differently."""
+    urls = tuple(entry.get("peerURLs", ()))
+    return EtcdMember(entry.get("name", ""), f"{member_id:x}", urls, entry.get("isLearner", False))
 
 
 class EtcdState(NamedTuple):
@@ -222,6 +225,17 @@ async def set_for_next_start(transport: Transport, setting: str) -> None:
     await run_checked(
         transport, ["sh", "-c", script, "sh", _NEXT_START, setting], "create the environment file for etcd's next start"
     )
+
+
+async def forget_next_start(transport: Transport, *, containing: str) -> None:
+    """Delete the variables for etcd's next start if they contain this text. Raises ProvisionError."""
+    if containing in (await transport.run(["cat", _NEXT_START])).stdout:
+        await run_checked(transport, ["rm", "-f", _NEXT_START], "forget the variables of its next start")
+
+
+async def begin_start(transport: Transport) -> None:
+    """Start the member without waiting for a quorum. Raises ProvisionError."""
+    await run_checked(transport, ["systemctl", "start", "--no-block", "etcd.service"], "start")
 
 
 async def run_checked(transport: Transport, argv: Sequence[str], what: str, *, once: bool = False) -> str:

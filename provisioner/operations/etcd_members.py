@@ -1,5 +1,5 @@
 """
-Add, promote and remove etcd members through any responding member. `membership` decides which steps are safe.
+Add, promote, update and remove etcd members through any responding member. `membership` decides which steps are safe.
 
 Every call is idempotent.
 """
@@ -7,15 +7,16 @@ Every call is idempotent.
 import asyncio
 import json
 from collections.abc import Collection, Mapping, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from cluster import settings
 from cluster.snapshots.guard.decide import outdated_hosts
 from cluster.snapshots.programs import own_member
 from cluster.waiting import Wait
-from inventory.model import ClusterSpec, HostSpec, Role
+from inventory.model import ClusterSpec, HostSpec, Role, url_host
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
+from provisioner.operations.member_hosts import host_of
 from provisioner.operations.membership import Member
 from provisioner.transports.base import CommandResult, Transport
 
@@ -36,14 +37,15 @@ _NOT_YET = (
 )
 
 
-_VERSION = b"""
-import json, ssl, sys, urllib.request
-pki, url = sys.argv[1:]
+_READ_PAGE = b"""
+import ssl, sys, urllib.request
+pki, certificate, url = sys.argv[1:]
 tls = ssl.create_default_context(cafile=pki + "/ca.crt")
-tls.load_cert_chain(pki + "/healthcheck-client.crt", pki + "/healthcheck-client.key")
-print(json.load(urllib.request.urlopen(url + "/version", context=tls, timeout=3))["etcdcluster"])
+tls.load_cert_chain(f"{pki}/{certificate}.crt", f"{pki}/{certificate}.key")
+direct = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
+print(direct.open(url, timeout=3).read().decode())
 """
-"""Reads the cluster version; etcdctl 3.4 and 3.5 report only a member's version."""
+"""Reads what etcdctl does not report."""
 
 
 class Quorum(NamedTuple):
@@ -56,6 +58,7 @@ class Quorum(NamedTuple):
     """Name -> client URL."""
     leader: str
     """The leader's name; empty if there is no leader."""
+    listed: Sequence[etcd.EtcdMember] = ()
 
 
 def connected_members(spec: ClusterSpec, transports: Mapping[str, Transport]) -> list[HostSpec]:
@@ -92,7 +95,7 @@ async def find_quorum(
     raise ProvisionError(
         "etcd has no quorum",
         why=f"no member list was returned by {', '.join(queried.host for queried in requested) or 'any host'}",
-        next_step="Start the stopped members with `provision cluster`. If most members are permanently lost, use "
+        next_step="Follow the advice of `provision status`. If most members are permanently lost, use "
         "`provision etcd restore` to recover from a snapshot.",
     )
 
@@ -100,11 +103,10 @@ async def find_quorum(
 async def _quorum(
     transport: Transport, listed: Sequence[etcd.EtcdMember], hosts: Sequence[HostSpec], *, health: bool
 ) -> Quorum:
-    by_peer = {host.etcd_peer_url: host for host in hosts}
     names: dict[str, etcd.EtcdMember] = {}
     urls: dict[str, str] = {}
     for member in listed:
-        host = next((by_peer[url] for url in member.peer_urls if url in by_peer), None)
+        host = host_of(member, hosts)
         name = host.name if host else member.name or member.id
         names[name] = member
         address = member.peer_urls[0] if member.peer_urls else ""
@@ -119,7 +121,7 @@ async def _quorum(
     members = tuple(Member(name, urls[name] in healthy, not entry.is_learner) for name, entry in names.items())
     status = await etcd.endpoint_status(transport) or {}
     leader = f"{status.get('leader') or 0:x}"
-    return Quorum(members, ids, urls, next((name for name, known in ids.items() if known == leader), ""))
+    return Quorum(members, ids, urls, next((name for name, known in ids.items() if known == leader), ""), listed)
 
 
 def _client_url(host: HostSpec, transport: Transport) -> str:
@@ -140,9 +142,19 @@ async def _healthy(transport: Transport, urls: Collection[str]) -> set[str]:
 
 async def cluster_version(transport: Transport) -> str:
     """Return the cluster version (the lowest member version), e.g. 3.5.0, or "" if this member does not respond."""
-    argv = ["python3", "-I", "-", str(settings.ETCD_PKI_DIR), own_member(transport.etcd_port)]
-    result = await transport.run(argv, stdin=_VERSION)
-    return result.stdout.strip() if result.exit_code == 0 else ""
+    page = await _read_page(transport, "healthcheck-client", f"{own_member(transport.etcd_port)}/version")
+    return str(page["etcdcluster"]) if page else ""
+
+
+async def own_view(transport: Transport, host: HostSpec) -> list[etcd.EtcdMember]:
+    """Return the member list that the host's member has, which needs no quorum. Empty if it does not listen."""
+    page = await _read_page(transport, "peer", f"https://{url_host(host.address)}:{host.ports.etcd_peer}/members")
+    return [etcd.parse_member(entry, entry["id"]) for entry in page or ()]
+
+
+async def _read_page(transport: Transport, certificate: str, url: str) -> Any:
+    result = await transport.run(["python3", "-I", "-", str(settings.ETCD_PKI_DIR), certificate, url], stdin=_READ_PAGE)
+    return json.loads(result.stdout) if result.exit_code == 0 else None
 
 
 async def add_learner(transport: Transport, host: HostSpec) -> None:
@@ -157,6 +169,16 @@ async def promote(transport: Transport, member_id: str, name: str) -> None:
     await _etcdctl_with_retry(
         transport, ["member", "promote", member_id], f"promote {name}", CATCH_UP_TIMEOUT, done=done
     )
+
+
+async def update_peer_url(transport: Transport, member: etcd.EtcdMember, url: str) -> None:
+    """Change the URL at which the others dial a member. Raises ProvisionError."""
+    argv = ["member", "update", member.id, f"--peer-urls={url}"]
+    try:
+        await _etcdctl_with_retry(transport, argv, f"change the address of {member.name}", SETTLE_TIMEOUT)
+    except ProvisionError:  # etcd rejects the repetition of a request that it has applied after a timeout
+        if member._replace(peer_urls=(url,)) not in await etcd.members(transport):
+            raise
 
 
 async def remove(transport: Transport, member_id: str, name: str) -> None:
@@ -175,7 +197,7 @@ async def move_leader(transport: Transport, quorum: Quorum, to: str) -> None:
 
 
 async def _etcdctl_with_retry(
-    transport: Transport, argv: Sequence[str], what: str, max_wait: float, *, done: str
+    transport: Transport, argv: Sequence[str], what: str, max_wait: float, *, done: str = ""
 ) -> None:
     """Run etcdctl, retrying transient errors. `done` is the error message that means the change is already applied."""
     wait = Wait(max_wait, _POLL_INTERVAL)
@@ -183,7 +205,7 @@ async def _etcdctl_with_retry(
         result = await etcd.etcdctl(transport, "--command-timeout=10s", *argv)
         message = result.stderr + result.stdout
         not_yet = any(mark in message for mark in _NOT_YET)
-        if result.exit_code == 0 or (done in message and not not_yet):
+        if result.exit_code == 0 or (done and done in message and not not_yet):
             return
         if not not_yet or not await wait.pause():
             raise _etcd_error(transport, what, result)

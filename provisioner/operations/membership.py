@@ -49,7 +49,11 @@ class QuorumRefusalError(ProvisionError):
 
 
 def plan_membership(
-    now: Sequence[Member], joining: Sequence[str], leaving: Collection[str], excluded: Collection[str] = ()
+    now: Sequence[Member],
+    joining: Sequence[str],
+    leaving: Collection[str],
+    excluded: Collection[str] = (),
+    emptied: Collection[str] = (),
 ) -> tuple[MembershipStep, ...]:
     """
     Return the steps in order. Steps that an earlier run applied are included and have no effect.
@@ -59,6 +63,7 @@ def plan_membership(
         joining: Names of the members to add, in order.
         leaving: Names of the members to remove. Names that are not members are ignored.
         excluded: Names of the hosts that a restore has excluded, and that become members again when they return.
+        emptied: Names in `joining` whose hosts were reinstalled. Their old members are removed first.
 
     Raises:
         InventoryError: The resulting member count is even, zero or too high.
@@ -69,7 +74,7 @@ def plan_membership(
     voters = [member for member in now if member.voter and member.name in leaving]
     dead = [voter.name for voter in voters if not voter.healthy]
     alive = [voter.name for voter in voters if voter.healthy]
-    steps = [MembershipStep(StepKind.REMOVE, name) for name in (*learners, *dead)]
+    steps = [MembershipStep(StepKind.REMOVE, name) for name in (*emptied, *learners, *dead)]
     for name in joining:
         steps += [MembershipStep(StepKind.ADD, name), MembershipStep(StepKind.PROMOTE, name)]
         if alive:

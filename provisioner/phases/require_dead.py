@@ -8,9 +8,13 @@ from cluster.machinery.status_errors import ApiError
 from inventory.model import HostSpec
 from provisioner.errors import HostUnreachableError, InventoryError, ProvisionError
 from provisioner.execution.fan_out import for_each
+from provisioner.facts import ownership
+from provisioner.facts.host_facts import HostFacts
 from provisioner.machines.base import MachineState
 from provisioner.operations.node_reports import still_reporting
+from provisioner.phases.configure_hosts import read_recorded
 from provisioner.run import Run
+from provisioner.transports.base import Transport
 from provisioner.transports.login import AuthenticationFailedError, HostKeyError, NoLoginError
 from provisioner.transports.ssh import connect
 
@@ -21,13 +25,14 @@ WITHOUT_OPTION_ADVICE = (
     "Members on reachable hosts are re-created by the restore. To exclude a host anyway, power it off and "
     "run this again."
 )
+_IF_REINSTALLED = "if it was reinstalled, pin its key with `provision nodes accept-key`"
 
 
 async def require_dead(
     run: Run, hosts: Sequence[HostSpec], *, option: str = "--dead", next_step: str = DEAD_OPTION_ADVICE
 ) -> None:
     """
-    Require that none of the hosts responds.
+    Require that none of the hosts responds. A machine that was reinstalled is no longer the host.
 
     Args:
         run: Provides the connection settings.
@@ -52,16 +57,45 @@ async def require_dead(
         )
 
 
-async def login_responses(run: Run, hosts: Sequence[HostSpec]) -> dict[str, str]:
+async def require_silent_kubelets(run: Run, names: Sequence[str]) -> None:
+    """Raise InventoryError if the kubelet of an earlier installation of these hosts still reports to the API."""
+    if reporting := sorted(await _reporting_nodes(run, names)):
+        raise InventoryError(
+            f"an earlier installation of {', '.join(reporting)} is still up",
+            why="its kubelet reports to the API",
+            next_step="Power off the machine that has the old disk, then run again.",
+        )
+
+
+def was_installed(run: Run, host: HostSpec) -> bool:
+    """Return whether this is an existing host on which Hanse was installed, so that it is a new one if it is empty."""
+    return not run.spec.provider.makes_machines and host.name in read_recorded(run.home)
+
+
+def lacks_installation(facts: HostFacts) -> bool:
+    """A host that has lost only some of its files is repaired, not replaced."""
+    return not facts.files_hash and not facts.release
+
+
+async def is_empty(transport: Transport) -> bool:
+    """Return whether Hanse is not installed on the host. Raises ProvisionError if that cannot be determined."""
+    result = await transport.run(["sh", "-c", ownership.SCRIPT, "sh", ""])
+    output = result.checked("cannot inspect the host", "Correct the cause, then run again.", transport.host)
+    identity = ownership.parse_identity(output)
+    return not identity.installed and not identity.certificates
+
+
+async def login_responses(run: Run, hosts: Sequence[HostSpec], *, with_other_key: bool = True) -> dict[str, str]:
     """
     Try to log in to each host and return its response by name, or "" if there is none. Skips stopped machines.
 
+    A response with another key than the pinned one counts only `with_other_key`.
     Raises HostUnreachableError if a key or bastion problem prevents contacting a host.
     """
     if run.spec.provider.makes_machines:  # the provider knows the machines' state
         states = await asyncio.to_thread(run.provider.observe, hosts)
         hosts = [host for host in hosts if states[host.name] is MachineState.RUNNING]
-    return dict(await for_each(hosts, lambda host: _login_response(run, host)))
+    return dict(await for_each(hosts, lambda host: _login_response(run, host, with_other_key=with_other_key)))
 
 
 async def _reporting_nodes(run: Run, names: Sequence[str]) -> set[str]:
@@ -76,14 +110,23 @@ async def _reporting_nodes(run: Run, names: Sequence[str]) -> set[str]:
             return set()
 
 
-async def _login_response(run: Run, host: HostSpec) -> str:
+async def _login_response(run: Run, host: HostSpec, *, with_other_key: bool) -> str:
     """Try to log in to a host and describe its response, or return "" if there is none."""
     try:
-        await (await connect(host, run.access)).close()
+        transport = await connect(host, run.access)
+        try:
+            if was_installed(run, host) and await is_empty(transport):
+                return ""
+        finally:
+            await transport.close()
+    except HostKeyError as error:
+        if not error.was_contacted:
+            raise
+        return f"{error.what} ({error.why}); {_IF_REINSTALLED}" if with_other_key else ""
     except HostUnreachableError as error:
         if not error.was_contacted:
             raise
-        responses = isinstance(error, (AuthenticationFailedError, HostKeyError, NoLoginError))
+        responses = isinstance(error, (AuthenticationFailedError, NoLoginError))
         return f"{error.what} ({error.why})" if responses else ""
     except ProvisionError as error:  # e.g. missing Python, which only a running host can report
         return f"{error.what} ({error.why})"

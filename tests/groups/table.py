@@ -240,6 +240,7 @@ POOL = {
     "offsite": _machines(5, "8_offsite"),
     "host-repair": _machines(4, "8_repair"),
     "host-pasts": _machines(5, "8_host_pasts"),
+    "renumbering": _machines(15, "8_renumbering"),
     "wireguard": _machines(5, "8_wireguard"),
     "single-master": _machines(5, "7_single_master"),
     "masters": _machines(20, "6_masters", "6_zones"),

@@ -28,7 +28,8 @@ from inventory.model import HostSpec
 from provisioner.actions.certs import rotate_ca
 from provisioner.actions.cluster import apply, observe
 from provisioner.actions.describe import describe_record
-from provisioner.actions.nodes import add, change_control_plane
+from provisioner.actions.etcd import restore
+from provisioner.actions.nodes import add, begin_change, change_control_plane
 from provisioner.actions.secrets import rotate_key
 from provisioner.actions.status import read
 from provisioner.bundle.model import Bundle
@@ -153,6 +154,8 @@ class StubbedSite:
             patched.setattr(rotate_key, "_wait_read", _pass_gate)
             patched.setattr(rotate_key, "are_written", lambda *_: True)
             patched.setattr(etcd_members, "find_quorum", _quorum)
+            for module in (begin_change, restore):
+                patched.setattr(module, "require_matching_members", _pass_gate)
             patched.setattr(add, "preflight", _preflight)
             patched.setattr(apply, "validate_hosts", lambda *_: None)
             patched.setattr(observe, "expect_file_changes", _no_differences)

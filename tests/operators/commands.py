@@ -7,7 +7,7 @@ with or without a fault.
 
 import json
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -51,6 +51,7 @@ FOR_FEDERATIONS = (
     *("reconcile", "upgrade", "rotate_certificates", "rotate_authorities", "restore", "share_state"),
     *("add_masters", "remove_masters", "replace_host", "lose_host", "lose_etcd_data", "take_over"),
     *("enable_offsite", "lose_everything", "rotate_login_key"),
+    *("renumber_hosts", "renumber_all_hosts", "swap_addresses", "reinstall_host"),
 )
 
 
@@ -396,6 +397,51 @@ def take_over(team: Team) -> Sequence[str]:
         team.note(f"{host} loses power")
         team.site.power_off(host)
     return shlex.split(team.run(["status", team.cluster]).events[-1]["take_over"]["command"])[1:]
+
+
+def with_addresses(team: Team, inventory: dict[str, Any], addresses: Mapping[str, str]) -> str:
+    hosts = [{**host, "address": addresses.get(host["name"], host["address"])} for host in inventory["hosts"]]
+    return team.inventory_option({**inventory, "hosts": hosts})
+
+
+def _renumber(team: Team, wanted: Mapping[str, str]) -> Sequence[str]:
+    inventory, addresses = team.inventory(), team.site.renumber(wanted)
+    team.note(", ".join(f"{host} moves to {address}" for host, address in addresses.items()))
+    team.remedy = ["cluster", team.cluster, with_addresses(team, inventory, addresses)]
+    return team.remedy
+
+
+@command(Ability.EXISTING_HOSTS, failpoints=150, weight=1.5, causes_fault=True)
+def renumber_hosts(team: Team) -> Sequence[str]:
+    hosts = team.chance.sample(team.hosts(), team.chance.randint(1, min(2, len(team.hosts()))))
+    return _renumber(team, dict.fromkeys(hosts, ""))
+
+
+@command(Ability.EXISTING_HOSTS, failpoints=250, causes_fault=True)
+def renumber_all_hosts(team: Team) -> Sequence[str]:
+    return _renumber(team, dict.fromkeys(team.hosts(), ""))
+
+
+@command(Ability.EXISTING_HOSTS, failpoints=250, when=lambda team: len(team.hosts()) > 1, causes_fault=True)
+def swap_addresses(team: Team) -> Sequence[str]:
+    """Each of two or more hosts gets the address of the next."""
+    hosts = team.chance.sample(team.inventory()["hosts"], team.chance.randint(2, len(team.hosts())))
+    return _renumber(team, {host["name"]: hosts[number - 1]["address"] for number, host in enumerate(hosts)})
+
+
+def _reinstallable(team: Team) -> list[str]:
+    return [host for host in team.hosts_without_data() if team.hosts("etcd") != [host]]
+
+
+@command(Ability.EXISTING_HOSTS, failpoints=150, weight=2, when=_reinstallable, causes_fault=True)
+def reinstall_host(team: Team) -> Sequence[str]:
+    host, inventory = team.chance.choice(_reinstallable(team)), team.inventory()
+    keeps_address = team.chance.random() < 0.5
+    address = team.site.reinstall(host, keeps_address=keeps_address)
+    team.note(f"{host} is reinstalled at {address}")
+    options = [] if keeps_address else [with_addresses(team, inventory, {host: address})]
+    team.remedy = ["nodes", "replace", team.cluster, host, "--accept-new-host-keys", *options]
+    return team.remedy
 
 
 @command(Ability.OFFSITE, failpoints=60, weight=3, when=lambda team: not team.status["offsite"])

@@ -117,8 +117,10 @@ def _prepare(team: Team, advice: Mapping[str, str]) -> Sequence[str]:
         team.site.correct_clocks()
     elif unlock := re.search(r"If it was killed, run `provision (?:federation )?(state unlock [^`]+)`", manual_step):
         return shlex.split(unlock[1])
-    elif "After a permanent loss" in manual_step and team.remedy:
+    elif ("After a permanent loss" in manual_step or "After a change of address" in manual_step) and team.remedy:
         return team.remedy
+    elif accept := re.search(r"`provision (?:federation )?(nodes accept-key [^`]+)`", manual_step):
+        return shlex.split(accept[1])
     elif "Check the power" in manual_step and Ability.EXISTING_HOSTS in team.site.abilities:
         team.site.power_on()
     else:
@@ -134,6 +136,7 @@ def _faults(team: Team, status: Mapping[str, Any]) -> list[str]:
         "an operation is unfinished": status["unfinished"],
         "the hosts run different releases": len({host["release"] for host in hosts}) > 1,
         "etcd's members are not the masters": sorted(status["etcd_members"]) != members,
+        "etcd's members differ from the hosts": status["member_mismatches"],
     }
     hidden = team.site.hidden_faults([host["name"] for host in hosts]) if status["healthy"] else []
     return [*(fault for fault, applies in faults.items() if applies), *hidden]

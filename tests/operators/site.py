@@ -115,6 +115,14 @@ class Site(ABC):
         """Return the inventory entry of a host that was never used. Requires EXISTING_HOSTS."""
         raise NotImplementedError
 
+    def renumber(self, addresses: Mapping[str, str]) -> dict[str, str]:
+        """Reboot the hosts with these addresses, or unused ones for "", and return them. Requires EXISTING_HOSTS."""
+        raise NotImplementedError
+
+    def reinstall(self, host: str, *, keeps_address: bool) -> str:
+        """Give the host an empty disk and another SSH key, and return its address. Requires EXISTING_HOSTS."""
+        raise NotImplementedError
+
     def power_on(self) -> None:
         """Switch on the hosts that are off. Requires EXISTING_HOSTS."""
         raise NotImplementedError

@@ -16,6 +16,7 @@ from pathlib import Path
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from inventory.model import ClusterSpec, HostSpec, Role
+from provisioner.actions import renumber
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.cluster.cloud import NETWORK, TRYING_FALLBACK, ensure_endpoints, with_fallback_placement
 from provisioner.actions.cluster.ingress_kinds import wait_for_ingress_kinds
@@ -30,20 +31,22 @@ from provisioner.actions.open_runs import end_runs
 from provisioner.actions.settings.roll_out import plan_settings, with_staged_files
 from provisioner.background import in_background
 from provisioner.bundle.model import UNBUILT, Bundle
-from provisioner.errors import ProvisionError
+from provisioner.errors import InventoryError, ProvisionError
 from provisioner.execution.actions import Action, Change
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_and_check, run_once
 from provisioner.execution.fan_out import for_each, raise_together
-from provisioner.facts.host_facts import LOG_SHIPPER_UNIT, RUNTIME_UNITS, units_of
+from provisioner.facts.host_facts import ETCD_UNIT, LOG_SHIPPER_UNIT, RUNTIME_UNITS, units_of
 from provisioner.machines.base import MachineState
 from provisioner.operation_record import RunKind
+from provisioner.operations.member_hosts import MismatchKind
 from provisioner.operations.units import stopped_units
 from provisioner.phase_titles import display_title
 from provisioner.phases.apply_addons import apply_addons, pending_addons
 from provisioner.phases.configure_hosts import configure_hosts, expecting_files, hosts_with_files, read_recorded
 from provisioner.phases.connect import connect_hosts, disconnect, locked_hosts, require_matching_clocks
 from provisioner.phases.gather_facts import gather_facts
+from provisioner.phases.host_pins import settle_pins
 from provisioner.phases.issue_certificates import hosts_with_certificates, issue_certificates
 from provisioner.phases.join_nodes import (
     delete_replaced_nodes,
@@ -51,6 +54,12 @@ from provisioner.phases.join_nodes import (
     start_node_services,
     start_runtime,
     wait_nodes_ready,
+)
+from provisioner.phases.member_addresses import (
+    Comparison,
+    compare_with_hosts,
+    correct_addresses,
+    require_matching_members,
 )
 from provisioner.phases.operator_files import keep_operator_files
 from provisioner.phases.push_bundle import push_bundle, share_bundle
@@ -70,6 +79,8 @@ from provisioner.run import Run
 from provisioner.state import ClusterRecord
 
 BUILD = "Build the bundle"
+MEMBER_ADDRESSES = "Check etcd's addresses"
+CLIENT_ADDRESSES = "Check the new addresses"
 
 RunFactory = Callable[[DescribedCluster], Run]
 
@@ -91,7 +102,7 @@ async def plan_hosts(work: "Convergence") -> None:
         work.add_hook("before_provision")
         work.add(Phase.CHECK_HOSTS, run_once(partial(work.check_hosts, refresh_facts=True)))
     if work.previous:
-        await plan_settings(builder, work.settings_change, work.uninspected)
+        await _plan_settings(work)
     store = run_and_check(work.store, lambda: is_stored(work.run.home, work.record))
     builder.add(Action("record", "store the inventory and its files"), store)
     if hook:
@@ -100,6 +111,20 @@ async def plan_hosts(work: "Convergence") -> None:
         _plan_machines(work)
     _plan_files(work)
     _plan_services(work)
+
+
+async def _plan_settings(work: "Convergence") -> None:
+    """A rollout installs and checks each host with its recorded address, so it cannot precede a change of that."""
+    planned = len(work.builder.steps)
+    await plan_settings(work.builder, work.settings_change, work.uninspected)
+    moved = [new.name for old, new in work.moves if old.addresses != new.addresses]
+    if moved and len(work.builder.steps) > planned:
+        raise InventoryError(
+            "addresses and settings cannot change in one run",
+            why=f"the inventory changes settings, and the address of {', '.join(moved)}",
+            next_step=f"First change only the addresses. `{work.run.home.command('inventory')}` prints the current "
+            "settings. Nothing has been changed.",
+        )
 
 
 def _plan_build(work: "Convergence") -> None:
@@ -142,6 +167,9 @@ def _plan_services(work: "Convergence") -> None:
 
     files = work.builder.last
     start(Phase.START_RUNTIME, start_runtime, files)  # it has no other dependency, and importing images is slow
+    has_etcd = bool(work.run.spec.with_role(Role.ETCD))
+    if has_etcd and work.previous and (work.members.mismatches or not work.members.listed):
+        files = (work.add(MEMBER_ADDRESSES, run_once(lambda: correct_addresses(work.run)), files),)
     etcd = start(Phase.START_ETCD, start_etcd, files)
     api = start(Phase.START_CONTROL_PLANE, start_control_plane, etcd)
     nodes = start(Phase.JOIN_NODES, lambda run: _join_nodes(run, work.previous), api)
@@ -149,6 +177,11 @@ def _plan_services(work: "Convergence") -> None:
     start(Phase.START_NAME_SERVERS, start_name_servers, [addons])
     if hosts_of(Phase.START_MONITORING, work.run.spec):  # the add-ons include Prometheus' RBAC rules
         work.add(Phase.START_MONITORING, Step(work.start_monitoring, work.is_monitored), [addons, *nodes])
+    if has_etcd:
+        compare = Action("etcd/compare", "compare etcd's members with the hosts")
+        work.builder.add(compare, run_once(lambda: require_matching_members(work.run)))
+    if work.moves and work.previous and not work.run.spec.federation:
+        work.add(CLIENT_ADDRESSES, run_once(lambda: renumber.wait_for_clients(work.run, work.moves)))
 
 
 async def apply_cluster(run: Run, record: ClusterRecord) -> None:
@@ -195,8 +228,10 @@ async def converging(
             observed = without_template_changes(staged, observed)
         if compare_files:
             observed = await with_file_changes(staged, observed)
+        running = [host for host in run.spec.with_role(Role.ETCD) if run.facts_of(host).unit(ETCD_UNIT).active]
+        members = await compare_with_hosts(run, running if run.spec.quorum_formed else ())
         async with contextlib.AsyncExitStack() as held:
-            yield Convergence(run, record, new_run, observed, bundle, network, staged.staged_files, held)
+            yield Convergence(run, record, new_run, observed, bundle, network, staged.staged_files, held, members)
 
 
 @dataclasses.dataclass
@@ -213,6 +248,7 @@ class Convergence:
     staged_files: Path | None
     held: contextlib.AsyncExitStack
     """The hosts' locks and the Ansible process that is started in advance."""
+    members: Comparison
 
     def __post_init__(self) -> None:
         run = self.run
@@ -220,7 +256,9 @@ class Convergence:
         running = [name for name, state in self.observed.machines.items() if state is MachineState.RUNNING]
         self.uninspected = [name for name in running if name not in run.facts]
         """The hosts that are unreachable until the network is changed."""
+        self.moves = renumber.moved_hosts(renumber.recorded_cluster(run.home), run.spec)
         self._changes = [
+            *self._address_changes(),
             *(change for change in make_plan(run.spec, self.observed) if change.host not in self.uninspected),
             *(Change(Phase.CHECK_HOSTS, "inspect the host and repair what differs", name) for name in self.uninspected),
         ]
@@ -228,6 +266,27 @@ class Convergence:
         self._changes += [*self.network, Change(BUILD, "build the installed release")]
         self.previous = self._running_cluster()
         self._locked: set[str] = set()
+
+    def _address_changes(self) -> list[Change]:
+        changes = [
+            Change(CLIENT_ADDRESSES, f"replace {old.address} with {new.address} in the API", new.name)
+            for old, new in self.moves
+            if old.address != new.address
+        ]
+        urls = {
+            new.name: (old.etcd_peer_url, new.etcd_peer_url)
+            for old, new in self.moves
+            if new.has(Role.ETCD) and old.etcd_peer_url != new.etcd_peer_url
+        }
+        for mismatch in self.members.mismatches:
+            if mismatch.kind is MismatchKind.ADDRESS:
+                urls[mismatch.name] = mismatch.listed, mismatch.wanted
+            else:
+                changes.append(Change(MEMBER_ADDRESSES, f"fail unless this is repaired first: {mismatch}"))
+        return changes + [
+            Change(MEMBER_ADDRESSES, f"change its peer URL from {old} to {new}", name)
+            for name, (old, new) in urls.items()
+        ]
 
     def action(self, phase: str) -> Action:
         effects = tuple(change for change in self._changes if change.phase == phase)
@@ -242,6 +301,9 @@ class Convergence:
 
     async def check(self) -> None:
         """Run the checks that need only facts, on the hosts that exist. Raises ProvisionError."""
+        if self.previous:
+            await renumber.require_same_machines(self.run, self.moves)
+            renumber.require_etcd_data(self.run, self.moves, has_quorum=bool(self.members.listed))
         if not self.run.spec.hooks.get("before_provision"):  # it may be what makes the hosts pass
             validate_hosts(self.run.spec, self.run.facts, self.run.skipped_checks)
             await require_log_shipper(self.run, self.observed.release)
@@ -356,11 +418,13 @@ class Convergence:
         run = self.run
         await self.lock()
         await gather_facts(run, [host for host in run.spec.hosts if refresh_facts or host.name not in run.facts])
-        await check_hosts(run)
+        await check_hosts(run, have_moved=bool(self.moves))
         await require_log_shipper(run, self.bundle.digest)
 
     async def store(self) -> None:
         self.run.home.write_record(self.record)
+        if self.moves:  # a resumed run no longer knows the old addresses
+            settle_pins(self.run.home, self.run.spec.hosts, [old for old, _ in self.moves])
         mark_untested(self.run)
         keep_operator_files(self.run.operator_files, self.run.home.files)
         if needing_files(self.run.spec, dataclasses.replace(self.observed, recorded=read_recorded(self.run.home))):
@@ -409,9 +473,9 @@ class Convergence:
         return not monitoring_differs(self.run)
 
 
-async def check_hosts(run: Run) -> None:
-    """Run the full preflight on new static hosts. Machines that Hanse created need only basic validation."""
-    new = any(not run.facts_of(host).files_hash for host in run.spec.hosts)
+async def check_hosts(run: Run, *, have_moved: bool = False) -> None:
+    """Run the full preflight on new or renumbered static hosts. Machines that Hanse created need only a basic one."""
+    new = have_moved or any(not run.facts_of(host).files_hash for host in run.spec.hosts)
     if run.spec.provider.makes_machines or not new:
         validate_hosts(run.spec, run.facts, run.skipped_checks)
         return

@@ -1,5 +1,5 @@
 """
-`provision etcd repair`: make etcd writable again.
+`provision etcd repair`: make etcd writable again, and make its member list match the hosts.
 
 A NOSPACE alarm makes all members reject writes that add data until it is disarmed. Space must be freed first: old
 revisions are compacted, then the members are defragmented one at a time, the leader last.
@@ -13,6 +13,7 @@ from cluster.snapshots.guard.layout import WAITING
 from cluster.wording import are
 from inventory.model import HostSpec, Role
 from provisioner.actions.etcd.defragment import defragment_member
+from provisioner.actions.etcd.member_actions import address_action, address_step, membership_action
 from provisioner.actions.etcd.restore import restored_revision
 from provisioner.actions.etcd.space import MemberSpace, require_free_space, require_repairable, short_of_disk
 from provisioner.actions.execute import execute
@@ -21,11 +22,15 @@ from provisioner.execution.actions import Action, Approval, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.operation_record import RunKind
-from provisioner.operations import etcd, etcd_guard
-from provisioner.operations.etcd_members import connected_members
+from provisioner.operations import etcd, etcd_guard, etcd_members
+from provisioner.operations.etcd_members import Quorum, connected_members
+from provisioner.operations.member_hosts import Mismatch, MismatchKind, wrong_addresses
+from provisioner.operations.membership import MembershipStep, StepKind, is_applied, require_safe
 from provisioner.phases.connect import connection_failure, locked_hosts
 from provisioner.phases.health_gate import wait_api
+from provisioner.phases.member_addresses import compare_with_hosts, require_matching_members
 from provisioner.run import Run
+from provisioner.transports.base import Transport
 
 _LEFT_OVER = "/var/lib/etcd/replaced /var/lib/etcd/restoring /var/lib/etcd/salvage"
 _DISK_USAGE_SCRIPT = f"""
@@ -38,11 +43,14 @@ systemctl show etcd --property=ExecStart | sed -n 's/.*--quota-backend-bytes=\\(
 async def repair_etcd(run: Run, approve: Approval) -> bool:
     """Repair etcd, and return whether the plan was approved. The caller holds the cluster lock."""
     spaces = await asyncio.gather(*(_member_space(run, host) for host in run.spec.with_role(Role.ETCD)))
-    builder = Repair(run, spaces).plan()
+    repair = Repair(run, spaces, (await compare_with_hosts(run)).mismatches)
+    builder = repair.plan()
+    await repair.require_silent_strangers()
     if not approve(builder.plan):
         return False
     async with locked_hosts(run, connected_members(run.spec, run.transports)):
         await execute(run, builder, "repair etcd", phase="Repair etcd")
+    await require_matching_members(run, lambda mismatch: not mismatch.repair_options)
     return True
 
 
@@ -79,26 +87,35 @@ def _sizes(reported: str) -> tuple[int, int, int]:
 
 
 class Repair:
-    def __init__(self, run: Run, spaces: Sequence[MemberSpace]) -> None:
+    def __init__(self, run: Run, spaces: Sequence[MemberSpace], mismatches: Sequence[Mismatch] = ()) -> None:
         """`spaces` has the status of each member, in inventory order."""
         self._run = run
         self._spaces = spaces
+        self._wrong_addresses = wrong_addresses(mismatches)
+        self._strangers = [mismatch for mismatch in mismatches if mismatch.kind is MismatchKind.NO_HOST]
         self._members = connected_members(run.spec, run.transports)
         self._alarmed = sorted(space.host for space in spaces if etcd.NOSPACE in space.alarms)
 
     def plan(self) -> PlanBuilder:
         """The plan is empty if there is nothing to do. Raises ProvisionError if a repair cannot fix the problem."""
-        require_repairable(self._run.spec.name, self._spaces)
         hosts = {host.name: host for host in self._run.spec.hosts}
         builder, cleared = PlanBuilder(RunKind.ETCD_REPAIR, self._run.spec.name), {}
+        for removal in (MembershipStep(StepKind.REMOVE, stranger.name) for stranger in self._strangers):
+            builder.add(membership_action(removal), step_for(self._remove, self._is_removed, removal))
+        if self._wrong_addresses:
+            builder.add(address_action(self._wrong_addresses), address_step(self._run))
+            if not any(space.answers for space in self._spaces):
+                return builder  # the addresses may be why there is no quorum
+        require_repairable(self._run.spec.name, self._spaces)
+        members = builder.last
         for space in self._spaces:
             if space.left_over and short_of_disk(space):
                 name, size = space.host, Difference("bytes left over", str(space.left_over), "0")
                 clear = Action(f"{name}/clear", "remove files left by an earlier restore", name, changes=(size,))
-                cleared[name] = [builder.add(clear, step_for(self._clear, self._is_clear, hosts[name]), after=())]
+                cleared[name] = [builder.add(clear, step_for(self._clear, self._is_clear, hosts[name]), after=members)]
         if self._alarmed or any(space.full for space in self._spaces):
             compact = Action("etcd/compact", "compact old revisions to free space inside the databases")
-            last = builder.add(compact, run_once(self._compact), after=())
+            last = builder.add(compact, run_once(self._compact), after=members)
             for space in sorted((space for space in self._spaces if space.answers), key=lambda space: space.leads):
                 name = space.host
                 size = Difference("database", f"{space.db_bytes} bytes", f"about {space.db_in_use} of {space.quota}")
@@ -113,8 +130,32 @@ class Repair:
                 builder.add(disarm, Step(self._disarm, self._is_disarmed), after=[last])
         for name in (space.host for space in self._spaces if space.waits):
             serve = Action(f"{name}/serve", "serve without waiting for the other members", name)
-            builder.add(serve, run_once(partial(self._serve, hosts[name])), after=())
+            builder.add(serve, run_once(partial(self._serve, hosts[name])), after=members)
         return builder
+
+    async def require_silent_strangers(self) -> None:
+        """Raise InventoryError if a member without a host is running, because the local state may be what is wrong."""
+        members = (await self._quorum())[0].members if self._strangers else ()
+        running = {member.name for member in members if member.healthy}
+        if found := [stranger for stranger in self._strangers if stranger.name in running]:
+            raise InventoryError(
+                "cannot remove an etcd member that is running",
+                why=str(found[0]),
+                next_step="If a colleague has added that host, get the current state from them. Otherwise stop etcd "
+                "there, then run again.",
+            )
+
+    async def _quorum(self) -> tuple[Quorum, Transport]:
+        transports = [self._run.transport(host) for host in self._members]
+        return await etcd_members.find_quorum(transports, self._run.spec.with_role(Role.ETCD))
+
+    async def _remove(self, removal: MembershipStep) -> None:
+        quorum, transport = await self._quorum()
+        require_safe(quorum.members, removal)
+        await etcd_members.remove(transport, quorum.ids[removal.member], removal.member)
+
+    async def _is_removed(self, removal: MembershipStep) -> bool:
+        return is_applied((await self._quorum())[0].members, removal)
 
     async def _serve(self, host: HostSpec) -> None:
         await etcd_guard.confirm(self._run.transport(host))

@@ -6,11 +6,12 @@ member that lost its voting history must not rejoin under the same ID.
 """
 
 import dataclasses
+from collections.abc import Sequence
 from functools import partial
 
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.describe import hosts_named
-from provisioner.actions.etcd.member_actions import member_start, membership_action
+from provisioner.actions.etcd.member_actions import address_action, address_step, member_start, membership_action
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.execute import execute
 from provisioner.actions.postconditions import are_stopped, have_files
@@ -22,11 +23,14 @@ from provisioner.facts.host_facts import ETCD_UNIT, NAME_SERVER_UNIT, SERVING_UN
 from provisioner.operation_record import RunKind
 from provisioner.operations import etcd, etcd_guard, etcd_members
 from provisioner.operations.etcd_members import Quorum
+from provisioner.operations.member_hosts import Mismatch, compare_members, wrong_addresses
 from provisioner.operations.membership import Member, MembershipStep, StepKind, after, require_safe
 from provisioner.operations.units import start_units, stop_units
 from provisioner.phases.configure_hosts import configure_hosts
 from provisioner.phases.connect import connect_hosts, connect_reachable_hosts, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
+from provisioner.phases.member_addresses import require_matching_members
+from provisioner.phases.require_dead import lacks_installation
 from provisioner.run import Run
 from provisioner.state import ClusterRecord
 from provisioner.transports.base import Transport
@@ -43,6 +47,13 @@ async def replace_member(run: Run, record: ClusterRecord, name: str, approve: Ap
     host = _member_host(run.spec, name)
     others = [other for other in run.spec.with_role(Role.ETCD) if other is not host]
     await connect_hosts(run, [host], booting=False)
+    await gather_facts(run, [host])
+    if lacks_installation(run.facts_of(host)):
+        raise InventoryError(
+            f"the member on {name} cannot be replaced",
+            why="Hanse is not installed on the host",
+            next_step=f"If it was reinstalled, run `{run.home.command('nodes replace')} {name}`.",
+        )
     await connect_reachable_hosts(run, others)
     requested, members = _query_targets(run, name)
     current = await etcd_members.with_newest_store([*requested, run.transport(host)])
@@ -54,13 +65,15 @@ async def replace_member(run: Run, record: ClusterRecord, name: str, approve: Ap
         )
     quorum, _ = await etcd_members.find_quorum(requested, members)
     run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, quorum_formed=True))
-    builder = Replacement(run, host, quorum.ids.get(name, "")).plan(quorum.members)
+    wrong = wrong_addresses(compare_members(quorum.listed, members))
+    builder = Replacement(run, host, quorum.ids.get(name, "")).plan(quorum.members, wrong)
     if not approve(builder.plan):
         return False
     async with locked_hosts(run, etcd_members.connected_members(run.spec, run.transports)):
         # From now on, a member that starts without data joins the existing cluster.
         run.home.write_record(dataclasses.replace(record, quorum_formed=True))
         await execute(run, builder, f"replace {name}", phase="Replace an etcd member")
+    await require_matching_members(run, lambda mismatch: mismatch.name == name)
     return True
 
 
@@ -92,9 +105,9 @@ class Replacement:
         self._services = [unit for unit in units_of(host) if unit in (*SERVING_UNITS, NAME_SERVER_UNIT)]
         self._earlier_store_users = [] if old_id else self._services
 
-    def plan(self, members: tuple[Member, ...]) -> PlanBuilder:
+    def plan(self, members: tuple[Member, ...], wrong: Sequence[Mismatch] = ()) -> PlanBuilder:
         """
-        Plan the replacement, omitting steps that an earlier run completed.
+        Plan the replacement, omitting steps that an earlier run completed. The `wrong` addresses are corrected first.
 
         Raises:
             InventoryError: There is no other member to sync from.
@@ -109,6 +122,8 @@ class Replacement:
                 next_step=f"Restore a snapshot: `{self._run.home.command('etcd restore')}`.",
             )
         builder.add(SNAPSHOT, run_once(self._take_snapshot))
+        if wrong:
+            builder.add(address_action(wrong), address_step(self._run))
         if existing is not None and existing.voter:
             leaving = MembershipStep(StepKind.REMOVE, name)
             require_safe(members, leaving)

@@ -39,6 +39,7 @@ from provisioner.phases.apply_addons import apply_addons
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.phases.encryption_keys import read_keys, retired_names, with_retired, write_keys
 from provisioner.phases.gather_facts import gather_facts
+from provisioner.phases.member_addresses import require_matching_members
 from provisioner.phases.send_etcdutl import ON_HOST as SENT_ETCDUTL, etcdutl_on
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import has_guard
@@ -150,6 +151,7 @@ async def restore_etcd(
     if release:
         await asyncio.to_thread(keep_release, run.home, release)
     end_operation(run.home, Restore)
+    await require_matching_members(run)
 
 
 async def _with_live_revision_floor(run: Run, restore: Restore) -> Restore:

@@ -12,6 +12,7 @@ import hashlib
 from collections.abc import Sequence
 from pathlib import Path
 
+from cluster.clock import utc_now
 from inventory.model import ClusterSpec, HostSpec, Provider, Role
 from provisioner.actions.cluster.apply import check_hosts
 from provisioner.actions.cluster.cloud import next_placement_record, record_with_endpoints
@@ -28,6 +29,7 @@ from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.phases.clean_hosts import forget_hosts
 from provisioner.phases.gather_facts import find_releases
 from provisioner.phases.require_dead import login_responses
+from provisioner.phases.revoke_certificates import revoke_host
 from provisioner.progress import Progress
 from provisioner.run import Run
 from provisioner.snapshots.check import check_snapshot
@@ -198,6 +200,8 @@ async def _remove_hosts(old: Run, move: Move, kept: Sequence[HostSpec]) -> None:
                 await old.provider.remove(lost, old.progress.line)
             else:
                 await old.provider.destroy(old.progress.line)
+    for host in (host for host in lost if not _is_worker(host)):  # a new host may have its name and address
+        await asyncio.to_thread(revoke_host, old.home.pki, host.name, utc_now())
     await forget_hosts(old, [host.name for host in lost])
 
 

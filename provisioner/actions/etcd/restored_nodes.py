@@ -8,10 +8,12 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import labels_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.pki import vouching
+from cluster.pki.validity import read_validity
 from inventory.model import ClusterSpec, Role
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.lost_data.find import find_losses, mark_losses
 from provisioner.errors import ProvisionError
+from provisioner.operations.node_certificates import revoke_node
 from provisioner.phases.join_nodes import label_nodes
 from provisioner.polling import still_pending
 from provisioner.run import Run
@@ -27,8 +29,16 @@ async def reconcile_on_new_hosts(run: Run, kept: Collection[str]) -> list[str]:
     async with admin_client(run) as client:
         new = [host.name for host in run.spec.hosts if host.name not in kept]
         gone = await _delete_vanished(run, client, run.spec, only_own=False)
+        await _revoke_predecessors(run, client, new)
         await mark_losses(run, client, await find_losses(run, client, new=new))
     return gone
+
+
+async def _revoke_predecessors(run: Run, client: ApiClient, new: Collection[str]) -> None:
+    """Revoke the certificates of the lost nodes whose names the new hosts have."""
+    for name in (name for name in map(name_of, (await client.list(resources.NODES))["items"]) if name in new):
+        certificates = (run.home.pki / "hosts" / name).glob("*.crt")
+        await revoke_node(client, name, min(read_validity(path.read_bytes()).issued_at for path in certificates))
 
 
 async def reconcile_in_place(run: Run, whole: ClusterSpec) -> list[str]:

@@ -161,8 +161,12 @@ class Joining:
         self._seen = -1
         """The value of `_done` when the facts were gathered."""
 
-    def add_installation(self, builder: PlanBuilder) -> str:
-        """Add the actions that prepare any new host, and return the ID of the last one, which writes its files."""
+    def add_installation(self, builder: PlanBuilder, after: Sequence[str] = ()) -> str:
+        """
+        Add the actions that prepare any new host, and return the ID of the last one, which writes its files.
+
+        The certificates and the files wait for the actions in `after`.
+        """
         host = self._host
         changes = Difference("roles", "", ", ".join(sorted(host.roles))), Difference("address", "", host.address)
         create = self._action("machine", "create the machine or connect to the host", *changes)
@@ -172,7 +176,7 @@ class Joining:
             fit, with_hooks(self._run, host, run_once(self._check), before="before_provision"), after=[create.id]
         )
         issue = self._action("certificates", "issue its certificates")
-        builder.add(issue, Step(self._issue, self._has_certificates), after=())
+        builder.add(issue, Step(self._issue, self._has_certificates), after=after)
         unpack = self._action("release", "unpack the release")
         builder.add(unpack, self._changing(partial(self._sender.send, host), self._has_release), after=[fit.id])
         install = self._changing(partial(self._files.install, host), self._has_files)

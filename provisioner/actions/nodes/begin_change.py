@@ -8,6 +8,7 @@ from cluster.clock import utc_now
 from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.topology import changed_masters
 from provisioner.actions import user_kubeconfigs
+from provisioner.actions.admin_client import admin_client
 from provisioner.actions.cluster.cloud import next_placement_record, record_with_endpoints
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named, machine_provider
 from provisioner.actions.kubeconfig_files import write_kubeconfig
@@ -18,6 +19,7 @@ from provisioner.actions.nodes.move_volumes import Evacuation
 from provisioner.actions.nodes.new_inventory import require_same_settings
 from provisioner.actions.nodes.plan_control_plane import ControlPlanePlan
 from provisioner.actions.nodes.publish_servers import publish_servers
+from provisioner.actions.nodes.reinstall import report_remains, with_empty_hosts
 from provisioner.actions.nodes.resize import roles_of
 from provisioner.actions.write_files import record_missed_change
 from provisioner.execution.actions import Approval
@@ -26,7 +28,9 @@ from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.clean_hosts import forget_hosts
 from provisioner.phases.connect import connect_hosts, require_matching_clocks
+from provisioner.phases.host_pins import settle_pins
 from provisioner.phases.issue_certificates import issue_certificates
+from provisioner.phases.member_addresses import require_matching_members
 from provisioner.phases.operator_files import store_new_files
 from provisioner.phases.require_dead import require_dead
 from provisioner.pools.record import without_hosts
@@ -65,7 +69,7 @@ def first_change(
     change = _change(home, before, verb, pending)
     check_change(change, is_undo=read_operation(home, MasterChange) is not None)
     if joining_hosts and (stored := current or home.read_record()) and stored.inventory != record.inventory:
-        require_same_settings(home, stored, record)
+        require_same_settings(home, stored, record, [host.name for host in change.reinstalled])
     return change, pending
 
 
@@ -100,14 +104,24 @@ def change_with_fallback_placement(
 
 def _change(home: ClusterHome, before: ClusterSpec, verb: str, pending: MasterChange) -> ControlPlaneChange:
     after = describe_record(home, pending.after)
+    coming = {host.name: host for host in hosts_named(after, pending.coming)}
+    old = [host for host in before.hosts if host.name in pending.going]
+    reinstalled = tuple(host for host in old if host.name in coming)
     return ControlPlaneChange(
         verb,
-        before,
+        _with_hosts(before, [coming[host.name] for host in reinstalled]),
         after,
-        tuple(hosts_named(after, pending.coming)) if pending.coming else (),
-        tuple(host for host in before.hosts if host.name in pending.going),
-        frozenset(pending.dead),
+        tuple(coming.values()),
+        tuple(host for host in old if host.name not in coming),
+        frozenset(pending.dead).difference(coming),
+        reinstalled=reinstalled,
     )
+
+
+def _with_hosts(spec: ClusterSpec, hosts: Sequence[HostSpec]) -> ClusterSpec:
+    """Return the spec with these hosts in place of those that have their names."""
+    by_name = {host.name: host for host in hosts}
+    return dataclasses.replace(spec, hosts=tuple(by_name.get(host.name, host) for host in spec.hosts))
 
 
 async def execute_change(
@@ -135,12 +149,17 @@ async def execute_change(
     """
     # A host that an earlier run found dead is partly removed, so it does not matter whether it came back.
     known = pending.dead if resumed else ()
-    run = dataclasses.replace(run, spec=with_reachable_bastion(run.spec, pending.going))
+    reinstalled = hosts_named(change.after, [host.name for host in change.reinstalled])
+    run = dataclasses.replace(run, spec=with_reachable_bastion(_with_hosts(run.spec, reinstalled), pending.going))
+    change = await with_empty_hosts(run, change, resumed=resumed)
     await require_dead(run, [host for host in change.going if host.name in change.dead and host.name not in known])
     leaving = [host.name for host in change.going]
     is_moved = bool(leaving) and not (run.spec.federation or delete_volumes or change.dead)
     if not (run.spec.federation or is_moved) and (not resumed or delete_volumes):  # an earlier run already had consent
         data = await claims_to_delete(run.home.path / "admin.conf", leaving, wanted=delete_volumes)
+        change = dataclasses.replace(change, data=data)
+    if change.retiring and delete_volumes and not run.spec.federation:  # otherwise the claims wait for their files
+        data = await claims_to_delete(run.home.path / "admin.conf", [h.name for h in change.retiring], wanted=True)
         change = dataclasses.replace(change, data=data)
     undone = None if resumed else read_operation(run.home, MasterChange)
     change = await with_membership(run, change, resumed=resumed or undone is not None)
@@ -171,11 +190,18 @@ async def execute_change(
     if change.concerns_masters:
         record_missed_change(run.home, [host for host in change.staying if host.name not in run.transports])
     run.home.write_record(pending.after)
-    await forget_hosts(run, pending.going)
+    await forget_hosts(run, {*pending.going} - {*pending.coming})
+    if change.reinstalled:
+        settle_pins(run.home, change.after.hosts, change.reinstalled)
     await update_kubeconfigs(next_run)
     if change.after.federation:
         await publish_servers(next_run)
+    if change.reinstalled:
+        async with admin_client(next_run) as client:
+            await report_remains(next_run, client, change.reinstalled)
     end_operation(run.home, MasterChange)
+    if change.membership:  # its repairs need the new record
+        await require_matching_members(next_run)
     return True
 
 
@@ -190,7 +216,7 @@ async def _with_endpoints(
         record_operation(run.home, pending)
         updated = _change(run.home, run.spec, change.verb, pending)
         change = dataclasses.replace(
-            updated, data=change.data, moves=change.moves, members=change.members, membership=change.membership
+            change, before=updated.before, after=updated.after, coming=updated.coming, going=updated.going
         )
     if after != before or change.after.control_plane != run.spec.control_plane:
         # The remaining masters may now share a DNS name or a virtual address with the new ones.

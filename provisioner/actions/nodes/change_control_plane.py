@@ -21,13 +21,14 @@ from provisioner.actions.nodes.control_plane_change import ControlPlaneChange
 from provisioner.actions.nodes.remove import Leaving
 from provisioner.actions.postconditions import are_current, are_stopped, have_files
 from provisioner.bundle.model import UNBUILT, Bundle
-from provisioner.errors import HostUnreachableError
+from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.execution.builder import PlanBuilder
 from provisioner.facts.host_facts import FEDERATION_LATE_UNITS, SERVING_UNITS, units_of
 from provisioner.machines.base import MachineState
 from provisioner.operations import etcd_guard, etcd_members
 from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.operations.etcd_members import Quorum
+from provisioner.operations.member_hosts import compare_members, wrong_addresses
 from provisioner.operations.membership import (
     MembershipStep,
     StepKind,
@@ -36,7 +37,9 @@ from provisioner.operations.membership import (
     plan_membership,
     require_safe,
 )
+from provisioner.operations.node_certificates import revoke_node
 from provisioner.operations.units import stop_units
+from provisioner.phases.clean_hosts import forget_hosts
 from provisioner.phases.configure_hosts import BatchedFiles, configure_hosts
 from provisioner.phases.connect import HostLocks, connect_reachable_hosts
 from provisioner.phases.gather_facts import gather_facts
@@ -45,6 +48,7 @@ from provisioner.phases.push_bundle import ReleaseSender
 from provisioner.phases.revoke_certificates import is_revoked, revoke_host
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import start_etcd
+from provisioner.phases.start_monitoring import start_monitoring
 from provisioner.phases.start_name_servers import start_name_servers
 from provisioner.run import Run
 from provisioner.transports.base import Transport
@@ -77,10 +81,21 @@ async def with_membership(run: Run, change: ControlPlaneChange, *, resumed: bool
             )
     if not (change.new_members or change.old_members):
         return change
+    retiring = [host.name for host in change.retiring if host.has(Role.ETCD)]
+    if len(retiring) == len(change.after.with_role(Role.ETCD)):
+        raise InventoryError(
+            f"etcd has lost its data on {', '.join(retiring)}",
+            why="there is no other member to sync from",
+            next_step=f"Restore a snapshot: `{run.home.command('etcd restore')} --on-new-hosts --inventory FILE`. The "
+            "inventory may list the same names and addresses.",
+        )
     quorum, _ = await etcd_members.find_quorum(*_query_targets(run, change))
     excluded = [host.name for host in change.staying if host.has(Role.ETCD) and host.name not in quorum.ids]
-    membership = plan_membership(quorum.members, change.new_members, change.old_members, excluded)
-    return dataclasses.replace(change, members=quorum.members, membership=membership)
+    membership = plan_membership(quorum.members, change.new_members, change.old_members, excluded, retiring)
+    gone = {*change.dead, *retiring}
+    wrong = wrong_addresses(compare_members(quorum.listed, run.spec.with_role(Role.ETCD)))
+    wrong = [mismatch for mismatch in wrong if mismatch.name not in gone]
+    return dataclasses.replace(change, members=quorum.members, membership=membership, wrong_addresses=tuple(wrong))
 
 
 def _query_targets(run: Run, change: ControlPlaneChange) -> tuple[list[Transport], list[HostSpec]]:
@@ -138,7 +153,7 @@ class ControlPlaneSteps:
 
     def leaving(self, host: HostSpec) -> Leaving:
         names = {other.name for other in self.change.going}
-        dead = host.name in self.change.dead
+        dead = host.name in self.change.dead or host in self.change.retiring
         keeps_data = self.change.moves is not None and not (dead or self.change.concerns_masters)  # it needs the API
         return Leaving(self.run, host, names, self.client, dead=dead, keeps_data=keeps_data)
 
@@ -239,6 +254,18 @@ class ControlPlaneSteps:
         async with self._revoking:  # all hosts share one revocation list
             await asyncio.to_thread(revoke_host, self._pki, host.name, utc_now())
 
+    async def retire_credentials(self, host: HostSpec) -> None:
+        """Revoke the certificates of a reinstalled host, and forget them, so that it gets new ones."""
+        if host.has(Role.ETCD):
+            _, transport = await self._quorum(health=False)
+            await etcd_guard.give_up(transport, host.name, is_deleted=True)
+        async with self._revoking:
+            if host.has(Role.NODE):
+                await revoke_node(self.client, host.name, utc_now())
+            if host.serves_api or host.has(Role.ETCD):
+                await asyncio.to_thread(revoke_host, self._pki, host.name, utc_now())
+            await forget_hosts(self.run, [host.name])
+
     async def is_revoked(self, host: HostSpec) -> bool:
         return await asyncio.to_thread(is_revoked, self._pki, host.name)
 
@@ -257,6 +284,7 @@ class ControlPlaneSteps:
         await start_name_servers(only)
         await start_runtime(only)
         await start_node_services(only)
+        await start_monitoring(only)
 
     async def are_reconfigured(self) -> bool:
         return await have_files(self._then, self._connected_hosts(), self._bundle.digest)

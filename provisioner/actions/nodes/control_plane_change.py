@@ -8,6 +8,7 @@ from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.topology import FEDERATION_SIZES
 from provisioner.actions.nodes.move_volumes import Evacuation
 from provisioner.errors import InventoryError
+from provisioner.operations.member_hosts import Mismatch
 from provisioner.operations.membership import Member, MembershipStep
 
 
@@ -30,6 +31,12 @@ class ControlPlaneChange:
     """The current etcd members, once they were inspected; empty if none is affected."""
     membership: tuple[MembershipStep, ...] = ()
     """The result of `plan_membership`."""
+    wrong_addresses: tuple[Mismatch, ...] = ()
+    """They are corrected first, because the members must find each other without those that leave."""
+    reinstalled: tuple[HostSpec, ...] = ()
+    """The old installations of hosts in `coming`, with their old addresses. They are not in `going`."""
+    retiring: tuple[HostSpec, ...] = ()
+    """Those of them that no earlier run has retired, once the hosts were inspected."""
 
     @property
     def new_members(self) -> tuple[str, ...]:

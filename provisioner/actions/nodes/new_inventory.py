@@ -1,7 +1,7 @@
 """Take new hosts from an inventory file, without letting it change the hosts that exist."""
 
 import dataclasses
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from inventory.model import ClusterSpec, HostSpec, Provider
 from inventory.recorded import RecordedFacts, values_to_record, with_recorded_facts
@@ -46,10 +46,18 @@ def _listed_names(home: ClusterHome, record: ClusterRecord) -> set[str]:
     return {host.name for host in describe_record(home, dataclasses.replace(record, absent=())).hosts}
 
 
-def require_same_settings(home: ClusterHome, before: ClusterRecord, after: ClusterRecord) -> None:
-    """Raise InventoryError if `after` changes a setting that is fixed, or that needs a rollout with health checks."""
+def require_same_settings(
+    home: ClusterHome, before: ClusterRecord, after: ClusterRecord, reinstalled: Collection[str] = ()
+) -> None:
+    """
+    Raise InventoryError if `after` changes an address, or a setting that is fixed or needs a rollout.
+
+    The `reinstalled` hosts count as new ones.
+    """
     current, wanted = _resolved(home, before), _resolved(home, after)
     wanted = with_recorded_facts(wanted, RecordedFacts(values=values_to_record(current, wanted)))
+    current = dataclasses.replace(current, hosts=tuple(host for host in current.hosts if host.name not in reinstalled))
+    _require_same_addresses(home, current, wanted)
     changed = with_settings_of(wanted, current)
     reject_immutable_changes(home, current, dataclasses.replace(wanted, hosts=changed.hosts))
     names = _differences(current, changed)
@@ -61,6 +69,17 @@ def require_same_settings(home: ClusterHome, before: ClusterRecord, after: Clust
             why=f"these differ: {', '.join(names[:5])}{', ...' if names[5:] else ''}",
             next_step=f"Change settings separately, with `{home.reconcile_command} --inventory FILE`. "
             f"`{home.command('inventory')}` prints the current ones.",
+        )
+
+
+def _require_same_addresses(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:
+    known = {host.name: (host.addresses, host.etcd_peer_url) for host in current.hosts}
+    staying = (host for host in wanted.hosts if host.name in known)
+    if moved := [host.name for host in staying if known[host.name] != (host.addresses, host.etcd_peer_url)]:
+        raise InventoryError(
+            "the inventory also changes the addresses of existing hosts",
+            why=f"these differ: {', '.join(moved)}",
+            next_step=f"Change addresses separately, with `{home.reconcile_command} --inventory FILE`.",
         )
 
 

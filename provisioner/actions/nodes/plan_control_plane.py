@@ -6,9 +6,10 @@ the new masters serve and the old ones have stopped, all other hosts are reconfi
 """
 
 from collections.abc import Iterable, Sequence
+from functools import partial
 
 from inventory.model import ClusterSpec, HostSpec, Role
-from provisioner.actions.etcd.member_actions import member_start, membership_action
+from provisioner.actions.etcd.member_actions import address_action, address_step, member_start, membership_action
 from provisioner.actions.nodes.change_control_plane import ControlPlaneSteps
 from provisioner.execution.actions import SNAPSHOT, Action, Difference
 from provisioner.execution.builder import PlanBuilder
@@ -33,8 +34,11 @@ class ControlPlanePlan:
         taints = taint_actions(change.before, change.after)
         freed = [self._add(free, taint_step(steps.client, free)) for free in taints if free.id.endswith(f"/{FREE}")]
         joining = self._joining
+        if change.membership:
+            self._etcd = (self._add(SNAPSHOT, run_once(steps.take_snapshot)),)
+        retired = [action for host in change.retiring for action in self._retire(host)]
         for host in change.coming:
-            files = joining[host.name].add_installation(self.builder)
+            files = joining[host.name].add_installation(self.builder, after=retired)
             if host.has(Role.NODE):
                 self._add(*joining[host.name].runtime(), [files])
         for host in change.going:
@@ -44,10 +48,10 @@ class ControlPlanePlan:
                     self._evacuate(host, ())
             if host.name in change.dead:
                 self._revoke(host, [f"{host.name}/cordon"])
-        if change.membership:
-            self._etcd = (self._add(SNAPSHOT, run_once(steps.take_snapshot)),)
+        self._correct_addresses()
         for step in change.membership:
-            self._change_membership(step)
+            if membership_action(step).id not in self.builder.steps:
+                self._change_membership(step)
         for host in change.coming:
             self._serve(host, [f"{host.name}/files", *self._etcd])
         for host in change.going:
@@ -73,6 +77,26 @@ class ControlPlanePlan:
     def _add_in_order(self, work: Iterable[tuple[Action, Step]], after: Sequence[str]) -> None:
         for action, step in work:
             after = [*after, self._add(action, step, after)]
+
+    def _correct_addresses(self) -> None:
+        action = address_action(self._change.wrong_addresses)
+        if action.changes and action.id not in self.builder.steps:
+            self._etcd = (self._add(action, address_step(self._steps.run), self._etcd),)
+
+    def _retire(self, host: HostSpec) -> list[str]:
+        """Remove all traces of a reinstalled host's old installation, and return the IDs of the actions."""
+        steps, earlier = self._steps, set(self.builder.steps)
+        change = Difference("revoked", "", host.name)
+        revoke = Action(f"{host.name}/retire", "revoke the certificates of its old disk", changes=(change,))
+        work = [(revoke, run_once(partial(steps.retire_credentials, host)))]
+        if host.has(Role.NODE):
+            leaving, claims = steps.leaving(host), self._change.data.get(host.name, ())
+            work += [leaving.cordon(), *leaving.evacuation(claims, steps.drain_timeout, None), *leaving.end()]
+        self._add_in_order(work, [SNAPSHOT.id])
+        if host.has(Role.ETCD):
+            self._correct_addresses()
+            self._change_membership(MembershipStep(StepKind.REMOVE, host.name))
+        return [action for action in self.builder.steps if action not in earlier]
 
     def _join(self, host: HostSpec) -> str:
         name = host.name

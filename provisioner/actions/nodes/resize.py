@@ -64,7 +64,8 @@ def with_replaced_hosts(
     Args:
         cluster: The current cluster.
         old: The hosts to replace.
-        inventory: For existing hosts, an inventory that includes the new ones. It may omit the old ones.
+        inventory: For existing hosts, an inventory that includes the new ones. It may omit the old ones. If there
+            is no new name, the old hosts were reinstalled, and are also the new ones.
 
     Raises:
         InventoryError, InvalidInventoryError: As in `with_new_hosts`, or the number of new hosts differs.
@@ -73,9 +74,15 @@ def with_replaced_hosts(
     for host in old:
         if record.pools.member(host.name):
             record, successors[host.name] = with_successor(home.name, record, host.name)
-    wider = _enlarged_record(home, record, len(old) - len(successors) if inventory is None else None, inventory)
+    is_existing, count = not cluster.spec.provider.makes_machines, len(old) - len(successors)
+    wider = record
+    if inventory is not None or not is_existing:
+        wider = _enlarged_record(home, record, count if inventory is None else None, inventory)
     leaving = {host.name: tuple(sorted(host.roles)) for host in old}
     new, kept = _new_hosts(home, cluster.spec, wider, leaving)
+    if is_existing and not new and _lists_all(home, wider, kept):
+        staying = {name: host_roles for name, host_roles in kept.items() if name not in leaving}
+        return _final(home, wider, staying, leaving)
     if len(new) != len(old):
         raise InventoryError(
             f"{pluralize(len(old), 'host')} {are(len(old))} to be replaced, {len(new)} {are(len(new))} new",
@@ -145,6 +152,10 @@ def _new_hosts(
             next_step=f"Keep them there, or use `{home.command('nodes remove')} {' '.join(gone)}` first.",
         )
     return [host for host in described.hosts if host.name not in kept], kept
+
+
+def _lists_all(home: ClusterHome, record: ClusterRecord, roles: Mapping[str, Roles]) -> bool:
+    return roles.keys() <= {host.name for host in describe_record(home, dataclasses.replace(record, roles=roles)).hosts}
 
 
 def _gives_roles(record: ClusterRecord) -> bool:

@@ -45,7 +45,7 @@ def advise(status: ClusterStatus) -> list[Advice]:
         return blocking
     if exclusive := [work for work in status.unfinished if work.is_exclusive]:
         return [*_alarms(status), *(entry for work in exclusive for entry in _resumption(status, work))]
-    lost_members = [*_excluded(status), *_lost_members(status)]
+    lost_members = [*_excluded(status), *_lost_members(status), *_reinstalled(status)]
     advice = [
         *_maintained_host(status),
         *unacknowledged(status, _failed_checks(status)),
@@ -54,6 +54,7 @@ def advise(status: ClusterStatus) -> list[Advice]:
         *lost_members,
         *_unknown_hosts(status),
         *_resumptions(status),
+        *_member_mismatches(status),
         *(() if lost_members else _stopped(status)),
         *_waiting(status),
     ]
@@ -185,13 +186,27 @@ def take_over(status: ClusterStatus) -> Advice | None:
 def _excluded(status: ClusterStatus) -> Iterator[Advice]:
     """Advise on the hosts that are not part of the current store, but whose machines exist."""
     excluded = [host for host in status.hosts if host.is_excluded or host.has_outdated_store]
-    for host in (host for host in excluded if not host.reachable):
+    for host in (host for host in excluded if not host.reachable and not host.was_reinstalled):
         reason = f"{host.name} has not rejoined etcd after a restore. It should do so by itself within a minute."
         yield _about([host], f"{status.command('etcd repair')} --replace {host.name}", reason)
     yield from _starts(status, excluded, "A restore has excluded a host, which rejoins when it starts.")
+    if reinstalled := [host for host in excluded if host.was_reinstalled]:
+        yield _replacement(status, reinstalled)
     if deleted := [host for host in excluded if host.machine == MachineState.ABSENT]:
         reason = f"{_names(deleted)} no longer exist{'s' * (len(deleted) == 1)}."
         yield _about(deleted, f"{status.command('nodes replace')} {_names(deleted, ' ')} --dead", reason)
+
+
+def _reinstalled(status: ClusterStatus) -> Iterator[Advice]:
+    """Advise on the reinstalled hosts without etcd. `provision cluster` would give them the old disks' certificates."""
+    hosts = [host for host in status.hosts if host.was_reinstalled and Role.ETCD not in host.roles]
+    if hosts and any(host.apiserver == "ready" for host in status.hosts):
+        yield _replacement(status, hosts)
+
+
+def _replacement(status: ClusterStatus, hosts: list[HostStatus]) -> Advice:
+    reason = f"Hanse is no longer installed on {_names(hosts)}, as after a reinstallation."
+    return _about(hosts, f"{status.command('nodes replace')} {_names(hosts, ' ')}", reason)
 
 
 def _waiting(status: ClusterStatus) -> Iterator[Advice]:
@@ -201,10 +216,10 @@ def _waiting(status: ClusterStatus) -> Iterator[Advice]:
 
 
 def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
-    """Advise on members whose data is known to be gone: the machine was deleted, or the data directory is empty."""
+    """Advise on members whose data is known to be gone: the machine was deleted or reinstalled, or has no data."""
     members = [host for host in status.hosts if Role.ETCD in host.roles and not host.is_excluded]
-    deleted = [host for host in members if host.machine == MachineState.ABSENT]
-    empty = [host for host in members if host.etcd_lacks_data]
+    deleted = [host for host in members if host.machine == MachineState.ABSENT or host.was_reinstalled]
+    empty = [host for host in members if host.etcd_lacks_data and host not in deleted]
     if not status.was_created or not (deleted or empty):
         return
     others = [host for host in members if host not in (*deleted, *empty)]
@@ -219,7 +234,11 @@ def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
         yield from (_about([host], f"{status.command('etcd repair')} --replace {host.name}", reason) for host in empty)
     elif len(deleted) == len(members):
         reason += " Writes after the snapshot are lost."
-        yield _about(deleted, f"{status.command('etcd restore')} --on-new-hosts", reason)
+        restore, manual_step = f"{status.command('etcd restore')} --on-new-hosts", ""
+        if deleted[0].was_reinstalled:
+            restore += f" --inventory {status.name}.yaml"
+            manual_step = f"Save the inventory with `{status.command('inventory')} > {status.name}.yaml`."
+        yield _about(deleted, restore, reason, manual_step)
     else:
         source = f" --from-data-dir {others[0].name}" if others else ""
         without = "".join(f" --without {host.name}" for host in deleted)
@@ -227,11 +246,17 @@ def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
         yield _about((*deleted, *empty), f"{status.command('etcd restore')}{source}{without}", f"{reason}{loss}")
 
 
+def _member_mismatches(status: ClusterStatus) -> Iterator[Advice]:
+    for mismatch in status.member_mismatches:
+        reason = "etcd's members do not match the hosts, so it tolerates fewer failures than it should."
+        yield Advice(f"{status.command('etcd repair')}{mismatch.repair_options}", reason, hosts=(mismatch.name,))
+
+
 def _unknown_hosts(status: ClusterStatus) -> Iterator[Advice]:
     for host in status.hosts:
         if host.login_advice:
             reason = f"SSH to {host.name} fails, because a host key has changed."
-            yield _about([host], status.command("status"), reason, host.login_advice)
+            yield _about([host], status.command("status"), reason, " ".join([host.login_advice, *_if_moved(status)]))
     unknown = [host for host in status.hosts if host.is_unknown and not host.login_advice]
     serving = [host for host in unknown if "Ready" in (host.node, host.apiserver.capitalize())]
     silent = [host for host in unknown if host not in serving]
@@ -244,7 +269,14 @@ def _unknown_hosts(status: ClusterStatus) -> Iterator[Advice]:
         steps.append(f"Check the power, the network and the SSH access of {_names(silent)}.")
         steps.append(f"After a permanent loss, see `provision runbook show {_runbook(status, silent)}`.")
     if unknown:
+        steps += _if_moved(status)
         yield _about(unknown, status.command("status"), " ".join(reasons), " ".join(steps))
+
+
+def _if_moved(status: ClusterStatus) -> list[str]:
+    if Provider(status.provider).makes_machines:
+        return []
+    return [f"After a change of address, run `{status.command(RECONCILE)} --inventory FILE` with the new one."]
 
 
 def _runbook(status: ClusterStatus, lost: list[HostStatus]) -> str:

@@ -10,6 +10,7 @@ from provisioner.actions.status.unfinished import Unfinished
 from provisioner.actions.upgrade.state import UpgradeState
 from provisioner.machines.base import MachineState
 from provisioner.operations.host_snapshots import Freshness
+from provisioner.operations.member_hosts import Mismatch
 from provisioner.operations.prometheus_probe import Monitoring
 from provisioner.preflight.model import Result
 from provisioner.state import command_line
@@ -57,6 +58,8 @@ class HostStatus:
     """The alarms of the host's etcd member."""
     etcd_lacks_data: bool = False
     """Whether the stopped member's data directory was seen to be empty."""
+    was_reinstalled: bool = False
+    """Whether Hanse was installed on this existing host, and no longer is."""
     etcd_store: Store | None = None
     """The ID and the revision of the member's store; None if the member does not respond."""
     has_outdated_store: bool = False
@@ -176,6 +179,8 @@ class ClusterStatus:
     """The process and command that are currently changing the cluster, on this machine or another."""
     lock_id: str = ""
     """The ID of the shared state's lock, if another machine holds it."""
+    member_mismatches: list[Mismatch] = field(default_factory=list)
+    """How etcd's members and their peer addresses differ from the hosts."""
     was_created: bool = True
     """Whether etcd has been bootstrapped."""
     invalid_authorities: list[str] = field(default_factory=list)

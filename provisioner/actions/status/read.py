@@ -26,6 +26,7 @@ from provisioner.actions.autoscaler import status as autoscaler_status
 from provisioner.actions.certs.schedule import is_scheduled
 from provisioner.actions.certs.status import invalid_authorities, read_certificates
 from provisioner.actions.lost_data.locations import Location
+from provisioner.actions.renumber import other_host_in
 from provisioner.actions.status.acknowledged import read_acknowledged
 from provisioner.actions.status.backups import Backups, read_backups
 from provisioner.actions.status.controllers import read_stuck_controllers
@@ -63,7 +64,9 @@ from provisioner.operations.host_offsite import HostCopy, read_host_copy
 from provisioner.operations.host_snapshots import HostSnapshots, freshness, read_host_snapshots
 from provisioner.operations.prometheus_probe import Monitoring, monitoring
 from provisioner.phases.join_nodes import not_ready
+from provisioner.phases.member_addresses import compare_with_hosts
 from provisioner.phases.offsite.state import directory_of, is_key_saved, state_digest
+from provisioner.phases.require_dead import lacks_installation, was_installed
 from provisioner.phases.served_certificates import in_use, record_served_certificates
 from provisioner.phases.settings.node_metadata import node_change
 from provisioner.phases.settings.variables import desired_versions
@@ -101,7 +104,8 @@ async def read_status(run: Run) -> ClusterStatus:
     hosts = await asyncio.gather(
         *(_host_status(run, host, machines[host.name], taken, copies) for host in run.spec.hosts)
     )
-    members = await _etcd_members(run, await _compare_stores(run, hosts, taken))
+    await _compare_stores(run, hosts, taken)
+    members = await compare_with_hosts(run, [host for host in run.spec.hosts if host.name in taken])
     monitored = await _monitoring(run, hosts)
     nodes, sandbox_failures, backups = await _nodes(run, hosts)
     why = {host.name: NO_API for host in run.spec.hosts} if nodes is None else not_ready(run.spec, nodes, strict=True)
@@ -132,6 +136,7 @@ async def read_status(run: Run) -> ClusterStatus:
         and s.node in ("", "Ready")
         for s in hosts
     ) and (monitored is None or not monitored.fault)
+    healthy = healthy and not members.mismatches and bool(members.listed or not run.spec.with_role(Role.ETCD))
     now, home, kept = utc_now(), run.home, None
     if run.spec.with_role(Role.ETCD):
         unknown = [host.name for host in run.spec.with_role(Role.ETCD) if host.name not in taken]
@@ -154,7 +159,7 @@ async def read_status(run: Run) -> ClusterStatus:
         run.spec.kind,
         run.spec.provider.value,
         healthy and not (lost_claims or fenced_pods) and not any(problem.is_critical for problem in volume_problems),
-        members,
+        [f"{member.name or member.id}{' (learner)' * member.is_learner}" for member in members.listed],
         list(hosts),
         monitoring=monitored,
         snapshots=kept,
@@ -162,6 +167,7 @@ async def read_status(run: Run) -> ClusterStatus:
         unfinished=[work.while_locked() for work in open_work] if holder else open_work,
         worked_on_by=holder,
         lock_id=lock_id,
+        member_mismatches=list(members.mismatches),
         was_created=run.spec.quorum_formed,
         invalid_authorities=authorities,
         invalid_certificates=[
@@ -329,7 +335,13 @@ async def _host_status(
                 run.transports[host.name] = transport = await connect(host, run.access)
             timed_out = f"SSH login succeeds, but the checks take more than {CHECKS_TIMEOUT:g} s"
             async with asyncio.timeout(CHECKS_TIMEOUT):
-                run.facts[host.name] = facts = await read_facts(transport, host)
+                facts = await read_facts(transport, host)
+                if other := other_host_in(run.spec, host, facts):
+                    raise ProvisionError("another host has its address", why=f"it is {other}", next_step="")
+                run.facts[host.name] = facts
+                status.was_reinstalled = (
+                    lacks_installation(facts) and run.spec.quorum_formed and was_installed(run, host)
+                )
                 status.clock_skew = round(facts.clock_skew, 1)
                 status.release, status.components = facts.release, _components(run, host, facts)
                 record_served_certificates(run.home.pki, host.name, facts.certificates)
@@ -402,8 +414,8 @@ async def _monitoring(run: Run, hosts: Sequence[HostStatus]) -> Monitoring | Non
     return await monitoring(url, operator_tls(run.home.pki)) if url else Monitoring(NO_API)
 
 
-async def _compare_stores(run: Run, hosts: Sequence[HostStatus], responding: Collection[str]) -> list[str]:
-    """Mark the hosts that are not part of the current store, and return the responding members that are."""
+async def _compare_stores(run: Run, hosts: Sequence[HostStatus], responding: Collection[str]) -> None:
+    """Mark the hosts that are not part of the current store."""
     stores = {host.name: host.etcd_store for host in hosts if host.name in responding}
     outdated = outdated_hosts(stores)
     current = [name for name, store in stores.items() if store and name not in outdated]
@@ -411,14 +423,6 @@ async def _compare_stores(run: Run, hosts: Sequence[HostStatus], responding: Col
     for host in hosts:
         host.has_outdated_store, host.is_excluded = host.name in outdated, host.name in excluded
         host.etcd = "unhealthy" if host.has_outdated_store else host.etcd
-    return current
-
-
-async def _etcd_members(run: Run, responding: Collection[str]) -> list[str]:
-    for host in run.spec.with_role(Role.ETCD):
-        if host.name in responding and (members := await etcd.members(run.transport(host))):
-            return [f"{m.name or m.id}{' (learner)' if m.is_learner else ''}" for m in members]
-    return []
 
 
 async def _nodes(run: Run, hosts: Sequence[HostStatus]) -> tuple[list[Object] | None, dict[str, str], Backups]:

@@ -58,6 +58,7 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *_components(status.hosts),
         *(" ".join(describe_unsupported(component)) for component in status.unsupported_components),
         *remarks,
+        *(f"{mismatch}." for mismatch in status.member_mismatches),
         *package_lines(status),
         *_window(status),
         *monitored,
@@ -189,7 +190,9 @@ def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
         remarks.append("its etcd member has another store than the others, which a restore has replaced.")
     if host.hold:
         remarks.append(f"not serving: {host.hold}.")
-    if host.idle_units:
+    if host.was_reinstalled:
+        remarks.append("Hanse is no longer installed on it.")
+    elif host.idle_units:
         remarks.append(f"not running{since}: {', '.join(host.idle_units)}.")
     elif host.apiserver not in ("", "ready"):
         remarks.append(f"API server: {host.apiserver}.")

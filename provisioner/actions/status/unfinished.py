@@ -11,7 +11,15 @@ from provisioner.actions.describe import describe_record
 from provisioner.actions.open_runs import open_record
 from provisioner.actions.upgrade.state import UpgradeState, describe_upgrade, summarize_upgrade
 from provisioner.actions.write_files import hosts_that_missed_a_change
-from provisioner.operation_record import OpenRun, Operation, Restore, RunKind, VersionChange, unfinished_operations
+from provisioner.operation_record import (
+    MasterChange,
+    OpenRun,
+    Operation,
+    Restore,
+    RunKind,
+    VersionChange,
+    unfinished_operations,
+)
 from provisioner.pools.record import unfinished_pools
 from provisioner.state import ClusterHome
 
@@ -96,9 +104,8 @@ def unfinished_work(
 def _of_operation(home: ClusterHome, operation: Operation, masters: Collection[str]) -> Unfinished:
     command, summary = operation.resume_command(home), operation.summary(home)
     work = _unfinished(f"{summary[0].upper()}{summary[1:]}", command, operation.since, operation.next_step(command))
-    return (
-        _exclusive(work, operation.needed_hosts(masters), operation.leaving_hosts()) if operation.is_exclusive else work
-    )
+    leaving = operation.leaving_hosts() - set(operation.coming if isinstance(operation, MasterChange) else ())
+    return _exclusive(work, operation.needed_hosts(masters), leaving) if operation.is_exclusive else work
 
 
 def _of_upgrade(home: ClusterHome, upgrade: UpgradeState, since: str, lacks_release: bool) -> Unfinished:

@@ -85,8 +85,7 @@ def _read(world: World, host: Host, etcd: Etcd, words: Sequence[str]) -> Command
 def _membership(world: World, etcd: Etcd, words: Sequence[str], options: dict[str, str]) -> CommandResult:
     if words[1] == "list":
         listed = [
-            {"ID": m.id, "name": m.name, "peerURLs": [f"https://{m.address}:2380"], "isLearner": m.is_learner}
-            for m in etcd.members
+            {"ID": m.id, "name": m.name, "peerURLs": [m.peer_url], "isLearner": m.is_learner} for m in etcd.members
         ]
         return _printed({"members": listed})
     world.changed()
@@ -107,6 +106,10 @@ def _membership(world: World, etcd: Etcd, words: Sequence[str], options: dict[st
     match words[:-1]:
         case ["move-leader"]:
             etcd.leader = member
+        case ["member", "update"]:
+            if any(other.peer_url == options["peer-urls"] for other in etcd.members):
+                return _refused("Peer URLs already exists")
+            member.address, member.port = options["peer-urls"].removeprefix("https://").split(":")
         case ["member", "remove"]:
             others = [other for other in voters if other is not member]
             if 2 * sum(bool(world.host_of(other)) for other in others) <= len(others):

@@ -80,7 +80,8 @@ def _files(variables: Mapping[str, Any]) -> Iterator[tuple[str, bytes]]:
         peers = ",".join(f"{member['name']}=https://{member['address']}:2380" for member in cluster["etcd"])
         yield "/etc/kubernetes/etcd.env", peers.encode()
         authorities = _digest(pki["etcd/ca.crt"])
-        yield unit("etcd", authorities, cluster["etcd_settings"], flags["etcd"], release=host["etcd_release"])
+        inputs = authorities, cluster["etcd_settings"], flags["etcd"]
+        yield unit("etcd", *inputs, words=f"https://{host['address']}:2380", release=host["etcd_release"])
     if "control_plane" in roles:
         servers = ",".join(sorted(f"https://{member['address']}:2379" for member in cluster["etcd"]))
         yield "/etc/kubernetes/etcd-servers.env", servers.encode()
@@ -101,7 +102,7 @@ def _files(variables: Mapping[str, Any]) -> Iterator[tuple[str, bytes]]:
         yield "/etc/kubernetes/kubelet.conf", f"{servers}\ncurrent-context: {cluster['name']}\n".encode()
         yield "/var/lib/kubelet/node.json", json.dumps(_node(host)).encode()
         yield unit("containerd", settings["containerd"])
-        yield unit("kubelet", settings["kubelet"], flags["kubelet"])
+        yield unit("kubelet", host["address"], settings["kubelet"], flags["kubelet"])
         yield unit("kube-proxy", flags["kube_proxy"])
         yield from map(unit, ("hanse-images", "cluster-dns"))
     if window := settings.get("maintenance_window"):

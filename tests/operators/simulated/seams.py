@@ -30,8 +30,9 @@ from provisioner.machines.base import MachineState
 from provisioner.machines.ssh_keys import ensure_operator_key
 from provisioner.state import ClusterHome, LockedError
 from provisioner.transports.base import CommandResult
+from provisioner.transports.host_keys import is_pinned, pins_of, with_pin
 from provisioner.transports.key_file import public_key
-from provisioner.transports.login import AuthenticationFailedError, ChangedHostKeyError
+from provisioner.transports.login import AuthenticationFailedError, ChangedHostKeyError, SshAccess
 from tests.fakes.virtual_time import VirtualTimeLoop
 from tests.operators.simulated import api, shell, storage
 from tests.operators.simulated.playbooks import SimulatedAnsible
@@ -124,17 +125,31 @@ class _Connection:
         yield
 
 
-async def _connect(world: World, spec: HostSpec, access: object) -> _Connection:
+async def _connect(world: World, spec: HostSpec, access: SshAccess) -> _Connection:
     world.require_alive()
     host = world.hosts.get(spec.reached_at)
     if host is None or not host.is_on:
         await asyncio.sleep(3)
         raise HostUnreachableError("cannot connect", why="no route to host", next_step="Check it.", host=spec.name)
-    if host.has_new_key:
-        raise ChangedHostKeyError("the host's key has changed", why="reinstalled", next_step="Run accept-key.")
+    if host.key:
+        _check_host_key(host, access)
     if AUTHORIZED_KEYS in host.files and base64.b64encode(public_key(spec.ssh.key)) not in host.files[AUTHORIZED_KEYS]:
         raise AuthenticationFailedError("the host rejected the login", why="wrong key", next_step="", host=spec.name)
     return _Connection(world, host, spec.name)
+
+
+def _check_host_key(host: Host, access: SshAccess) -> None:
+    """The operators of a history trust the first key that they see at an address."""
+    known = access.known_hosts.read_text() if access.known_hosts.exists() else ""
+    if is_pinned(known, host.address, host.key):
+        return
+    if pins_of(known, host.address) and access.accepted_fingerprint != host.key:
+        next_step = (
+            f"Run `provision nodes accept-key {access.known_hosts.parent.name} {host.name} --fingerprint {host.key}`."
+        )
+        raise ChangedHostKeyError("the host's key has changed", why="it shows another one", next_step=next_step)
+    access.known_hosts.parent.mkdir(parents=True, exist_ok=True)
+    access.known_hosts.write_text(with_pin(known, host.address, "ssh-ed25519", host.key))
 
 
 class _Machines:

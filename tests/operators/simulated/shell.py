@@ -342,6 +342,34 @@ async def _etcdctl(call: Call) -> Output:
     return etcdctl(call.world, call.host, call.arguments) if CURRENT in call.host.files else _failure("no etcdctl")
 
 
+@_handles(_SCRIPTS, "df --output=avail -B1 /var/lib/etcd")
+async def _etcd_disk(call: Call) -> Output:
+    return f"{call.host.free.get(ETCD_DATA, 1 << 40)}\n0\n"
+
+
+@_handles(_SCRIPTS, "direct.open(url")
+async def _own_member_list(call: Call) -> Output:
+    if not call.arguments[2].endswith("/members"):
+        raise call.world.unknown(f"etcd's page {call.arguments[2]}")
+    if "etcd" not in call.host.processes or call.arguments[2] != f"https://{call.host.address}:2380/members":
+        return _failure("Connection refused")
+    members = call.world.member_on(call.host).etcd.members
+    return json.dumps(
+        [{"id": m.id, "name": m.name, "peerURLs": [m.peer_url], "isLearner": m.is_learner} for m in members]
+    )
+
+
+@_handles(_SCRIPTS, "def _requested_target")
+async def _relay_peers(call: Call) -> Output:
+    call.host.relay_routes = json.loads(call.stdin)["routes"]
+    call.world.changed()
+    try:
+        await asyncio.sleep(86400)
+    finally:
+        call.host.relay_routes = {}
+        call.world.changed()
+
+
 @_handles(_PROGRAMS, "etcdutl")
 async def _etcdutl(call: Call) -> Output:
     return etcdutl(call.world, call.host, call.arguments)

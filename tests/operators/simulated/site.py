@@ -24,6 +24,7 @@ from tests.operators.admission import POD_RESTRICTIONS
 from tests.operators.simulated import api, releases, storage
 from tests.operators.simulated.offsite import snapshot_and_upload
 from tests.operators.simulated.seams import Bucket, simulating
+from tests.operators.simulated.trust import Identity
 from tests.operators.simulated.window import SimulatedWindow
 from tests.operators.simulated.world import CLIENT_UNITS, ETCD_DATA, UNITS, Etcd, Host, Killed, World
 from tests.operators.site import KILLED, Ability, Failpoint, Result, Site
@@ -85,6 +86,7 @@ class SimulatedSite(Site):
         self.abilities |= {Ability.WINDOWS}
         self._outages: dict[Failpoint, Host] = {}
         self._numbers = itertools.count(1)
+        self._old_disks: list[tuple[str, Identity]] = []
         self._passphrase = folder / "passphrase"
         self._passphrase.touch(0o600)
         self._passphrase.write_text("a passphrase for the test\n")
@@ -186,11 +188,17 @@ class SimulatedSite(Site):
                 members = world.member_on(host).etcd.members
                 idle = [member for member in members if member.is_learner or not world.host_of(member)]
                 faults += [f"the etcd member at {member.address} does not vote" for member in idle]
+                if (own := world.member_on(host)).peer_url != f"https://{host.address}:2380":
+                    faults.append(f"etcd knows {host.name} as {own.peer_url}")
             faults += [
                 f"{unit} on {host.name} was not restarted after a change"
                 for unit, process in host.processes.items()
                 if unit in host.wanted and process.unit_file != host.files.get(f"{UNITS}/{unit}.service")
             ]
+        for host, identity in self._old_disks:
+            members = [member for member in map(world.named, hosts) if "etcd" in member.processes]
+            if any(world.etcd_accepts(m, identity) for m in members):
+                faults.append(f"etcd accepts the certificate on the old disk of {host}")
         if len(self.versions(hosts)) > 1:
             faults.append("the services have different Kubernetes versions")
         return faults
@@ -206,7 +214,32 @@ class SimulatedSite(Site):
     def new_host(self) -> dict[str, str]:
         number = next(self._numbers)
         host = self._world.add_host(f"host-{number}", f"127.8.0.{number}")
+        host.key = f"key-{number}"
         return {"name": host.name, "address": host.address}
+
+    def renumber(self, addresses: Mapping[str, str]) -> dict[str, str]:
+        world = self._world
+        hosts = [world.hosts.pop(world.named(name).address) for name in addresses]
+        for host in hosts:
+            host.power_off()
+            host.address = addresses[host.name] or f"127.8.0.{next(self._numbers)}"
+            world.hosts[host.address] = host
+            host.power_on()
+        world.changed()
+        return {host.name: host.address for host in hosts}
+
+    def reinstall(self, host: str, *, keeps_address: bool) -> str:
+        old, number = self._world.named(host), next(self._numbers)
+        self._old_disks.append((host, old.identity("etcd/peer")))
+        self.destroy_host(host)
+        new = self._world.add_host(host, old.address if keeps_address else f"127.8.0.{number}")
+        new.key = f"key-{number}"
+        return new.address
+
+    def set_peer_address(self, host: str, address: str) -> None:
+        """Leave an old address in etcd's member list, as earlier releases did."""
+        self._world.member_on(self._world.named(host)).address = address
+        self._world.changed()
 
     def power_off(self, host: str) -> None:
         self._world.named(host).power_off()

@@ -42,6 +42,8 @@ class Process:
     is_ready: bool
     authorities: bytes = b""
     """The CAs that etcd read when it started."""
+    is_relayed: bool = False
+    """Whether etcd dials its peers through the host's relay."""
 
     @property
     def version(self) -> str:
@@ -61,7 +63,10 @@ class Host:
     address: str
     number: int
     is_on: bool = True
-    has_new_key: bool = False
+    key: str = ""
+    """The SSH host key. Without one, every login accepts the host."""
+    relay_routes: dict[str, str] = field(default_factory=dict)
+    """Those of the relay for etcd, while it runs."""
     clock_skew: float = 0
     boots: int = 0
     has_update: bool = False
@@ -108,7 +113,7 @@ class Host:
     def power_off(self) -> None:
         self.is_on, self.wanted, self.processes = False, set(), {}
         self.remove("/run")
-        self.lock_holder = ""
+        self.lock_holder, self.relay_routes = "", {}
 
     def power_on(self) -> None:
         if not self.is_on:
@@ -121,9 +126,15 @@ class Member:
     id: int
     etcd: "Etcd"
     address: str
+    """The address that the other members dial."""
     name: str = ""
     """Empty until the member has started."""
     is_learner: bool = False
+    port: str = "2380"
+
+    @property
+    def peer_url(self) -> str:
+        return f"https://{self.address}:{self.port}"
 
 
 @dataclass(eq=False)
@@ -230,10 +241,14 @@ class World:
         unit_file = host.files.get(f"{UNITS}/{unit}.service")
         if not unit_file or not host.below(f"{RELEASES}/{release_of(unit_file)}"):
             return
+        if unit == "etcd" and addresses_in(unit_file.decode()) != [host.address]:
+            return  # it cannot listen
         if unit == "etcd" and not self.member_on(host) and not self._join(host):
             return
         is_ready = unit not in ("etcd", host.api_unit)
         process = Process(unit_file, next(self._numbers), is_ready, host.pki("etcd/ca.crt"))
+        if unit == "etcd" and "HTTPS_PROXY=" in host.text(NEXT_START):
+            process.is_relayed, process.unit_file = True, b"HANSE_INPUTS=relayed\n" + unit_file
         is_flag_unknown = release_of(unit_file) == OLD_RELEASE and b"--emulated-version" in unit_file
         if not is_flag_unknown and (host.name, unit, process.version) not in self.broken:
             host.processes[unit] = process
@@ -275,8 +290,8 @@ class World:
 
     def host_of(self, member: Member) -> Host | None:
         """Return the host on which the member is running."""
-        host = self.hosts.get(member.address)
-        return host if host and "etcd" in host.processes and self.member_on(host) is member else None
+        running = (host for host in self.hosts.values() if "etcd" in host.processes)
+        return next((host for host in running if self.member_on(host) is member), None)
 
     def has_quorum(self, host: Host) -> bool:
         """Return whether the host's member is running and connected to a majority."""
@@ -288,9 +303,18 @@ class World:
         return 2 * len(reached) > len(voters)
 
     def _are_peers(self, first: Host, second: Host) -> bool:
-        return all(self._etcd_accepts(to, of.identity("etcd/peer")) for to, of in ((first, second), (second, first)))
+        """As with etcd, it is enough that one of the two can dial the other."""
+        pairs = ((first, second), (second, first))
+        is_trusted = all(self.etcd_accepts(to, of.identity("etcd/peer")) for to, of in pairs)
+        return is_trusted and any(self._dials(of, to) for to, of in pairs)
 
-    def _etcd_accepts(self, host: Host, identity: Identity) -> bool:
+    def _dials(self, host: Host, peer: Host) -> bool:
+        url = self.member_on(peer).peer_url
+        if host.processes["etcd"].is_relayed:
+            url = host.relay_routes.get(url, "")
+        return addresses_in(url) == [peer.address]
+
+    def etcd_accepts(self, host: Host, identity: Identity) -> bool:
         authorities = host.processes["etcd"].authorities
         return is_accepted(identity, authorities, self.time_on(host), host.pki("etcd/ca.crl"))
 
@@ -298,7 +322,7 @@ class World:
         return (
             server is not None
             and "etcd" in server.processes
-            and self._etcd_accepts(server, client.identity(certificate))
+            and self.etcd_accepts(server, client.identity(certificate))
             and is_accepted(server.identity("etcd/server"), client.pki("etcd/ca.crt"), self.time_on(client))
         )
 

@@ -113,7 +113,7 @@ def test_the_advice_for_a_reinstalled_host_is_to_compare_its_key(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=False) as site:
         team = run_history(site, 1, [], size=(1, 1))
         [worker] = team.workers()
-        site._world.named(worker).has_new_key = True
+        site._world.named(worker).key = "another"
 
         advice = team.run(["status", team.cluster]).events[-1]["advice"]
 

@@ -136,8 +136,10 @@ def test_explicit_roles_apply_and_the_replaced_host_may_be_omitted(tmp_path: pat
     with pytest.raises(InventoryError, match="m1 would be removed"):
         with_new_hosts(home, cluster_of(home), None, file)
     file.write_text(listed(*MASTERS[:3], WORKER))
-    with pytest.raises(InventoryError, match="1 host is to be replaced, 0 are new"):
-        with_replaced_hosts(home, cluster_of(home), old, file)
+    assert with_replaced_hosts(home, cluster_of(home), old, file)[1] == old, "it was reinstalled"
+    file.write_text(listed(*MASTERS[1:], WORKER))
+    with pytest.raises(InventoryError, match="2 hosts are to be replaced, 1 is new"):
+        with_replaced_hosts(home, cluster_of(home), hosts_of(home, ["m1", "m2"]), file)
 
 
 def test_pending_change_is_resumed_only_by_its_own_command(tmp_path: pathlib.Path) -> None:
