@@ -186,6 +186,21 @@ def etcd_accepts(site, pki):
     return [run([*site.hosts.ssh(0), f"{command} {site.host(n).etcd_client_url}"]).code == 0 for n in range(3)]
 
 
+def api_accepts(site, pki):
+    """Return whether any API server accepts the certificate of any of the node's services."""
+
+    def accepts(number, service):
+        options = [f"--server={site.host(number).api_url}", f"--certificate-authority={pki}/ca.crt"]
+        options += [f"--client-certificate={pki}/{service}.crt", f"--client-key={pki}/{service}.key"]
+        done = Kubectl(pki / "none").try_kubectl(*options, "get", "--raw", "/version")
+        assert done.code == 0 or "logged in" in done.err, done.err
+        return done.code == 0
+
+    (pki / "none").touch()
+    services = ("kubelet-client", "kube-proxy", "cluster-dns")
+    return any(accepts(number, service) for number in range(3) for service in services)
+
+
 def test_a_reinstalled_master_returns_under_its_name(site, tmp_path):
     name = site.host(2).name
     assert etcd_accepts(site, shutil.copytree(site.hosts.root(2) / "etc/kubernetes/pki", tmp_path / "a")) == [True] * 3
@@ -198,15 +213,19 @@ def test_a_reinstalled_master_returns_under_its_name(site, tmp_path):
 
     assert "certs rotate-ca" in output
     assert etcd_accepts(site, old) == [False] * 3
+    assert not api_accepts(site, old)
     site.assert_everything_has_the_addresses()
 
 
 def test_a_reinstalled_worker_returns_at_another_address(site, tmp_path):
-    site.reinstall(3, site.unused_address(), tmp_path)
+    old = site.reinstall(3, site.unused_address(), tmp_path)
+    assert api_accepts(site, old)
 
     options = (f"--inventory={site.inventory}", "--accept-new-host-keys")
     done = site.person.try_provision("nodes", "replace", site.name, site.host(3).name, *options)
 
     assert done.code == 0, done.err
+    assert "rotate-ca" not in done.err + done.out
+    assert not api_accepts(site, old)
     site.assert_everything_has_the_addresses()
     site.assert_pods_reach_each_other(0, 3)

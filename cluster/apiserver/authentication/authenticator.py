@@ -10,6 +10,7 @@ Source: kubernetes, pkg/kubeapiserver/authenticator.
 import base64
 import binascii
 import csv
+import datetime as dt
 import hashlib
 import hmac
 import io
@@ -26,6 +27,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from cluster import text_file
 from cluster.api import resources
+from cluster.apiserver.authentication.revoked_nodes import is_revoked
 from cluster.apiserver.authentication.service_account_tokens import TokenRejected, TokenVerifier
 from cluster.apiserver.authentication.token_cache import TokenCache
 from cluster.apiserver.requests import ANONYMOUS, WEBSOCKET_TOKEN_PREFIX, ObjectReader, UserInfo
@@ -33,7 +35,8 @@ from cluster.clock import unix_time
 from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
-from cluster.pki.inspect import is_signed_by_one_of
+from cluster.pki.inspect import describe, is_signed_by_one_of
+from cluster.pki.returning_nodes import node_of
 
 log = logging.getLogger(__name__)
 
@@ -89,6 +92,8 @@ class _CachedCertificate:
     user: UserInfo | None
     proxy_name: str | None
     """The common name, if the front proxy CA signed the certificate."""
+    node: tuple[str, dt.datetime] | None = None
+    """The node whose service has the certificate, and the time of issue."""
 
 
 class Authenticator:
@@ -112,7 +117,7 @@ class Authenticator:
         Create the authenticator.
 
         Args:
-            reader: Used to look up bootstrap tokens.
+            reader: Used to look up bootstrap tokens and revoked nodes.
             client_authorities: The CAs for client certificates (`--client-ca-file`).
             static_tokens: The result of `load_token_file`; None without a token file.
             service_accounts: Verifies ServiceAccount tokens.
@@ -259,7 +264,7 @@ class Authenticator:
         return None
 
     def _certificate(self, der: bytes) -> _CachedCertificate | None:
-        """Return the identity in a client certificate, or None if it is unreadable or outside its validity period."""
+        """Return the identity in a client certificate, or None if it is unreadable, revoked or not valid now."""
         digest = hashlib.sha256(der).digest()
         known = self._certificates.get(digest)
         if known is None:
@@ -269,6 +274,8 @@ class Authenticator:
                 log.info("cannot parse client certificate: %s", error)
                 return None
             self._certificates.put(digest, known)
+        if known.node is not None and is_revoked(self._reader, *known.node):
+            return None
         return known if known.not_before <= self._clock() < known.not_after else None
 
     def _parse_certificate(self, der: bytes, digest: bytes) -> _CachedCertificate:
@@ -280,9 +287,8 @@ class Authenticator:
         proxy_authorities = self._front_proxy.authorities if self._front_proxy else ()
         if for_clients and is_signed_by_one_of(certificate, proxy_authorities):
             proxy_name = _common_name(certificate)
-        return _CachedCertificate(
-            certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp(), user, proxy_name
-        )
+        validity = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
+        return _CachedCertificate(*validity, user, proxy_name, _node_and_issue(certificate) if user else None)
 
     def _proxied_user(self, headers: Headers, proxy_name: str) -> UserInfo | None:
         settings = self._front_proxy
@@ -402,6 +408,12 @@ def _allows_client_authentication(certificate: x509.Certificate) -> bool:
     except x509.ExtensionNotFound:
         return True
     return ExtendedKeyUsageOID.CLIENT_AUTH in usages or ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in usages
+
+
+def _node_and_issue(certificate: x509.Certificate) -> tuple[str, dt.datetime] | None:
+    described = describe(certificate)
+    node = node_of(described.content)
+    return (node, described.validity.issued_at) if node else None
 
 
 def _common_name(certificate: x509.Certificate) -> str:

@@ -9,6 +9,7 @@ from cryptography import x509
 
 from cluster.api import resources
 from cluster.apiserver.authentication.authenticator import AuthenticatedToken
+from cluster.apiserver.authentication.revoked_nodes import is_revoked
 from cluster.apiserver.authentication.service_account_tokens import TokenRejected
 from cluster.apiserver.flags.options import Options
 from cluster.apiserver.requests import ObjectReader, UserInfo
@@ -59,6 +60,8 @@ def _returning_node(reader: ObjectReader, certificate: CertificateInfo) -> tuple
         raise ProofError("the certificate does not belong to a node of the cluster")
     if certificate.not_after < parse_time(node["metadata"]["creationTimestamp"]):
         raise ProofError(f"the certificate expired before Node {name} was created")
+    if is_revoked(reader, name, certificate.validity.issued_at):
+        raise ProofError(f"the certificate belongs to an earlier installation of {name}")
     return USER_PREFIX + certificate.content.common_name, (GROUP, HOST_GROUP.format(host=name))
 
 
