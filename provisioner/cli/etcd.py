@@ -323,7 +323,8 @@ def repair(only_defragment: bool, host: str | None, sure: bool, **options: Any) 
     """
     Make etcd writable again after a NOSPACE alarm. Compacts, defragments and clears the alarm.
 
-    Also lets hosts serve that have restarted and are waiting for a member that is down.
+    Also lets hosts serve that have restarted and are waiting for a member that is down, corrects the members' peer
+    addresses, and removes stopped members that belong to no host.
     """
     if host is not None:
         _replace(host=host, sure=sure, **without_options(options, "only_defragment", because="--replace"))

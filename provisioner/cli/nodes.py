@@ -214,7 +214,11 @@ def replace(
     digest: str,
     as_json: bool,
 ) -> None:
-    """Replace running or dead hosts with new ones. Works for any master."""
+    """
+    Replace running, dead or reinstalled hosts with new ones. Works for any master.
+
+    A reinstalled host can keep its name. Its claims are kept, and the certificates on its old disk are revoked.
+    """
     command_line = _command_line("replace", name, *hosts, inventory=inventory)
     with working_on(name, as_json, command=command_line) as work:
         home, spec = work.home, work.cluster.spec
@@ -228,12 +232,17 @@ def replace(
             change, pending = first_change(
                 home, spec, "nodes replace", after, new, leaving, dead=dead, command=command_line
             )
-        wanted = _confirmed(work, approval(digest, dry_run=dry_run, as_json=as_json), pending.going, sure=sure)
+        wanted = _confirmed(
+            work, approval(digest, dry_run=dry_run, as_json=as_json), pending.going, sure=sure, change=change
+        )
         if not _execute_change(
             work, change, pending, wanted, drain_timeout, delete_volumes=delete_volumes, resumed=resumed
         ):
             return
-        pairs = ", ".join(f"{old} with {new}" for new, old in zip(pending.coming, pending.going, strict=True))
+        pairs = ", ".join(
+            f"the old installation of {old}" if old in pending.coming else f"{old} with {new}"
+            for new, old in zip(pending.coming, pending.going, strict=True)
+        )
         added, removed = list(pending.coming), list(pending.going)
         _print_result(work, f"Replaced {pairs} in {home.kind} {name}.", added=added, removed=removed)
 
@@ -320,12 +329,21 @@ def _command_line(verb: str, name: str, *words: str, count: int | None = None, i
     return " ".join([home_of(name).command(f"nodes {verb}"), *words, *options])
 
 
-def _confirmed(work: CommandContext, wanted: Approval, leaving: Sequence[str], *, sure: bool) -> Approval:
+def _confirmed(
+    work: CommandContext,
+    wanted: Approval,
+    leaving: Sequence[str],
+    *,
+    sure: bool,
+    change: ControlPlaneChange | None = None,
+) -> Approval:
     """Return an approval that also asks the operator before the hosts are removed."""
     hosts, kind = ", ".join(leaving), work.home.kind
     consequences = f"This removes {hosts} from {kind} {work.home.name}, with the {kind}'s data there."
     if kind != FEDERATION and not click.get_current_context().params["delete_volumes"]:
         consequences = f"This removes {hosts} from {kind} {work.home.name}. Pods stop while their volumes move."
+        if change and change.reinstalled:
+            consequences = f"This installs {hosts} again, with new Nodes and certificates. Their claims are kept."
     return confirmed(wanted, work, consequences, sure=sure)
 
 
