@@ -49,7 +49,7 @@ async def rejects_kubelet(url: str, pki: Path, node: str, issued: dt.datetime) -
     try:
         async with (
             aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=PATIENT_REQUEST_TIMEOUT)) as session,
-            session.get(f"{url}/api/v1/nodes/{node}", ssl=tls) as response,
+            session.get(url + resources.NODES.path(name=node), ssl=tls) as response,
         ):
             return response.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)  # the latter if it is anonymous
     except (aiohttp.ClientError, OSError):
