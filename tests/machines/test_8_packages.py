@@ -269,6 +269,14 @@ async def test_old_kernels_make_room_for_the_new_one_and_the_running_one_stays(h
     assert host.versions("hanse-orphan") == "1"
 
 
+async def test_an_update_deletes_its_own_downloads(host: Host) -> None:
+    host.sh(update("hanse-fix") + "sed -i s/file:/copy:/ /etc/apt/sources.list")
+    host.sh("touch /var/cache/apt/archives/hanse-own.deb")
+
+    assert (await host.update()).changed == 1
+    assert host.sh("cd /var/cache/apt/archives; ls hanse-*") == "hanse-own.deb"
+
+
 async def test_a_wrong_clock_neither_causes_nor_hides_a_reboot(host: Host) -> None:
     files = "/var/lib/dpkg/info/linux-image-90.1.0-1-amd64.list"
     host.sh(update("linux-image-90.1.0-1-amd64") + f"touch -d '1 year' {files}")

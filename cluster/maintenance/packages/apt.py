@@ -24,17 +24,11 @@ _ENV = ("env", "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive", "APT_LISTCHANGES_FR
 _KEEP_CONFIGURATION = ("--force-confdef", "--force-confold")
 """Without these, dpkg asks about each configuration file that the administrator has changed."""
 _APT = (
-    *(
-        *_ENV,
-        *WITH_PROXY,
-        "apt-get",
-        "-q",
-        "-y",
-    ),
-    *("-oAPT::Get::AutomaticRemove=false", "-oAPT::Keep-Downloaded-Packages=false"),
+    *(*_ENV, *WITH_PROXY, "apt-get", "-q", "-y", "-oAPT::Get::AutomaticRemove=false"),
     *(f"-oDpkg::Options::={option}" for option in _KEEP_CONFIGURATION),
 )
 _INSTALL = ("--no-remove", "--only-upgrade", "install")
+_DOWNLOADS = "/var/cache/apt"
 _TEMPORARY_LISTS = "/var/lib/hanse/apt-lists"
 _JOURNAL = "dpkg's database"
 """Stands for the packages of a run that was killed before dpkg had recorded their state."""
@@ -150,8 +144,12 @@ async def download(shell: Shell, packages: Sequence[Package]) -> int:
 
 
 async def change(shell: Shell, packages: Sequence[Package]) -> None:
+    """Also delete the downloads, which apt-get would keep until the disk is full."""
     what = "install packages" if packages[0].after else "remove old kernels"
     await _TOOL.change(shell, what, [*_APT, *_arguments(packages)])
+    files = (f"{each.name.partition(':')[0]}_{each.after.replace(':', '%3a')}_*.deb" for each in packages if each.after)
+    if tests := [word for file in files for word in ("-o", "-name", file)]:
+        await _TOOL.read(shell, "delete the downloads", ["find", _DOWNLOADS, "(", *tests[1:], ")", "-delete"])
 
 
 def _arguments(packages: Sequence[Package]) -> list[str]:
