@@ -172,9 +172,13 @@ def units_to_start(host: HostSpec, facts: HostFacts, units: Sequence[str]) -> li
 
 
 def units_to_restart(host: HostSpec, facts: HostFacts, units: Sequence[str]) -> list[str]:
-    """Return the running units whose inputs have changed or that report an error."""
-    running = {unit: facts.unit(unit) for unit in units if unit in units_of(host) and facts.unit(unit).active}
-    return [unit for unit, known in running.items() if known.stale or known.error]
+    """
+    Return the units whose process has outdated inputs or reports an error.
+
+    That includes a process that is still starting, such as an API server that waits for etcd. A start would keep it.
+    """
+    own = {unit: facts.unit(unit) for unit in units if unit in units_of(host)}
+    return [unit for unit, known in own.items() if known.stale or (known.active and known.error)]
 
 
 def units_to_stop(host: HostSpec, facts: HostFacts, units: Sequence[str]) -> list[str]:

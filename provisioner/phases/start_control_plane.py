@@ -21,21 +21,18 @@ async def start_control_plane(run: Run) -> None:
     masters = [host for host in run.spec.hosts if host.serves_api]
 
     async def start(host: HostSpec) -> None:
-        units = units_to_start(host, run.facts_of(host), SERVING_UNITS)
-        if units:
-            await start_units(run.transport(host), units)
         stale = units_to_restart(host, run.facts_of(host), SERVING_UNITS)
         if stale and await readiness(host.api_url, tls):
             # It is not serving, and only the restart can fix that, so do not wait for its turn.
             await restart(host, stale)
-        else:
-            await wait_ready(host.api_url, tls, host.name, run.waited_on(host))
+        if units := units_to_start(host, run.facts_of(host), SERVING_UNITS):
+            await start_units(run.transport(host), units)
+        await wait_ready(host.api_url, tls, host.name, run.waited_on(host))
 
     async def restart(host: HostSpec, units: Sequence[str]) -> None:
         run.progress.line(f"restart {', '.join(units)}", host.name)
         restarted.add(host.name)
         await restart_units(run.transport(host), units)
-        await wait_ready(host.api_url, tls, host.name, run.waited_on(host))
 
     restarted: set[str] = set()
     await for_each(masters, start)
@@ -43,3 +40,4 @@ async def start_control_plane(run: Run) -> None:
         stale = units_to_restart(host, run.facts_of(host), SERVING_UNITS)
         if stale and host.name not in restarted:
             await restart(host, stale)
+            await wait_ready(host.api_url, tls, host.name, run.waited_on(host))

@@ -10,7 +10,7 @@ from provisioner.bundle.versions import ReleaseVersions
 from provisioner.facts.host_facts import HostFacts, UnitFacts, units_of
 from provisioner.machines.base import MachineState
 from provisioner.phase_titles import INSTALL_FILES
-from provisioner.plan import FileChanges, Observed, make_plan
+from provisioner.plan import FileChanges, Observed, make_plan, units_to_restart
 
 RELEASE = "abc"
 
@@ -101,6 +101,11 @@ def test_a_unit_that_runs_from_old_files_is_restarted_and_a_dead_one_started(spe
     plan = make_plan(spec, with_facts(finished(spec), "dev-1", units=units))
 
     assert [str(change) for change in plan] == ["dev-1: start etcd", "dev-1: restart kubelet"]
+
+
+def test_a_unit_that_is_still_starting_from_old_files_is_restarted(spec: ClusterSpec) -> None:
+    facts = HostFacts(units={"kube-apiserver": UnitFacts(active=False, stale=True)})
+    assert units_to_restart(spec.hosts[0], facts, ("kube-apiserver", "kube-scheduler")) == ["kube-apiserver"]
 
 
 def test_unit_that_reports_an_error_is_restarted(spec: ClusterSpec) -> None:
