@@ -156,5 +156,5 @@ def test_errors_of_shared_code_name_the_federations_commands(team):
     inventory = team.inventory()
     inventory["hosts"].append(team.site.new_host())
     result = team.run(["nodes", "replace", "sim", "host-1", "--dead", team.inventory_option(inventory)])
-    assert "`provision cluster --federation NAME`" in str(result)
+    assert "`provision status --federation NAME`" in str(result)
     assert "`provision etcd restore --federation NAME`" in str(result)

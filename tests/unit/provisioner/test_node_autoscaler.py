@@ -140,13 +140,14 @@ def test_a_machine_that_does_not_join_is_deleted_and_a_blocked_drain_is_undone(c
         await start_node_services(run)
 
     async def has_pods(*_):
-        return [{"metadata": {"name": "guarded", "namespace": "default", "deletionTimestamp": "now"}}]
+        metadata = {"name": "guarded", "namespace": "default", "uid": "1", "deletionTimestamp": "now"}
+        return [{"metadata": metadata, "spec": {}}]
 
     with replaced(start, fail_on_second):
         [(pool, _, why)] = cluster.apply(add=2).events[-1]["not_joined"]
     assert (pool, "it crashes" in why, cluster.settled_members()) == ("web", True, {"sim-web-1"})
 
-    with replaced("provisioner.operations.drain:pods_to_evict", has_pods):
+    with replaced("cluster.maintenance.drain:pods_to_evict", has_pods):
         assert "default/guarded" in cluster.apply(remove=["sim-web-1"]).events[-1]["not_removed"]["sim-web-1"]
     assert cluster.settled_members() == {"sim-web-1"}
     assert not cluster.site.fingerprint()["/api/v1/nodes/sim-web-1"]["spec"].get("unschedulable")
