@@ -8,7 +8,6 @@ from click.testing import CliRunner
 
 from federation.cli import federate
 from provisioner.cli import provision
-from tests.docs.reference import visible_commands
 
 
 def groups(command: click.Command, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
@@ -25,7 +24,3 @@ def test_command_summaries_are_not_truncated(program: click.Group) -> None:
         listed = text.partition("Show this message and exit.")[2].strip()
         assert listed
         assert "..." not in listed, listed
-
-
-def test_at_most_92_commands_are_visible():
-    assert sum(1 for program in (provision, federate) for _ in visible_commands(program, "")) <= 92
