@@ -38,6 +38,8 @@ def _arguments() -> argparse.Namespace:
     )
     arguments = parser.parse_args()
     known = [STATIC, *FIXED] if arguments.fixed else [*POOL, *SETS]
+    # A package's set ends with a slash, which may be left out unless a group has that name.
+    arguments.names = [f"{name}/" if name not in known and f"{name}/" in known else name for name in arguments.names]
     if unknown := [name for name in arguments.names if name not in known]:
         parser.error(f"unknown group {', '.join(unknown)}; expected one of {', '.join(known)}")
     for option in ("rounds", "minutes", "seed", "jobs"):

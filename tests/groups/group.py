@@ -1,10 +1,12 @@
 """A named set of tests that runs in one pytest process."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
+_IMPORTS_A_SIMULATION = re.compile(r"^from tests\.(federations\.simulated|operators)\b", re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -26,6 +28,15 @@ class Group:
     def runs_alone(self) -> bool:
         """Return whether it could take the subnet of another group, or its own workers leave no core to one."""
         return self.has_own_root or any(option.startswith("-n") for option in self.options)
+
+    @property
+    def is_simulated(self) -> bool:
+        """Return whether it runs simulated federations, or an operator's commands on simulated hosts."""
+        return not self.on_hosts and any(
+            file.startswith("tests/unit/federation/simulated/")
+            or (file.startswith("tests/soak/") and _IMPORTS_A_SIMULATION.search((ROOT / file).read_text()))
+            for file in self.files()
+        )
 
     def files(self) -> list[str]:
         return sorted(_test_files(self.patterns) - _test_files(self.excluded))

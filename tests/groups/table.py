@@ -3,11 +3,13 @@ The groups of `make test` and the pool of `make soak`. tests/unit/gate/test_tabl
 
 The number in each group is its rough cost, in minutes on two cores. It only decides what fits into `MINUTES`.
 A group named `quick-NAME` leaves out the tests marked `long_run`, uses fixed seeds, and is part of CI's rotation.
+Each group also belongs to a package in packages.py.
 """
 
 from dataclasses import replace
 
 from tests.groups.group import Group
+from tests.groups.packages import PACKAGE_SETS
 
 LONG = {"HANSE_LONG": "1"}
 ONLY_LONG = ("-m", "long")
@@ -332,16 +334,20 @@ POOL = {
 TOO_SLOW = ("libvirt", "virtual-machine")
 """Groups that emulate their machines. They run only by name, and a release does not depend on them."""
 
+_SIMULATED = tuple(name for name, group in POOL.items() if group.is_simulated)
+_BEFORE_RELEASE = (
+    *("site-loss", "data-mishaps", "fencing", "instant-copies", "upgrade-with-data", "upgrade-of-protection"),
+    *("released-upgrade", "upgrade-in-use", "installation", "release"),
+)
+"""What a release needs besides all quick groups and all simulated groups."""
+
 SETS = {
     "quick": tuple(QUICK),
     "all": tuple(name for name in POOL if name not in (*SHORT_FORMS.values(), *TOO_SLOW)),
     "quick-on-hosts": tuple(name for name, group in QUICK.items() if group.on_hosts),
-    "before-release": (
-        *QUICK,
-        *("data-histories", "site-loss", "data-mishaps", "fencing", "operator-histories", "federation-histories"),
-        *("instant-copies", "simulated-data", "upgrade-with-data", "upgrade-of-protection"),
-        *("released-upgrade", "upgrade-in-use", "installation", "release"),
-    ),
+    "before-release": tuple(dict.fromkeys((*QUICK, *_SIMULATED, *_BEFORE_RELEASE))),
+    **PACKAGE_SETS,
+    # Earlier names of groups.
     "node": ("node-comparison", "node-services"),
     **dict.fromkeys(("aws", "aws-rejected", "aws-lost", "aws-outage", "providers-duplicating"), ("providers",)),
     "api-histories-workers": ("api-histories",),

@@ -13,7 +13,7 @@ TABLE = """
 from tests.groups.group import Group
 POOL = {name: Group(1, (f"test_{name}.py",)) for name in ("first", "second", "quick-second", "other", "slow")}
 FIXED, QUICK, SHORT_FORMS, TOO_SLOW = {}, {"quick-second"}, {"second": "quick-second"}, ("slow",)
-SETS = {"all": ("first", "second"), "before-release": ("first", "quick-second")}
+SETS = {"all": ("first", "second"), "before-release": ("first", "quick-second"), "a/b/": ("other",), "first/": ()}
 """
 IN_PLACE_OF_PYTEST = """
 import os, pathlib, sys
@@ -127,3 +127,8 @@ def test_the_source_consists_of_the_names_contents_and_modes_of_files_that_git_d
     assert len(digests) == 5
     assert source_digest(clone) == before
     assert source_digest(clone / "tests") == ""
+
+
+@pytest.mark.parametrize(("name", "group"), [("a/b/", "other"), ("a/b", "other"), ("first", "first")])
+def test_the_name_of_a_package_needs_its_slash_only_if_a_group_has_that_name(pool, name, group):
+    assert pool("--list", name).stdout.split() == [group]

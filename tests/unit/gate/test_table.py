@@ -1,13 +1,15 @@
-"""Every test file is in a group of the table, and every command runs in a group on real hosts."""
+"""Every test file is in a group, every package has a set of groups, and every command runs on real hosts."""
 
 import re
 import subprocess
 import sys
 
 from tests.groups.group import ROOT
+from tests.groups.packages import PACKAGE_SETS
 from tests.groups.table import FIXED, ONLY_LONG, POOL, SETS, SHORT_FORMS, TOO_SLOW
 from tests.machines.commands import EXEMPT, INDIRECT, command_lines, unused_commands
 from tests.slow_files import SLOW_FILES
+from tests.structure import PACKAGES
 
 GROUPS = FIXED | POOL
 
@@ -58,6 +60,30 @@ def test_every_pattern_exists():
 def test_names_are_unique_and_sets_consist_of_groups():
     assert len({*FIXED, *POOL, *SETS}) == len(FIXED) + len(POOL) + len(SETS)
     assert {name for names in SETS.values() for name in names} <= POOL.keys()
+
+
+def test_every_package_has_a_set_of_groups():
+    large = ("cluster", "federation", "provisioner")
+    folders = [folder for name in large for folder in (ROOT / name).iterdir() if any(folder.glob("**/*.py"))]
+    packages = {f"{folder.relative_to(ROOT)}/" for folder in folders} | {f"{name}/" for name in PACKAGES}
+
+    assert [name for name in sorted(packages) if not PACKAGE_SETS.get(name)] == [], "add it to tests/groups/packages.py"
+    assert [name for name in PACKAGE_SETS if not (ROOT / name).is_dir()] == []
+
+
+def test_every_group_is_in_the_set_of_a_package():
+    in_sets = {name for names in PACKAGE_SETS.values() for name in names}
+
+    assert set(SETS["all"]) - in_sets == set(), "add it to the packages that it tests, in tests/groups/packages.py"
+    assert in_sets.isdisjoint(TOO_SLOW)
+
+
+def test_a_release_needs_every_simulation_and_the_generators_of_data():
+    needed = [POOL[name] for name in SETS["before-release"]]
+    simulations = {str(file.relative_to(ROOT)) for file in ROOT.glob("tests/unit/federation/simulated/test_*.py")}
+
+    assert simulations <= files_of(group for group in needed if "HANSE_LONG" in group.environment)
+    assert {"data-disasters", "twin-histories", "protected-histories"} <= set(SETS["before-release"])
 
 
 def test_every_command_runs_on_real_hosts_in_some_group():

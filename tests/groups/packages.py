@@ -1,0 +1,120 @@
+"""
+The groups of the pool that test each source package. `make soak PART=cluster/kubelet/` runs those of one.
+
+A package lists the groups that aim at it, not all that run its code. tests/unit/gate/test_table.py fails if a package
+has no entry, or if a group is in none.
+"""
+
+_API = "quick-apiserver apiserver properties invalid-manifests long-lists fuzzing"
+_COPIES = "instant-copies instant-backups volume-space full-claims"
+_FEDERATION = "quick-federation federation simulated-federations"
+_LEASES = "simulated-leases simulated-data fencing lease-guard short-timers operator-fencing"
+_NODE = "quick-node node-comparison node-services"
+_OPERATIONS = "quick-provisioner quick-histories operator-histories"
+_WINDOWS = "maintenance maintenance-window maintenance-window-small packages operator-histories"
+
+_GROUPS = {
+    "cluster/acme/": "federation federated-features tutorial-services",
+    "cluster/api/": _API,
+    "cluster/apiserver/": f"{_API} api-histories fair-shares streams scale memory software applications",
+    "cluster/backups/": f"{_COPIES} buckets backup-requests data-histories data-disasters rebuild-with-data going-back",
+    "cluster/backups/drills/": "simulated-protection drills-and-replicas drill-names",
+    "cluster/bucket_versions/": "buckets versioned-buckets emptied-bucket",
+    "cluster/cli_support/": "quick-provisioner quick-federation",
+    "cluster/client/": "quick-apiserver apiserver controller-interruptions streams memory",
+    "cluster/controller_manager/": (
+        "quick-histories properties node-comparison services controller-interruptions host-faults postgresql memory"
+    ),
+    "cluster/controller_manager/backups/": "backup-requests simulated-points data-histories rebuild-with-data",
+    "cluster/dns/": f"{_NODE} fuzzing fair-shares",
+    "cluster/fencing/": f"{_LEASES} versioned-buckets maintenance-turns",
+    "cluster/host_maintenance/": _WINDOWS,
+    "cluster/ingress/": "node-services load shop",
+    "cluster/kube_proxy/": f"{_NODE} repair-in-namespaces host-repair wireguard",
+    "cluster/kubelet/": f"{_NODE} streams applications host-faults",
+    "cluster/kubelet/lease_guard/": "lease-guard short-timers fencing",
+    "cluster/kubelet/volumes/": f"{_COPIES} node-comparison node-disks moving-volumes postgresql nfs other-tools",
+    "cluster/log_shipper/": "services load",
+    "cluster/machinery/": _API,
+    "cluster/maintenance/": f"{_WINDOWS} simulated-windows maintenance-turns maintained-sites",
+    "cluster/net/": "quick-apiserver streams proxy",
+    "cluster/node_autoscaler/": "quick-histories properties autoscaling",
+    "cluster/notifications/": "quick-histories services",
+    "cluster/pki/": "certificates runbooks",
+    "cluster/process/": "quick-apiserver quick-node services",
+    "cluster/scheduler/": "properties node-comparison scale",
+    "cluster/shares/": "fair-shares",
+    "cluster/single_process/": "quick-apiserver services",
+    "cluster/snapshots/": "maintenance offsite single-master",
+    "cluster/store/": "quick-apiserver apiserver api-histories etcd-versions",
+    "federation/agent/": f"{_FEDERATION} agent-image federated-members stolen-member upstream-member",
+    "federation/api/": f"{_FEDERATION} federation-released",
+    "federation/apiserver/": f"{_FEDERATION} federation-histories streams",
+    "federation/caches/": f"{_FEDERATION} federation-chaos",
+    "federation/cli/": "quick-federation federation federated-members",
+    "federation/controller_manager/": f"{_FEDERATION} federation-chaos federation-hosts",
+    "federation/controllers/": (
+        f"{_FEDERATION} quick-histories simulated-windows federation-histories federation-chaos upstream-member"
+    ),
+    "federation/dns/": f"{_FEDERATION} federation-dns federated-features masters",
+    "federation/dns_server/": "federation federation-dns federated-features",
+    "federation/failover/": (
+        "simulated-data simulated-changes simulated-takeovers simulated-limits simulated-node-losses "
+        "simulated-lost-sites simulated-groups simulated-upgrades simulated-points data-operations adopting-operators "
+        "maintenance-turns data-histories data-disasters protected-histories twin-histories "
+        "site-loss site-loss-without-workers data-mishaps several-workers quorum namespace-groups going-back "
+        "drills-and-replicas sites-lose-link sites-lose-power upstream-data upgrade-with-data"
+    ),
+    "federation/failover/deletions/": "simulated-points deletions",
+    "federation/failover/dry_runs/": "simulated-refusals",
+    "federation/failover/fencing/": _LEASES,
+    "federation/failover/moves/": "simulated-moves simulated-volume-moves federated-features postgresql-move",
+    "federation/host/": (
+        "quick-federation federation buckets simulated-move-to-hosts fleet-upgrade-histories federation-hosts "
+        "federation-take-over federation-rebuild federation-released move-to-hosts"
+    ),
+    "federation/host/protection/": (
+        "simulated-protection simulated-keys protected-histories bucket-keys key-replacement upgrade-of-protection"
+    ),
+    "federation/membership/": f"{_FEDERATION} federated-members stolen-member upstream-member",
+    "federation/migration/": "quick-federation simulated-moves federation-rebuild",
+    "federation/multicluster/": "quick-histories federation federated-features",
+    "federation/placement/": "quick-histories properties placement-histories federation-histories rollouts",
+    "federation/problems/": "quick-histories quick-federation",
+    "federation/tunnel/": "quick-federation streams federated-members",
+    "inventory/": "quick-provisioner properties operator-histories existing-hosts configured-hosts",
+    "playbooks/": "configured-hosts existing-hosts runbooks released-upgrade unusual-hosts other-tools",
+    "provisioner/actions/": f"{_OPERATIONS} operator-histories-on-hosts maintenance runbooks guides kill-points",
+    "provisioner/actions/autoscaler/": "autoscaling",
+    "provisioner/actions/etcd/": "maintenance single-master offsite",
+    "provisioner/actions/nodes/": "maintenance masters renumbering",
+    "provisioner/actions/os_update/": f"{_WINDOWS} maintained-sites",
+    "provisioner/actions/upgrade/": "rolling-upgrade released-upgrade upgrade-in-use etcd-versions",
+    "provisioner/bundle/": "building release-transfer released-upgrade installation release",
+    "provisioner/cli/": f"{_OPERATIONS} guides",
+    "provisioner/cloud_disks/": "providers cloud-pools",
+    "provisioner/diagnosis/": "maintenance",
+    "provisioner/execution/": f"{_OPERATIONS} kill-points",
+    "provisioner/facts/": "existing-hosts host-pasts other-tools",
+    "provisioner/machines/": (
+        "quick-provisioner providers clouds clouds-documented clouds-lifecycle clouds-outage pools"
+    ),
+    "provisioner/operations/": f"{_OPERATIONS} masters renumbering moving-volumes",
+    "provisioner/phases/": f"{_OPERATIONS} applications existing-hosts configured-hosts release-transfer",
+    "provisioner/pools/": "operator-histories pools cloud-pools",
+    "provisioner/preflight/": "existing-hosts host-pasts unusual-hosts",
+    "provisioner/report/": "quick-provisioner configured-hosts",
+    "provisioner/runbooks/": "runbooks",
+    "provisioner/sharing/": "quick-provisioner configured-hosts",
+    "provisioner/snapshots/": "maintenance offsite",
+    "provisioner/transports/": "quick-provisioner existing-hosts unusual-hosts",
+}
+
+
+def _groups_in(folder: str) -> tuple[str, ...]:
+    names = (name for package, names in _GROUPS.items() if package.startswith(folder) for name in names.split())
+    return tuple(dict.fromkeys(names))
+
+
+PACKAGE_SETS = {folder: _groups_in(folder) for folder in ("cluster/", "federation/", "provisioner/", *_GROUPS)}
+"""The set of a folder includes the sets of the folders inside it."""
