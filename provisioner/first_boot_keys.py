@@ -10,6 +10,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
+from cluster.process.atomic_file import SHELL_FUNCTIONS
 from cluster.settings import CURRENT_RELEASE
 from inventory.model import ClusterSpec, HostSpec
 from provisioner.errors import HostUnreachableError, ProvisionError
@@ -28,19 +29,19 @@ _MARK = "generated-on-host"
 
 # When cloud-init runs again, it deletes /etc/ssh/ssh_host_*key* and restores the old key. This name does not match.
 _KEY = "/etc/ssh/hanse_host_ed25519_key"
-_GENERATE = f"""
+_GENERATE = f"""{SHELL_FUNCTIONS}
 set -eu
 if [ ! -s {_KEY} ]; then
     rm -f {_KEY}.new {_KEY}.new.pub
     ssh-keygen -q -t ed25519 -N '' -C '' -f {_KEY}.new
-    mv {_KEY}.new.pub {_KEY}.pub; sync {_KEY}.new {_KEY}.pub; mv {_KEY}.new {_KEY}; sync /etc/ssh
+    rename_durably {_KEY}.new.pub {_KEY}.pub; rename_durably {_KEY}.new {_KEY}
 fi
 ssh-keygen -y -f {_KEY}
 """
-_ACTIVATE = f"""
+_ACTIVATE = f"""{SHELL_FUNCTIONS}
 set -eu
 cd /etc/ssh; PATH=$PATH:/usr/sbin
-put() {{ (umask 077; cat > "$2.hanse"); chmod "$1" "$2.hanse"; sync "$2.hanse"; mv "$2.hanse" "$2"; }}
+put() {{ (umask 077; cat > "$2.hanse"); chmod "$1" "$2.hanse"; rename_durably "$2.hanse" "$2"; }}
 mkdir -p sshd_config.d
 echo 'HostKey {_KEY}' | put 644 sshd_config.d/00-hanse-host-key.conf
 sshd -t
@@ -49,7 +50,6 @@ if [ "$(sshd -T | grep -m1 '^hostkey ')" != 'hostkey {_KEY}' ]; then
 fi
 put 600 ssh_host_ed25519_key < {_KEY}
 put 644 ssh_host_ed25519_key.pub < {_KEY}.pub
-sync . sshd_config.d
 if systemctl -q is-active ssh.service; then systemctl reload ssh.service; else systemctl reload sshd.service; fi
 """
 

@@ -13,6 +13,7 @@ from typing import ClassVar, TypeVar
 
 from cluster.clock import utc_now
 from cluster.earlier_releases import for_releases_until
+from cluster.process.atomic_file import remove_durably
 from cluster.stored_formats import OPERATION_FILES, OPERATIONS, Content
 from inventory.field import from_json
 from provisioner.errors import ProvisionError
@@ -452,7 +453,7 @@ def write_operations(home: ClusterHome, record: OperationRecord) -> None:
     if record.operations or record.runs is not None:
         _store(home, record)
     else:
-        home.operations.unlink(missing_ok=True)
+        remove_durably(home.operations)
 
 
 @for_releases_until("0.1.0")

@@ -21,7 +21,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from cluster.process.atomic_file import write_atomically
+from cluster.process.atomic_file import rename_durably, sync_path, write_atomically
 from cluster.stored_formats import RELEASES, Content
 from inventory.model import ComponentBuild
 from provisioner.bundle.architectures import Architecture, architecture_of
@@ -132,7 +132,7 @@ def store_copy(home: ClusterHome, digest: str, architecture: Architecture, archi
     """Move a file from `scratch_files` into place as this machine's archive of a release."""
     target = _archives(home) / archive_name(digest, architecture)
     write_atomically(_own_checksum(target), file_sha256(archive).encode())
-    archive.replace(target)
+    rename_durably(archive, target)
 
 
 def begin_upgrade(home: ClusterHome, bundle: Bundle, *, back: bool = False) -> None:
@@ -382,9 +382,10 @@ def _link_or_copy(source: Path, target: Path) -> None:
         incomplete.unlink()
     with contextlib.suppress(OSError):  # the cache may be on another file system
         os.link(source, target)
+        sync_path(target.parent)
         return
     partial = target.with_name(f".{target.name}.{os.getpid()}")
-    shutil.copyfile(source, partial).replace(target)
+    rename_durably(shutil.copyfile(source, partial), target)
 
 
 def _write(home: ClusterHome, state: ReleaseState) -> None:

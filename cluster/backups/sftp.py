@@ -13,6 +13,8 @@ import struct
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from cluster.process.atomic_file import sync_path
+
 _INIT, _VERSION, _OPEN, _CLOSE, _READ, _WRITE, _LSTAT, _FSTAT, _SETSTAT, _FSETSTAT = range(1, 11)
 _OPENDIR, _READDIR, _REMOVE, _MKDIR, _STAT, _RENAME = 11, 12, 13, 14, 17, 18
 _STATUS, _HANDLE, _DATA, _NAME, _ATTRS = range(101, 106)
@@ -164,11 +166,7 @@ class DirectoryServer:
         if target.exists():
             raise FileExistsError(target)
         source.rename(target)
-        directory = os.open(target.parent, os.O_RDONLY)
-        try:
-            os.fsync(directory)
-        finally:
-            os.close(directory)
+        sync_path(target.parent)  # `_close` has written the file to disk
 
 
 def _string(data: bytes) -> bytes:

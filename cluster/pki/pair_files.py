@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.pki.validity import Validity, read_validity
+from cluster.process.atomic_file import rename_durably, sync_path
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,8 +49,11 @@ class PairFiles:
             return False
         _write_like(self.key, self._next_key, key_pem)
         _write_like(self.certificate, self._next_certificate, certificate_pem)
+        # Nothing waits for the disk between the renames, because the files do not match meanwhile.
         self._next_certificate.replace(self.certificate)
         self._next_key.replace(self.key)
+        for directory in {self.certificate.parent, self.key.parent}:
+            sync_path(directory)
         return True
 
     def finish(self) -> None:
@@ -58,7 +62,7 @@ class PairFiles:
         if not self._next_key.exists():
             return
         if _key_matches(self.certificate, self._next_key):
-            self._next_key.replace(self.key)
+            rename_durably(self._next_key, self.key)
         else:
             self._next_key.unlink()
 
@@ -72,7 +76,7 @@ def _key_matches(certificate: Path, key: Path) -> bool:
 
 
 def _write_like(model: Path, path: Path, content: bytes) -> None:
-    """Write a file with the owner and mode of `model`. It is private until those are set."""
+    """Write a file to disk with the owner and mode of `model`. It is private until those are set."""
     status = model.stat()
     path.unlink(missing_ok=True)
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600)
@@ -80,5 +84,4 @@ def _write_like(model: Path, path: Path, content: bytes) -> None:
         os.fchown(descriptor, status.st_uid, status.st_gid)
         os.fchmod(descriptor, status.st_mode & 0o7777)
         out.write(content)
-        out.flush()
-        os.fsync(descriptor)
+    sync_path(path)

@@ -19,6 +19,7 @@ from typing import Any
 
 from cluster.net.buckets import in_region, is_amazon, region_of
 from cluster.net.proxy_environment import proxy_for
+from cluster.process.atomic_file import rename_durably
 
 SCHEME = "s3://"
 RETRY_DELAYS = (1.0, 1.0, 2.0, 4.0)
@@ -77,7 +78,8 @@ class BucketFolder:
             partial = Path(scratch) / "partial"
             extra = {"ChecksumMode": "ENABLED"} if self._is_amazon else {}
             self._client.download_file(self.bucket, self.prefix + name, str(partial), ExtraArgs=extra)
-            return partial.rename(folder / Path(name).name)
+            rename_durably(partial, target := folder / Path(name).name)
+        return target
 
     def delete(self, name: str) -> None:
         with self._translate_errors("delete"):

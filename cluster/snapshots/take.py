@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.process.atomic_file import sync_path
+from cluster.process.atomic_file import rename_durably
 from cluster.snapshots.keep import Snapshot, file_name, snapshots_in, surplus
 from cluster.snapshots.programs import EtcdPrograms, checked, counted
 from cluster.snapshots.seal import PIECE, SnapshotLabel, sealed
@@ -76,9 +76,9 @@ def take(plan: Plan, now: dt.datetime) -> Taken:
         label = SnapshotLabel(plan.cluster, revision, objects, now.isoformat(timespec="seconds"))
         snapshot = Snapshot(plan.folder / file_name(plan.cluster, now, revision), plan.cluster, now, revision)
         partial = unfinished / snapshot.name
-        _write(partial, sealed(verified(_read_chunks(raw)), plan.public_key, label))
-        partial.replace(snapshot.path)
-        sync_path(plan.folder)
+        with partial.open("xb") as file:
+            file.writelines(sealed(verified(_read_chunks(raw)), plan.public_key, label))
+        rename_durably(partial, snapshot.path)
         _prune(plan, new=snapshot.name)
         return Taken(snapshot, objects, raw.stat().st_size)
 
@@ -162,11 +162,3 @@ def verified(pieces: Iterable[bytes]) -> Iterator[bytes]:
         held = held[-_DIGEST:]
     if held != digest.digest():
         raise SnapshotError("the snapshot is damaged: its checksum does not match; check the host's disk")
-
-
-def _write(path: Path, parts: Iterable[bytes]) -> None:
-    with path.open("xb") as file:
-        for part in parts:
-            file.write(part)
-        file.flush()
-        os.fsync(file.fileno())

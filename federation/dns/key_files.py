@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from cluster import text_file
+from cluster.process.atomic_file import sync_path
 
 ALGORITHMS = {"hmac-sha256": "sha256", "hmac-sha384": "sha384", "hmac-sha512": "sha512"}
 """TSIG algorithm names mapped to hashlib names. MD5 and SHA-1 are not supported."""
@@ -88,9 +89,9 @@ def write_new_key(path: Path, name: str) -> None:
     try:
         with os.fdopen(handle, "w") as file:
             file.write(text)
-            file.flush()
-            os.fsync(file.fileno())
+        sync_path(temporary)
         os.link(temporary, path)  # unlike a rename, a link never replaces an existing key
+        sync_path(path.parent)
     except FileExistsError:
         return
     finally:

@@ -5,6 +5,8 @@ A task takes about 0.25 s per host when five hosts share two cores, so forty sma
 has a record of its files in /var/lib/hanse/files/ROLE.json. A file that is no longer wanted is removed, and `state:
 absent` removes exactly the recorded files. A file of the host's own that is in the way is kept under another name.
 
+Each change is on disk before the next one begins, so a power cut leaves what a killed run would leave.
+
 The action plugin runs this file on the host, where it may use only the standard library of Python 3.9.
 """
 
@@ -109,6 +111,7 @@ FORMAT = 1
 The format of the records. An older Hanse rejects a newer format when it gathers facts; see cluster.stored_formats.
 """
 ORIGINAL_SYSCTLS = Path("/var/lib/hanse/original-sysctls.json")
+ACCOUNTS = Path("/etc")
 SYSCTL_DIR = Path("/proc/sys")
 UNIT_DIR = Path("/etc/systemd/system")
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
@@ -139,13 +142,22 @@ class Installer:
 
     def user(self, wanted: dict[str, Any]) -> None:
         try:
-            pwd.getpwnam(wanted["name"])
+            group = pwd.getpwnam(wanted["name"]).pw_gid
         except KeyError:
-            self.note(Path("/etc/passwd"), after=f"user {wanted['name']}\n")
+            self.note(ACCOUNTS / "passwd", after=f"user {wanted['name']}\n")
             if not self.check:
                 home = wanted.get("home", "/nonexistent")
                 argv = ["useradd", "--system", "--user-group", "--no-create-home", "--home-dir", home]
                 subprocess.run([*argv, "--shell", "/usr/sbin/nologin", wanted["name"]], check=True, capture_output=True)
+                sync(ACCOUNTS)
+            return
+        try:
+            grp.getgrgid(group)
+        except KeyError:  # useradd was interrupted between its files
+            self.note(ACCOUNTS / "group", after=f"group {wanted['name']}\n")
+            if not self.check:
+                subprocess.run(["groupadd", "--gid", str(group), wanted["name"]], check=True, capture_output=True)
+                sync(ACCOUNTS)
 
     def directory(self, wanted: dict[str, Any]) -> None:
         path = Path(wanted["path"])
@@ -157,6 +169,7 @@ class Installer:
             user, group = owner_of(wanted)
             os.chown(path, user, group)
             path.chmod(int(wanted.get("mode", "0755"), 8))
+            sync(path)
         else:
             self.owner_and_mode(path, wanted, "0755")
 
@@ -185,15 +198,15 @@ class Installer:
         try:
             with os.fdopen(descriptor, "wb") as out:
                 out.write(content)
-                out.flush()
-                os.fsync(out.fileno())
             user, group = owner_of(wanted)
             os.chown(temporary, user, group)
             os.chmod(temporary, int(wanted.get("mode", "0644"), 8))
+            sync(Path(temporary))
             os.replace(temporary, path)
         except BaseException:
             os.unlink(temporary)
             raise
+        sync(path.parent)
 
     def owner_and_mode(self, path: Path, wanted: dict[str, Any], default_mode: str) -> None:
         mode = int(wanted.get("mode", default_mode), 8)
@@ -210,6 +223,7 @@ class Installer:
             if not self.check:
                 os.chown(path, user, group)
                 path.chmod(mode)
+                sync(path)
 
     def link(self, path: Path, target: str) -> None:
         before = os.readlink(path) if path.is_symlink() else ""
@@ -222,6 +236,7 @@ class Installer:
             temporary.unlink(missing_ok=True)
             temporary.symlink_to(target)
             os.replace(temporary, path)
+            sync(path.parent)
 
     def unit(self, wanted: dict[str, Any], contents: dict[str, bytes], release: str) -> None:
         """
@@ -253,6 +268,7 @@ class Installer:
         self.note(kept, after="the host's own file\n")
         if not self.check:
             path.rename(kept)
+            sync(path.parent)
 
     def remove(self, path: Path) -> None:
         """Remove a file or an empty directory. A link to a directory stays: that is how hosts move one to a disk."""
@@ -264,6 +280,7 @@ class Installer:
                 if path.parent == UNIT_DIR and path.suffix == ".timer":
                     stop_if_running(path.name)
                 path.unlink()
+                sync(path.parent)
         elif path.is_dir() and not any(path.iterdir()):
             try:
                 if not self.check:
@@ -275,6 +292,15 @@ class Installer:
                 self.note(path, "directory\n")
 
 
+def sync(path: Path) -> None:
+    """Write a file to disk, or the entries of a directory."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
 def has_own_mark(content: bytes) -> bool:
     return any(mark in content for mark in OWN_MARKS)
 
@@ -284,6 +310,7 @@ def bring_back(paths: list[str]) -> None:
     for path in paths:
         if os.path.lexists(f"{path}{SET_ASIDE}") and not os.path.lexists(path):
             os.rename(f"{path}{SET_ASIDE}", path)
+            sync(Path(path).parent)
 
 
 def wants_of(unit: dict[str, Any]) -> list[Path]:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from cluster.api.versions import NEWEST, PATCH_VERSIONS
 from cluster.generated_files import REINSTALL_HINT, missing_generated
-from cluster.process.atomic_file import write_atomically
+from cluster.process.atomic_file import rename_durably, write_atomically
 from cluster.stored_formats import RELEASE, Content, with_version_header
 from cluster.version import VERSION
 from inventory.model import ComponentBuild
@@ -103,7 +103,7 @@ def ensure_runtime_archive(cache: Path, architecture: Architecture, releases: Se
             target, partial = directory / f"{name}.tar.gz", directory / "partial"
             if not target.exists() and extract_runtime(source, partial):
                 delete_unused(directory.glob("*.tar.gz"))
-                partial.rename(target)
+                rename_durably(partial, target)
             if hold(target):
                 return target
     raise AssertionError("the runtime layer contains a runtime")
@@ -156,7 +156,7 @@ def _add_archive(
         # The metadata and the runtime come first, so that they can be read without decompressing the rest.
         join_segments([metadata, *(layer.segment for layer in parts)], archive)
         checksums = {**bundle.checksums, layers.architecture: file_sha256(archive)}
-        archive.replace(bundle.archive(layers.architecture))
+        rename_durably(archive, bundle.archive(layers.architecture))
     return dataclasses.replace(bundle, checksums=checksums)
 
 

@@ -12,6 +12,7 @@ import tempfile
 from pathlib import Path
 from typing import IO, Any
 
+from cluster.process.atomic_file import rename_durably
 from cluster.stored_formats import BUNDLE, RELEASE, TEMPLATES, migrate_to_current, parsed, with_version_header
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.archive import add_file, read_members
@@ -38,7 +39,7 @@ def export_bundle(bundle: Bundle, target: Path) -> None:
             add_file(tar, _MANIFEST, manifest)
             for architecture in checksums:
                 tar.add(bundle.archive(architecture), archive_name(_STEM, architecture))
-        partial.rename(target)
+        rename_durably(partial, target)
     except OSError as error:
         partial.unlink(missing_ok=True)
         raise ProvisionError(
@@ -59,7 +60,7 @@ def import_bundle(source: Path, cache: Path) -> Bundle:
         earlier = imported(cache, extracted.digest)
         checksums = {**(earlier.checksums if earlier else {}), **extracted.checksums}
         for archive in Path(scratch).iterdir():
-            archive.replace(directory / archive.name)
+            rename_durably(archive, directory / archive.name)
     bundle = Bundle(extracted.digest, directory, checksums, versions)
     record_import(bundle)
     return bundle

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster.process.atomic_file import rename_tree_durably
 from inventory.model import ComponentBuild
 from provisioner.bundle import agent_image, contents, runtime, services
 from provisioner.bundle.architectures import Architecture, local_architecture
@@ -205,7 +206,7 @@ class Layers:
             build(partial.tree)
             if packed:
                 write_segment(partial.tree, partial.segment)
-            partial.path.rename(layer.path)
+            rename_tree_durably(partial.path, layer.path)
         for older in (*directory.glob(f"{prefix}*"), *directory.glob(f".{prefix}*")):
             if older != layer.path:
                 shutil.rmtree(older)

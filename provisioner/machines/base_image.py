@@ -12,6 +12,7 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster.process.atomic_file import rename_tree_durably
 from provisioner.bundle.debian.mirrors import MIRROR_VARIABLE
 from provisioner.file_lock import file_lock
 from provisioner.machines.base import Report
@@ -74,7 +75,7 @@ def ensure_base_image(cache: Path, report: Report, image: BaseImage = DEFAULT_IM
         argv += [*excluded, image.suite, str(_MOUNT_POINT / partial.name), *([mirror] if mirror else [])]
         run_program(killed_with_parent(["sh", "-ec", _WITH_CACHE_MOUNTED, "sh", str(cache), *argv]))
         _prepare(partial)
-        partial.rename(root)
+        rename_tree_durably(partial, root)
     return root
 
 

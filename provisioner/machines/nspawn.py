@@ -17,6 +17,7 @@ from pathlib import Path
 
 from cluster import settings
 from cluster.net.families import IPV4, IPV6
+from cluster.process.atomic_file import sync_file_system, write_atomically
 from inventory.model import HostSpec
 from provisioner.errors import HostUnfitError
 from provisioner.file_lock import file_lock
@@ -146,7 +147,8 @@ class NspawnMachines:
         _mount_overlay(base, folder)
         public = ensure_key(root / "etc/ssh/ssh_host_ed25519_key")
         self._write_files(host, root)
-        (folder / "made").touch()
+        sync_file_system(folder)
+        write_atomically(folder / "made", b"")
         return public
 
     def _start(self, host: str) -> None:

@@ -218,6 +218,12 @@ def empty(folder: str) -> None:
             os.unlink(entry.path)
 
 
+def sync_file_systems(folders: "Iterable[str]") -> None:
+    """Keep a power cut from undoing the deletions in these directories."""
+    for folder in {os.stat(folder).st_dev: folder for folder in folders if os.path.isdir(folder)}.values():
+        subprocess.run(["sync", "-f", folder], check=True)
+
+
 def remove_files(roles: "Collection[str]") -> None:
     own = [folder for role in roles for folder in DATA.get(role, ())]
     if other := shutil.which("containerd", path=SYSTEM_PATH):
@@ -230,12 +236,14 @@ def remove_files(roles: "Collection[str]") -> None:
     # The data goes first: once RECORDS is deleted, a repeated run would take it for another program's.
     for folder in data_folders:
         empty(folder)
+    sync_file_systems(data_folders)
     for folder in FOLDERS:
         remove_subvolumes(f"{folder}/{BTRFS_VOLUMES}")
         empty(folder)
     for path in FILES:
         with contextlib.suppress(FileNotFoundError):
             os.unlink(path)
+    sync_file_systems((*FOLDERS, *map(os.path.dirname, FILES)))
     for folder in (*own, *FOLDERS, *SHARED, *(SHARED_ON_NODES if "node" in roles else ())):
         with contextlib.suppress(OSError):  # it contains other files, is a mount point or a link, or does not exist
             os.rmdir(folder)

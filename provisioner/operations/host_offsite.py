@@ -3,6 +3,7 @@
 from dataclasses import replace
 from typing import NamedTuple
 
+from cluster.process.atomic_file import SHELL_FUNCTIONS
 from cluster.snapshots.offsite.layout import ON_HOST, REPORT, Report, StateFile, parse_report, states_among
 from provisioner.operations import host_snapshots
 from provisioner.transports.base import Transport
@@ -15,9 +16,9 @@ echo *.state
 cat "$2" 2>/dev/null || true
 """
 # A running upload may be reading the previous state, which is $3.
-_STORE = r"""
+_STORE = f"""{SHELL_FUNCTIONS}
 set -eu; umask 077; cd "$1"
-cat > received; [ "$(stat --format=%s received)" = "$4" ]; sync received; mv received "$2"
+cat > received; [ "$(stat --format=%s received)" = "$4" ]; rename_durably received "$2"
 find . -name '*.state' ! -name "$2" ! -name "$3" -delete
 """
 

@@ -2,15 +2,16 @@
 
 from collections.abc import Sequence
 
+from cluster.process.atomic_file import SHELL_FUNCTIONS
 from inventory.model import HostSpec
 from provisioner.transports.base import Transport
 
 _LOCATE = 'set -eu; file=$(getent passwd "$1" | cut -d: -f6)/.ssh/authorized_keys; '
 _READ = _LOCATE + 'cat "$file"'
-_WRITE = (
-    _LOCATE + 'umask 077; cat > "$file.new"; [ "$(wc -c < "$file.new")" -eq "$2" ]; chown "$1" "$file.new"; '
-    'sync "$file.new"; mv "$file.new" "$file"; sync "${file%/*}"'
-)
+_WRITE = f"""{SHELL_FUNCTIONS}{_LOCATE}
+umask 077; cat > "$file.new"; [ "$(wc -c < "$file.new")" -eq "$2" ]; chown "$1" "$file.new"
+rename_durably "$file.new" "$file"
+"""
 
 
 def with_keys(text: str, added: Sequence[str], removed: Sequence[str]) -> str:

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from cluster import settings
+from cluster.process.atomic_file import rename_tree_durably
 from inventory.model import HostSpec
 from provisioner.background import in_background
 from provisioner.bundle import runtime
@@ -78,15 +79,15 @@ def _link_release(bundle: Bundle, architecture: Architecture, cache: Path, relea
             for older in list(unpacked.parent.iterdir()):  # renamed first, so that a killed run leaves none incomplete
                 shutil.rmtree(older if older.suffix else older.rename(_fresh_partial(older)))
             unpack_archive(bundle.archive(architecture), incomplete := _fresh_partial(unpacked), launcher)
-            incomplete.rename(unpacked)
+            rename_tree_durably(incomplete, unpacked)
         if run_program([*launcher, "cp", "-al", str(unpacked), str(partial)], may_fail=True).returncode:
             # The cache is on another file system.
             run_program([*launcher, "cp", "-a", str(unpacked), str(_fresh_partial(release))])
     if (key := partial / runtime.DIRECTORY / runtime.KEY_FILE).exists():
         shared = release.with_name(settings.RUNTIMES_IN_RELEASES) / key.read_text().strip()
         if not shared.exists():
-            shutil.copytree(key.parent, _fresh_partial(shared), copy_function=os.link).rename(shared)
-    partial.rename(release)
+            rename_tree_durably(shutil.copytree(key.parent, _fresh_partial(shared), copy_function=os.link), shared)
+    rename_tree_durably(partial, release)
 
 
 def _fresh_partial(target: Path) -> Path:

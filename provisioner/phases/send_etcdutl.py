@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from cluster import settings
+from cluster.process.atomic_file import SHELL_FUNCTIONS
 from provisioner.bundle.architectures import Architecture, architecture_of
 from provisioner.bundle.archive import read_members
 from provisioner.bundle.build import ensure_bundle
@@ -18,7 +19,9 @@ from provisioner.run import Run
 from provisioner.transports.base import CHUNK_SIZE, Transport
 
 ON_HOST = "/var/lib/hanse/snapshots/etcdutl"
-_RECEIVE = 'umask 077; mkdir -p "$(dirname "$1")" && cat > "$1.part" && chmod 0700 "$1.part" && mv "$1.part" "$1"'
+_RECEIVE = f"""{SHELL_FUNCTIONS}
+umask 077; mkdir -p "$(dirname "$1")" && cat > "$1.part" && chmod 0700 "$1.part" && rename_durably "$1.part" "$1"
+"""
 
 
 async def etcdutl_on(run: Run, transport: Transport) -> str:

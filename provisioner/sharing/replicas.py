@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
+from cluster.process.atomic_file import SHELL_FUNCTIONS
 from cluster.stored_formats import AUTOSCALER_STATE, migrate_to_current, with_version_header
 from inventory.model import HostSpec
 from provisioner.errors import ProvisionError
@@ -34,7 +35,7 @@ TIMEOUT = 60.0  # seconds for one master
 
 ResultT = TypeVar("ResultT")
 
-SERVE = f"""
+SERVE = f"""{SHELL_FUNCTIONS}
 set -eu; umask 077; read -r verb
 if [ "$verb" = read ]; then
     if [ ! -e "$1/{BUSY}" ] || flock -sn "$1/{BUSY}" true; then echo idle; else echo busy; fi
@@ -46,7 +47,7 @@ IFS= read -r seen; read -r size
 mkdir -p "$1"; cd "$1"; exec 9> write.lock; flock 9
 cat > {FILE}.new; [ "$(wc -c < {FILE}.new)" -eq "$size" ]
 [ "$(head -n 1 {FILE} 2> /dev/null)" = "$seen" ] || {{ echo another run has taken over >&2; exit 1; }}
-sync {FILE}.new; mv {FILE}.new {FILE}; sync .
+rename_durably {FILE}.new {FILE}
 """
 """Takes its request from standard input, because it is the forced command of the autoscaler's SSH key."""
 

@@ -1,12 +1,12 @@
 """Stream a file from a host to this machine. It gets its final name only once it is complete, synced and verified."""
 
 import asyncio
-import os
 import queue
 import tempfile
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
+from cluster.process.atomic_file import rename_durably
 from provisioner.errors import ProvisionError
 from provisioner.transports.base import Transport
 
@@ -59,7 +59,7 @@ async def fetch_file(
                 host=transport.host,
             )
         await asyncio.to_thread(check, partial)
-        partial.rename(target)
+        await asyncio.to_thread(rename_durably, partial, target)
     finally:
         if partial is not None:
             partial.unlink(missing_ok=True)
@@ -70,10 +70,8 @@ def _write(target: Path, through: Through, pieces: "queue.Queue[bytes | None]") 
     arriving = iter(pieces.get, None)
     with tempfile.NamedTemporaryFile(dir=target.parent, prefix=f".{target.name}.", delete=False) as file:
         try:
-            for part in through(arriving):
-                file.write(part)
+            file.writelines(through(arriving))
             file.flush()
-            os.fsync(file.fileno())
         except BaseException:
             Path(file.name).unlink()
             for _ in arriving:  # drain the queue, or the producer would block forever

@@ -85,6 +85,7 @@ start() {{
     if ! systemctl is-active --quiet {UNIT}; then
         [ -s "$unit" ] || create
         systemctl enable --quiet --now {UNIT}
+        sync -f "$unit"
     fi
     for _ in $(seq 300); do
         "$home/enter" systemctl is-active --quiet basic.target 2>/dev/null && return

@@ -29,6 +29,7 @@ from tests.copies.kills import KEY, update_until_killed
 from tests.copies.links import linked
 from tests.copies.sites import MIB, cgroup_versions, own_cgroup, running_site, sh, transfer
 from tests.copies.streams import command, framed, stream_of
+from tests.lossy_disk import cut_power
 from tests.waiting import cancel_and_wait, eventually, until
 
 pytestmark = pytest.mark.timeout(300)
@@ -375,6 +376,35 @@ async def test_recovery_points_give_way_when_the_disk_is_short(east, west):
         return await west.names("data") == ["c"]
 
     await until(has_only_the_newest, "the recovery points are deleted", 100)
+
+
+async def test_power_cut_keeps_what_was_called_complete(east, tmp_path):
+    def cut(site):
+        site.kill()
+        cut_power(site.root.with_name("disk"), site.root)
+        site.start()
+        assert site.store.pool.open()
+
+    async with running_site(tmp_path / "north", disk=("ext4", "4G")) as north:
+        sh(FILL, await east.make("data"))
+        expected = described(east)
+        await east.take(["data"], "a")
+        cut(east)
+        await north.make("data")
+        await transfer(east, north, "data", "a")
+        cut(north)
+        assert described(north, "a") == expected
+
+        await north.activate("data", "a")
+        cut(north)
+        assert described(north) == expected
+
+        sh("head -c 3M /dev/urandom > table", plain := await north.make("plain", backing=Backing.DIRECTORY))
+        checksum = sh("cksum table", plain)
+        await until(lambda: north.disks.copy("node", "pvc-clone", 64 * MIB, "pvc-plain", Backing.BTRFS), "it is cloned")
+        await north.disks.remove("node", "pvc-data")
+        cut(north)
+        assert (north.store.volumes(), sh("cksum table", north.files("clone"))) == (["pvc-clone"], checksum)
 
 
 async def test_kill_at_each_step_leaves_a_complete_copy(east, west, tmp_path, request):

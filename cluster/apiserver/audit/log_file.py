@@ -21,6 +21,7 @@ from pathlib import Path
 
 from cluster.apiserver.limits.share import WHOLE, Share
 from cluster.clock import utc_now
+from cluster.process.atomic_file import sync_path
 
 log = logging.getLogger(__name__)
 
@@ -182,4 +183,5 @@ def _compress(part: Path, *, shared: bool) -> None:
             fcntl.flock(source, fcntl.LOCK_EX)
             fcntl.flock(source, fcntl.LOCK_UN)
         shutil.copyfileobj(source, zipped)
+    sync_path(packed)
     part.unlink()

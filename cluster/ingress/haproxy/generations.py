@@ -152,8 +152,5 @@ class Generation:
     def _write(self, name: str, text: str) -> None:
         """Write a file atomically. No fsync is needed, because an invalid configuration is regenerated at startup."""
         if self._written.get(name) != (digest := hash(text)):
-            new = self.folder / f"{name}.new"
-            new.touch(mode=0o600)
-            new.write_text(text, encoding="utf-8")
-            new.rename(self.folder / name)
+            write_atomically(self.folder / name, text.encode(), durable=False)
             self._written[name] = digest

@@ -5,7 +5,6 @@ Pods use point-to-point links (the `ptp` plugin) instead of a bridge. Packets be
 and NAT sees the replies even if the host cannot filter bridged packets.
 """
 
-import os
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -13,6 +12,7 @@ import orjson
 
 from cluster.machinery.objects import Object
 from cluster.net.families import family_of
+from cluster.process.atomic_file import write_atomically
 
 FILE_NAME = "10-hanse.conflist"
 _NETWORK, _ALLOCATIONS = "hanse", "/run/hanse/cni"
@@ -48,18 +48,10 @@ def write_configuration(directory: Path, content: Object) -> bool:
     try:
         if orjson.loads(path.read_bytes()) == content:
             return False
-    except orjson.JSONDecodeError:
+    except (FileNotFoundError, orjson.JSONDecodeError):
         pass  # a damaged file is replaced
-    except FileNotFoundError:
-        directory.mkdir(parents=True, exist_ok=True)
     # The runtime reads only *.conf, *.conflist and *.json, so it never sees the temporary file.
-    draft = directory / f".{FILE_NAME}.new"
-    with draft.open("wb") as file:
-        os.fchmod(file.fileno(), 0o600)
-        file.write(wanted)
-        file.flush()
-        os.fsync(file.fileno())
-    draft.replace(path)
+    write_atomically(path, wanted)
     return True
 
 

@@ -11,12 +11,13 @@ All blocking.
 import contextlib
 import hashlib
 import logging
-import os
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import orjson
+
+from cluster.process.atomic_file import write_atomically
 
 log = logging.getLogger(__name__)
 
@@ -91,12 +92,7 @@ class Records:
             "attached": str(record.is_attached).lower(),
             "fsGroup": record.group,
         }
-        new = folder / f"{FILE}.new"
-        with new.open("wb") as file:
-            file.write(orjson.dumps(text))
-            file.flush()
-            os.fsync(file.fileno())
-        new.replace(folder / FILE)
+        write_atomically(folder / FILE, orjson.dumps(text), mode=0o644)
 
     def read(self, folder: Path, uid: str = "") -> Record | None:
         """Read a record, or return None if it is missing or corrupt. Raises OSError."""
@@ -153,7 +149,7 @@ class Records:
             with contextlib.suppress(FileNotFoundError, OSError):
                 location.parent.rmdir()  # fails if other pods use the device
         folder = self.folder(record)
-        for name in (f"{FILE}.new", FILE):
-            (folder / name).unlink(missing_ok=True)
+        for file in (*folder.glob(f"*{FILE}.*"), folder / FILE):  # an interrupted write leaves the former
+            file.unlink(missing_ok=True)
         with contextlib.suppress(FileNotFoundError):
             folder.rmdir()

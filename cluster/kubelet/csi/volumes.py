@@ -51,6 +51,7 @@ from cluster.kubelet.volumes.volume import (
     VolumeUsage,
 )
 from cluster.machinery.objects import Object
+from cluster.process.atomic_file import sync_file_system
 
 log = logging.getLogger(__name__)
 
@@ -334,6 +335,7 @@ class CsiVolumes:
         change = context.get("fsGroupChangePolicy") or ""
         warn = partial(self._record_event, pod, "Warning")
         await apply_fs_group_with_events(self._records.target(record), int(group), change, warn, relative_path)
+        await asyncio.to_thread(sync_file_system, self._records.target(record))  # the record is on another disk
         await asyncio.to_thread(self._records.write, dataclasses.replace(record, group=str(group)))
 
     # --- request fields ---

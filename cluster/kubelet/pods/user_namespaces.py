@@ -6,9 +6,8 @@ The range is stored in the pod's directory to survive kubelet restarts. Blocking
 
 from pathlib import Path
 
-import orjson
-
 from cluster.kubelet.runtime.interface import IdRange, RuntimeHandler
+from cluster.kubelet.state_files import read_state, write_state
 
 LENGTH = 65536
 LAST = 1 << 32
@@ -29,20 +28,19 @@ def check_support(handler: str, handlers: tuple[RuntimeHandler, ...]) -> None:
 def user_range(pods_dir: Path, uid: str) -> IdRange:
     """Return the pod's ID range, allocating one if needed. Raises NoUserNamespace or OSError."""
     file = pods_dir / uid / "userns"
-    if file.exists():
-        return _read(file)
-    taken = {_read(other).first for other in pods_dir.glob("*/userns")}
+    if stored := _read(file):
+        return stored
+    taken = {other.first for other in map(_read, pods_dir.glob("*/userns")) if other}
     first = next((start for start in range(LENGTH, LAST, LENGTH) if start not in taken), None)
     if first is None:
         raise NoUserNamespace("could not find an empty slot to allocate a user namespace")
     mapping = [{"hostId": first, "containerId": 0, "length": LENGTH}]
-    file.parent.mkdir(parents=True, exist_ok=True)
-    fresh = file.with_suffix(".new")
-    fresh.write_bytes(orjson.dumps({"uidMappings": mapping, "gidMappings": mapping}))
-    fresh.replace(file)
+    write_state(file, {"uidMappings": mapping, "gidMappings": mapping})
     return IdRange(first, LENGTH)
 
 
-def _read(file: Path) -> IdRange:
-    mapping = orjson.loads(file.read_bytes())["uidMappings"][0]
+def _read(file: Path) -> IdRange | None:
+    if (stored := read_state(file)) is None:
+        return None
+    mapping = stored["uidMappings"][0]
     return IdRange(int(mapping["hostId"]), int(mapping["length"]))

@@ -7,11 +7,10 @@ Track the resources allocated and actually applied to a pod's containers, which 
 from enum import StrEnum
 from pathlib import Path
 
-import orjson
-
 from cluster.api.qos import COMPUTE
 from cluster.kubelet.pods.accessors import PodContainer, app_containers, init_containers
 from cluster.kubelet.resources.requests_and_limits import Amounts, effective_limits, requests_of
+from cluster.kubelet.state_files import read_state, write_state
 from cluster.machinery.objects import Object
 
 POD_LEVEL = ""
@@ -86,8 +85,7 @@ class PodResources:
         self._file = directory / "resources.json"
         self.allocated: Granted = resources_of(pod)
         self.actuated: Granted = {}
-        if self._file.exists():
-            kept = orjson.loads(self._file.read_bytes())
+        if (kept := read_state(self._file)) is not None:
             self.allocated, self.actuated = kept["allocated"], kept["actuated"]
 
     def grant(self, resources: Granted) -> None:
@@ -104,7 +102,4 @@ class PodResources:
             self._save()
 
     def _save(self) -> None:
-        self._file.parent.mkdir(parents=True, exist_ok=True)
-        fresh = self._file.with_suffix(".new")
-        fresh.write_bytes(orjson.dumps({"allocated": self.allocated, "actuated": self.actuated}))
-        fresh.replace(self._file)
+        write_state(self._file, {"allocated": self.allocated, "actuated": self.actuated})

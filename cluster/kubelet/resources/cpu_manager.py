@@ -9,8 +9,6 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import orjson
-
 from cluster.kubelet.configuration import SettingsError
 from cluster.kubelet.pods.accessors import ContainerKind, PodContainer, app_containers, init_containers, uid_of
 from cluster.kubelet.resources.cpu_assignment import NotEnoughCpus, take
@@ -25,6 +23,7 @@ from cluster.kubelet.resources.cpu_topology import (
 )
 from cluster.kubelet.resources.numa_hints import Hint, Nodes, hints_for
 from cluster.kubelet.resources.requests_and_limits import qos_class, requests_of
+from cluster.kubelet.state_files import read_state, write_state
 from cluster.machinery.objects import Object
 
 POLICY = "static"
@@ -152,15 +151,14 @@ class CpuManager:
     def load(self) -> None:
         """Load the state file. Blocking. Raises StateUnusable."""
         try:
-            state = orjson.loads(self.file.read_bytes())
+            if (state := read_state(self.file)) is None:
+                return
             assignments = {
                 uid: {name: parse_cpus(cpus) for name, cpus in containers.items()}
                 for uid, containers in (state.get("entries") or {}).items()
             }
             known = parse_cpus(state["defaultCpuSet"])
             policy = state["policyName"]
-        except FileNotFoundError:
-            return
         except (OSError, ValueError, KeyError, AttributeError) as error:
             raise StateUnusable(f"cannot read {self.file}: {error}") from error
         if policy != POLICY:
@@ -176,10 +174,7 @@ class CpuManager:
         entries = {
             uid: {n: cpu_list(cpus) for n, cpus in assigned.items()} for uid, assigned in self._assignments.items()
         }
-        state = {"policyName": POLICY, "defaultCpuSet": cpu_list(self.shared), "entries": entries}
-        new = self.file.with_suffix(".new")
-        new.write_bytes(orjson.dumps(state))
-        new.replace(self.file)
+        write_state(self.file, {"policyName": POLICY, "defaultCpuSet": cpu_list(self.shared), "entries": entries})
 
 
 def containers_in_order(pod: Object) -> Iterator[PodContainer]:

@@ -18,6 +18,7 @@ from cluster.kubelet.resources.requests_and_limits import amounts
 from cluster.kubelet.resources.resource_claims import claimed_resources
 from cluster.kubelet.runtime.interface import Device, Mount
 from cluster.machinery.objects import Object
+from cluster.process.atomic_file import write_atomically
 
 log = logging.getLogger(__name__)
 
@@ -90,9 +91,7 @@ class Allocations:
             }
             for h in self.held
         ]
-        new = self._file.with_suffix(".new")
-        new.write_bytes(orjson.dumps({"resources": sorted(self.resources), "held": rows}))
-        new.replace(self._file)
+        write_atomically(self._file, orjson.dumps({"resources": sorted(self.resources), "held": rows}))
 
     def retain_only(self, pods: Collection[str]) -> None:
         self.held = [held for held in self.held if held.pod in pods]

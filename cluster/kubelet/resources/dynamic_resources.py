@@ -33,6 +33,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.net.grpc.channel import Channel
 from cluster.net.grpc.errors import GrpcError, rpc_error
+from cluster.process.atomic_file import write_atomically
 
 log = logging.getLogger(__name__)
 
@@ -287,7 +288,4 @@ class DynamicResources:
                          for d in c.devices]}
             for c in self._claims.values()
         ]  # fmt: skip
-        self._state.parent.mkdir(parents=True, exist_ok=True)
-        new = self._state.with_suffix(".new")
-        new.write_bytes(orjson.dumps({"claims": rows}))
-        new.replace(self._state)
+        write_atomically(self._state, orjson.dumps({"claims": rows}))

@@ -9,12 +9,11 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import orjson
-
 from cluster.kubelet.pods.accessors import ContainerKind, PodContainer, uid_of
 from cluster.kubelet.resources.cpu_manager import ResourcesRefused, StateUnusable
 from cluster.kubelet.resources.numa_hints import Hint, Nodes, hints_for, sets_of
 from cluster.kubelet.resources.requests_and_limits import qos_class, requests_of
+from cluster.kubelet.state_files import read_state, write_state
 from cluster.machinery.objects import Object
 
 POLICY = "Static"
@@ -109,7 +108,8 @@ class MemoryManager:
     def load(self) -> None:
         """Load the state file. Blocking. Raises StateUnusable."""
         try:
-            state = orjson.loads(self.file.read_bytes())
+            if (state := read_state(self.file)) is None:
+                return
             policy, entries = state["policyName"], state.get("entries") or {}
             self._assignments = {
                 uid: {
@@ -118,8 +118,6 @@ class MemoryManager:
                 }
                 for uid, containers in entries.items()
             }
-        except FileNotFoundError:
-            return
         except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
             raise StateUnusable(f"cannot read {self.file}: {error}") from error
         if policy != POLICY:
@@ -134,6 +132,4 @@ class MemoryManager:
             }
             for uid, containers in self._assignments.items()
         }
-        new = self.file.with_suffix(".new")
-        new.write_bytes(orjson.dumps({"policyName": POLICY, "entries": entries}))
-        new.replace(self.file)
+        write_state(self.file, {"policyName": POLICY, "entries": entries})

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_SUBVOLUME
 from cluster.kubelet.volumes.volume import VolumeError
+from cluster.process.atomic_file import sync_file_system
 from cluster.process.file_trees import discard_tree
 
 RESERVATIONS = ".promised"
@@ -51,7 +52,7 @@ def locked(place: Path, *, exclusive: bool) -> Iterator[None]:
 
 async def copy_files(source: Path, target: Path, begin: Callable[[Path], object] | None = None) -> None:
     """
-    Copy all files with their attributes, removing the target on failure. Raises VolumeError or OSError.
+    Copy all files with their attributes, and write them to disk. Raises VolumeError or OSError, and removes the target.
 
     `begin` is a blocking function that initializes the empty target directory.
     """
@@ -68,6 +69,7 @@ async def copy_files(source: Path, target: Path, begin: Callable[[Path], object]
         if process.returncode:
             lines = reported.decode(errors="replace").strip().splitlines() or [f"exit status {process.returncode}"]
             raise VolumeError(f"cannot copy {source}: {lines[0]}")
+        await asyncio.to_thread(sync_file_system, target)
     except BaseException:
         if process.returncode is None:
             process.kill()

@@ -32,7 +32,7 @@ from cluster.kubelet.volumes.local_usage import LocalUsage
 from cluster.kubelet.volumes.mounts import kernel_lacks
 from cluster.kubelet.volumes.survey import NAME
 from cluster.kubelet.volumes.volume import InUse, VolumeError
-from cluster.process.atomic_file import write_atomically
+from cluster.process.atomic_file import rename_durably, write_atomically
 from cluster.process.cancellation import run_uninterrupted
 from cluster.process.file_trees import discard_tree, remove_tree
 
@@ -159,7 +159,7 @@ class LocalDirectories:
             (self._reservations / name).unlink(missing_ok=True)
             await run_uninterrupted(asyncio.to_thread(discard_tree, new))
             raise
-        new.rename(self._root / name)
+        await run_uninterrupted(asyncio.to_thread(rename_durably, new, self._root / name))
 
     async def _copy_to_btrfs(self, files: Path, name: str) -> None:
         def begin(target: Path) -> None:
@@ -263,7 +263,7 @@ class LocalDirectories:
         discard_tree(new)
         new.mkdir(mode=0o700)
         (new / LOCAL_SUBVOLUME).symlink_to(link_to(name))
-        new.rename(self._root / name)
+        rename_durably(new, self._root / name)
         return self._place(name, False)
 
     def _clone(self, source: str, name: str) -> Path:
@@ -292,7 +292,7 @@ class LocalDirectories:
                     new.chmod(0o777)
                     project_quotas.begin(new)
                     project_quotas.limit(new, size)
-                new.rename(path)
+                rename_durably(new, path)
                 self.usage.created(name, size if as_image else 0)
             elif as_image:
                 grow_image(path / LOCAL_IMAGE, size)
@@ -302,7 +302,7 @@ class LocalDirectories:
         except OSError as error:
             if error.errno != errno.ENOSPC:
                 raise
-            _write(reservation, str(before))
+            write_atomically(reservation, b"%d" % before)
             raise NoSpace(f"not enough free storage in {self._root}: {error}") from error
         return self._place(name, as_image)
 
@@ -322,8 +322,8 @@ class LocalDirectories:
                 raise NoSpace(f"not enough free storage in {self._root}: {text}")
             if as_btrfs:
                 self._provide_btrfs(name, size)
-                _write(self._reservations / f"{name}.btrfs", "")
-            _write(self._reservations / name, str(size))
+                write_atomically(self._reservations / f"{name}.btrfs", b"")
+            write_atomically(self._reservations / name, b"%d" % size)
         return before
 
     def _provide_btrfs(self, name: str, size: int) -> None:
@@ -353,7 +353,7 @@ class LocalDirectories:
         file = self._root / LOCAL_REMOVED
         try:
             names = file.read_bytes().split() if file.exists() else []
-            write_atomically(file, b"\n".join([*names[-_REMOVED_NAMES:], name.encode()]), durable=False)
+            write_atomically(file, b"\n".join([*names[-_REMOVED_NAMES:], name.encode()]))
         except OSError as error:  # the disk is full
             log.warning("cannot record the deletion of volume %s: %s", name, error)
 
@@ -399,13 +399,3 @@ def _was_never_written(image: Path) -> bool:
         except OSError as error:
             return error.errno == errno.ENXIO
     return False
-
-
-def _write(path: Path, text: str) -> None:
-    """Write a file atomically and durably."""
-    new = path.with_name(f"{path.name}.size")
-    with new.open("w") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-    new.replace(path)

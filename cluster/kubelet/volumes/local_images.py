@@ -9,6 +9,7 @@ from cluster.kubelet.volumes import disks
 from cluster.kubelet.volumes.loop_devices import device_of, fit, forbid_discard
 from cluster.kubelet.volumes.mounts import is_mounted_disk
 from cluster.kubelet.volumes.volume import InUse, VolumeError
+from cluster.process.atomic_file import sync_path
 
 _KEEP_SIZE = 1
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -57,3 +58,4 @@ def _allocate(file: Path, before: int, size: int) -> None:
         except OSError:
             opened.truncate(before)
             raise
+    sync_path(file)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster import settings
-from cluster.process.atomic_file import write_atomically
+from cluster.process.atomic_file import remove_durably, rename_durably, write_atomically
 from cluster.snapshots.guard import layout
 from cluster.snapshots.guard.decide import Known, Member, Store, Successor
 
@@ -45,7 +45,7 @@ class Host:
         write_atomically(self._data(layout.SUCCESSOR), json.dumps(successor).encode())
 
     def forget_successor(self) -> None:
-        self._data(layout.SUCCESSOR).unlink()
+        remove_durably(self._data(layout.SUCCESSOR))
 
     def has_data(self) -> bool:
         return self._data("member/wal").exists()
@@ -80,10 +80,10 @@ class Host:
         self.systemctl(["kill", "--signal=KILL"], units, check=False)  # an API server drains for several seconds
         self.systemctl(["stop"], units)
         for zone in self.path("/var/lib/hanse-federation-dns").glob("*.json"):
-            zone.unlink()
+            remove_durably(zone)
         if self._data(layout.OLD_DATA).exists():
             shutil.rmtree(self._data(layout.OLD_DATA))
-        self._data("member").rename(self._data(layout.OLD_DATA))
+        rename_durably(self._data("member"), self._data(layout.OLD_DATA))
 
     def start_member(self, members: Sequence[Member], name: str) -> None:
         """Start etcd without data. It must list exactly the members that exist, and only it has no name yet."""

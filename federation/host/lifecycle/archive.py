@@ -2,13 +2,13 @@
 
 import dataclasses
 import json
-import os
 import shutil
 import tarfile
 import tempfile
 import zlib
 from pathlib import Path
 
+from cluster.process.atomic_file import rename_durably
 from cluster.snapshots.store_file import copy_files, seal_copy
 from federation.errors import WrongInputError
 from federation.host.home import FederationConfig, Home, read_config
@@ -33,15 +33,12 @@ def pack(home: Home, config: FederationConfig, target: Path) -> int:
         revision = seal_copy(store)
         origin.write_text(json.dumps({"home": str(home.path)}))
         partial.touch(mode=0o600)
-        with partial.open("wb") as file:
-            with tarfile.open(fileobj=file, mode="w:gz", compresslevel=1, dereference=True) as archive:
-                for name in (CONFIG, *KEYS, *(key for key in OPTIONAL_KEYS if (home.path / key).exists())):
-                    archive.add(home.path / name, name)
-                archive.add(origin, ORIGIN)
-                archive.add(store, STORE)
-            file.flush()
-            os.fsync(file.fileno())
-        partial.replace(target)
+        with tarfile.open(partial, "w:gz", compresslevel=1, dereference=True) as archive:
+            for name in (CONFIG, *KEYS, *(key for key in OPTIONAL_KEYS if (home.path / key).exists())):
+                archive.add(home.path / name, name)
+            archive.add(origin, ORIGIN)
+            archive.add(store, STORE)
+        rename_durably(partial, target)
     return revision
 
 

@@ -8,7 +8,7 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.process.atomic_file import write_atomically
+from cluster.process.atomic_file import remove_durably, sync_file_system, write_atomically
 from federation.host.home import Home, federations_folder
 
 SYSTEMD_MARK = Path("/run/systemd/system")
@@ -75,7 +75,7 @@ def configure(home: Home, wanted: bool | None = None) -> str:
     """
     opted_out = home.path / OPTED_OUT
     if wanted is not None:
-        opted_out.unlink(missing_ok=True) if wanted else opted_out.touch()
+        remove_durably(opted_out) if wanted else write_atomically(opted_out, b"")
     if opted_out.exists():
         disable(home)
         return ""
@@ -92,6 +92,7 @@ def configure(home: Home, wanted: bool | None = None) -> str:
         _run("systemctl", *manager.flags, "enable", unit_name(home))
         if "--user" in manager.flags:
             _run("loginctl", "--no-ask-password", "enable-linger")  # otherwise the unit waits for a login
+        sync_file_system(manager.folder)
     except OSError as error:
         return str(error)
     return ""
@@ -106,8 +107,7 @@ def disable(home: Home) -> None:
     """Remove the unit, as `systemctl disable` would, but without needing a service manager. Raises OSError."""
     manager = _manager()
     for path in (manager.folder / f"{manager.target}.wants" / unit_name(home), manager.folder / unit_name(home)):
-        if path.is_symlink() or path.exists():
-            path.unlink()
+        remove_durably(path)
 
 
 def _run(*argv: str) -> None:

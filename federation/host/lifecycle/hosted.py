@@ -6,6 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from cluster.client.kubeconfig import ClientConfig
+from cluster.process.atomic_file import sync_path
 from federation.errors import WrongInputError
 from federation.host import control_plane
 from federation.host.home import FederationConfig
@@ -57,7 +58,9 @@ class HostedDeployment(Deployment):
 
     def write_backup(self, output: Path | None) -> Path:
         file = Path(self._provision("backup")["snapshot"])
-        return file if output is None else Path(shutil.copy(file, output))
+        if output is not None:
+            sync_path(file := Path(shutil.copy(file, output)))
+        return file
 
     def restore(self, file: Path) -> FederationConfig:
         self._provision("restore", str(file.absolute()))

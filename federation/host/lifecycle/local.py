@@ -13,7 +13,7 @@ from cluster.cli_support.operator_files import state_folder
 from cluster.client.kubeconfig import ClientConfig
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
-from cluster.process.atomic_file import write_atomically
+from cluster.process.atomic_file import rename_durably, sync_file_system, write_atomically
 from cluster.snapshots.store_file import LOG, copy_files, seal_copy
 from federation.errors import FederateError, UnfitHostError, WrongInputError
 from federation.host import control_plane
@@ -133,6 +133,7 @@ def _install(home: Home, config: FederationConfig, folder: Path) -> None:
         copy_files(store, replaced)
         with contextlib.suppress(OSError):  # a damaged store is the usual reason for a restore
             revision = seal_copy(replaced)
+        sync_file_system(data)  # the copy may have a log beside it
     seal_copy(folder / archive.STORE, above=revision)
     (folder / archive.STORE).chmod(0o600)
     shutil.move(folder / archive.STORE, incoming)
@@ -142,7 +143,7 @@ def _install(home: Home, config: FederationConfig, folder: Path) -> None:
             write_atomically(home.path / name, (folder / name).read_bytes())
     for stale in (home.path / "pki" / "apiserver.crt", Path(f"{store}{LOG}")):  # both belong to what is replaced
         stale.unlink(missing_ok=True)
-    incoming.replace(store)
+    rename_durably(incoming, store)
 
 
 def _serve(home: Home, config: FederationConfig) -> list[str]:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import psutil
 
-from cluster.process.atomic_file import write_atomically
+from cluster.process.atomic_file import remove_durably, sync_file_system, write_atomically
 from provisioner.actions.certs.schedule import exec_argument, unit_value
 from provisioner.bundle.autoscaler import program_digest
 from provisioner.execution import failpoints
@@ -84,6 +84,7 @@ def start_service(home: ClusterHome, report: Report) -> None:
         write_atomically(UNITS / unit_name(home), unit.encode(), mode=0o644)
         run_program(["systemctl", "daemon-reload"])
         run_program(["systemctl", "enable", unit_name(home)])
+        sync_file_system(UNITS)
         run_program(["systemctl", "restart", unit_name(home)])
         report(f"started the node autoscaler; `journalctl -u {unit_name(home)}` shows its log")
         return
@@ -103,7 +104,7 @@ def stop_service(home: ClusterHome) -> None:
     """Undo `start_service`. An autoscaler that the operator has started keeps running."""
     if (unit := UNITS / unit_name(home)).exists():
         run_program(["systemctl", "disable", "--now", unit.name])
-        unit.unlink()
+        remove_durably(unit)
         run_program(["systemctl", "daemon-reload"])
     if log_file(home).exists():
         if process := running_process(home):

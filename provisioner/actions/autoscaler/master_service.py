@@ -5,6 +5,7 @@ import tempfile
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
+from cluster.process.atomic_file import SHELL_FUNCTIONS
 from inventory.model import HostSpec
 from inventory.settings.proxy import ENVIRONMENT as PROXY
 from provisioner.bundle import runtime
@@ -53,20 +54,21 @@ _UNPACK = f"""
 rm -rf programs/new; mkdir -p programs/new; cat > programs/new.zst
 {_RUNTIME}/portable/zstd -tq programs/new.zst
 {_RUNTIME}/portable/zstd -dcq programs/new.zst | tar -xf - -C programs/new
-rm programs/new.zst; sync -f programs; mv programs/new "programs/$1"
+rm programs/new.zst; rename_tree_durably programs/new "programs/$1"
 """
 _STORE_RELEASE = """
 mkdir -p "clusters/$1/bundle"; cd "clusters/$1/bundle"; find . -type f ! -name "${2%%.*}.*" -delete
-cat > new; echo "$3  new" | sha256sum -c --quiet >&2; printf %s "$3" > "$2.sha256"; sync new "$2.sha256"; mv new "$2"
+cat > new; echo "$3  new" | sha256sum -c --quiet >&2; printf %s "$3" > "$2.sha256"; sync "$2.sha256"
+rename_durably new "$2"
 """
 _START = f"""
-cat > unit; install -m 644 unit {_UNIT_FILE}; rm unit
-systemctl daemon-reload; systemctl -q enable {UNIT}; systemctl restart {UNIT}
+cat > {_UNIT_FILE}.new; chmod 644 {_UNIT_FILE}.new; rename_durably {_UNIT_FILE}.new {_UNIT_FILE}
+systemctl daemon-reload; systemctl -q enable {UNIT}; sync -f {_UNIT_FILE}; systemctl restart {UNIT}
 find programs -mindepth 1 -maxdepth 1 ! -name "$1" -exec rm -rf {{}} +
 """
 _REMOVE = f"""
 [ ! -e {_UNIT_FILE} ] || systemctl -q disable --now {UNIT}
-rm -rf {_UNIT_FILE} "$PWD"; systemctl daemon-reload
+rm -rf {_UNIT_FILE} "$PWD"; sync -f /etc/systemd/system; systemctl daemon-reload
 """
 
 
@@ -108,7 +110,7 @@ async def install(
 
 async def accept_key(transport: Transport, master: HostSpec, key: str) -> None:
     """Let the autoscaler's key read and write its state on this master, and nothing else."""
-    await _run(transport, "\ncat > serve.new; sync serve.new; mv serve.new serve", content=[replicas.SERVE.encode()])
+    await _run(transport, "\ncat > serve.new; rename_durably serve.new serve", content=[replicas.SERVE.encode()])
     serve = ["sh", f"{replicas.DIRECTORY}/serve", str(replicas.DIRECTORY)]
     option = forced_command_option(["sudo", "-n", *serve] if master.ssh.become else serve)
     await set_keys(transport, master, [f"restrict,{option} {key}"], ())
@@ -121,7 +123,7 @@ async def remove(transport: Transport, master: HostSpec, key: str, progress: Pro
 
 
 async def _run(transport: Transport, script: str, *arguments: str, content: Iterable[bytes] = ()) -> str:
-    prologue = 'set -eu; umask 077; mkdir -p "$0"; cd "$0"'
+    prologue = SHELL_FUNCTIONS + 'set -eu; umask 077; mkdir -p "$0"; cd "$0"'
     argv = ["sh", "-c", prologue + script, str(replicas.DIRECTORY), *arguments]
     result = await transport.stream_in(argv, iter(content))
     next_step = "Correct the cause, then run the same command again."

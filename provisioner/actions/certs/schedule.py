@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.process.atomic_file import write_atomically
+from cluster.process.atomic_file import sync_file_system, write_atomically
 from provisioner.errors import ProvisionError
 from provisioner.state import ClusterHome, hanse_home
 
@@ -123,6 +123,7 @@ def schedule(name: str) -> str:
     unit = unit_name(name)
     _run([*location.systemctl, "daemon-reload"])
     _run([*location.systemctl, "enable", "--now", f"{unit}.timer"])
+    sync_file_system(location.folder)
     log = f"journalctl {'--user ' if '--user' in location.systemctl else ''}-u {unit}"
     _run(
         [*location.systemctl, "start", f"{unit}.service"], f"The timer is installed. Read `{log}`, and run this again."

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from cluster.clock import utc_now
+from cluster.process.atomic_file import SHELL_FUNCTIONS, rename_durably
 from cluster.snapshots import store_file
 from cluster.snapshots.keep import Snapshot, file_name
 from cluster.snapshots.seal import SnapshotLabel, opened, sealed
@@ -26,13 +27,13 @@ from provisioner.transports.base import CommandResult, Transport, file_chunks
 STORE = "/var/lib/hanse-federation/store.db"
 _COPY = f"{STORE}.copy"
 _UPLOAD = 'umask 077; cat > "$1.restoring" && chown hanse-federation: "$1.restoring" && sync "$1.restoring"'
-_SWAP = r"""
+_SWAP = f"""{SHELL_FUNCTIONS}
 set -eu
 if [ -e "$1" ]; then
     rm -f "$1.replaced-wal"; mv "$1" "$1.replaced"
 fi
 [ ! -e "$1-wal" ] || mv "$1-wal" "$1.replaced-wal"
-mv "$1.restoring" "$1"
+rename_durably "$1.restoring" "$1"
 """
 
 
@@ -55,7 +56,7 @@ async def write_snapshot(run: Run, copy: Path, revision: int) -> Snapshot:
     await asyncio.to_thread(_write, partial, sealed(file_chunks(copy), ensure_keys(run.home.pki), label))
     await asyncio.to_thread(run.home.checkpoint)  # colleagues need a new key to open the snapshot
     run.home.snapshots.mkdir(mode=0o700, exist_ok=True)
-    await asyncio.to_thread(partial.replace, target)
+    await asyncio.to_thread(rename_durably, partial, target)
     return Snapshot(target, run.spec.name, taken, revision)
 
 

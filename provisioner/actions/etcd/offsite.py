@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
 
-from cluster.process.atomic_file import write_atomically
+from cluster.process.atomic_file import remove_durably, write_atomically
 from cluster.snapshots.keep import Snapshot
 from cluster.snapshots.offsite.layout import location_of, release_name, snapshots_among, states_among
 from cluster.snapshots.s3 import S3Access
@@ -124,7 +124,7 @@ def recover_state(
     record = files.pop(archive.RECORD)
     with home.lock():
         _require_no_state(home, private)
-        (home.path / _RECOVERING).touch()
+        write_atomically(home.path / _RECOVERING, b"")
         archive.write_files(home, files)
         home.pki.chmod(0o700)
         write_value(home, "saved-key", id_of(private))
@@ -133,7 +133,7 @@ def recover_state(
         snapshot = download_snapshot(home, bucket, chosen.name)
         _fetch_release(home, bucket, report, trusts_bucket=trusts_release)
         write_atomically(home.path / archive.RECORD, record, mode=0o600)
-        (home.path / _RECOVERING).unlink()
+        remove_durably(home.path / _RECOVERING)
     return snapshot
 
 

@@ -41,6 +41,8 @@ from provisioner.phases.start_etcd import has_guard, start_etcd
 from provisioner.run import Run
 from provisioner.state import ClusterHome
 
+_SYNC_UNITS = ("sync", "-f", "/etc/systemd/system")
+
 
 def as_first_member(home: ClusterHome, cluster: DescribedCluster) -> DescribedCluster:
     [host] = cluster.spec.hosts
@@ -72,6 +74,7 @@ async def move_store_to_etcd(run: Run, moved: DescribedCluster) -> None:
                 await _copy_store(run, host)
             except Exception:
                 await run.transport(host).run(["systemctl", "enable", "--now", *FEDERATION_UNITS])
+                await run.transport(host).run(_SYNC_UNITS)
                 raise
             run.home.write_record(moved.record)
             run = dataclasses.replace(run, spec=moved.spec)
@@ -100,6 +103,7 @@ async def _copy_store(run: Run, host: HostSpec) -> None:
     transport = run.transport(host)
     # After a reboot, the API server must not accept writes to the file either.
     await etcd.run_checked(transport, ["systemctl", "disable", *FEDERATION_UNITS], "disable the API server")
+    await etcd.run_checked(transport, _SYNC_UNITS, "disable the API server")
     await stop_units(transport, FEDERATION_UNITS[::-1])
     with tempfile.TemporaryDirectory(dir=run.home.path) as scratch:
         revision = await download_store(transport, Path(scratch, "store.db"))

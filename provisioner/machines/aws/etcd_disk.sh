@@ -6,7 +6,7 @@ if ! grep -q "^LABEL=hanse-etcd " /etc/fstab; then
     blkid -p "$disk" > /dev/null
     [ $? = 2 ] || continue  # the disk is not blank
     mkfs.ext4 -q -L hanse-etcd "$disk" && mkdir -p "$etcd" && mount "$disk" "$etcd" && rmdir "$etcd/lost+found" &&
-      echo "LABEL=hanse-etcd $etcd ext4 nofail 0 2" >> /etc/fstab
+      echo "LABEL=hanse-etcd $etcd ext4 nofail 0 2" >> /etc/fstab && sync /etc/fstab
     break
   done
 fi

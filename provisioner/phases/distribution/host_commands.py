@@ -1,8 +1,8 @@
 """
 The commands that store, forward and unpack a payload on a host.
 
-A release is unpacked in a `.partial` directory, verified, and then renamed. The next transfer replaces a directory that
-an interrupted one left.
+A release is unpacked in a `.partial` directory, verified, written to disk, and then renamed. The next transfer replaces
+a directory that an interrupted one left.
 """
 
 import inspect
@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Any
 
 from cluster import settings
+from cluster.process.atomic_file import SHELL_FUNCTIONS
 from provisioner.bundle import runtime
 from provisioner.bundle.bytecode import COMPILE_ARGUMENTS, UNCOMPILED
 from provisioner.errors import HostUnfitError, ProvisionError
@@ -22,7 +23,7 @@ from provisioner.transports.host_python import RuntimeArchives, temporary_runtim
 STORED_PREFIX = f"{settings.RELEASES}/.transfer-"
 """The start of the path at which a host keeps a payload for other hosts."""
 
-UNPACK = f"""
+UNPACK = f"""{SHELL_FUNCTIONS}
 set -eu
 release=$1 sha256=$2 zstd=$3 base=$4 stored=$5 source=$6
 mkdir -p {settings.RELEASES}/{settings.RUNTIMES_IN_RELEASES}; cd {settings.RELEASES}
@@ -45,10 +46,11 @@ if [ -d "$tree/{runtime.DIRECTORY}" ]; then
     read -r key < "$tree/{runtime.DIRECTORY}/{runtime.KEY_FILE}"
     shared={settings.RUNTIMES_IN_RELEASES}/$key
     if [ ! -d "$shared" ]; then
-        rm -rf "$shared.partial"; cp -al "$tree/{runtime.DIRECTORY}" "$shared.partial"; mv "$shared.partial" "$shared"
+        rm -rf "$shared.partial"; cp -al "$tree/{runtime.DIRECTORY}" "$shared.partial"
+        rename_tree_durably "$shared.partial" "$shared"
     fi
 fi
-if [ -d "$release" ]; then rm -rf "$tree"; else mv "$tree" "$release"; fi
+if [ -d "$release" ]; then rm -rf "$tree"; else rename_tree_durably "$tree" "$release"; fi
 """
 STORE = """
 set -eu

@@ -19,7 +19,7 @@ from cluster.kubelet.volumes.local_images import allocate_holes, make_image
 from cluster.kubelet.volumes.loop_devices import attached, device_of, fit, forbid_discard
 from cluster.kubelet.volumes.mounts import unmount
 from cluster.kubelet.volumes.volume import VolumeError
-from cluster.process.atomic_file import sync_path
+from cluster.process.atomic_file import rename_durably
 
 DIRECTORY = ".btrfs"
 _MIB = 2**20
@@ -122,10 +122,9 @@ class Pool:
             new.unlink(missing_ok=True)
             make_image(new, size)
             disks.run([program, "--quiet", "--nodiscard", "--metadata=dup", str(new)])
-            new.rename(self._image)
+            rename_durably(new, self._image)
         finally:
             new.unlink(missing_ok=True)
-        sync_path(self._root)
         try:
             self._mount()
         except VolumeError as error:

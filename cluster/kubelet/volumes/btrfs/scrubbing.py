@@ -20,6 +20,7 @@ from cluster.api.storage.volume_problems import Reason, VolumeProblem
 from cluster.clock import monotonic, unix_time
 from cluster.kubelet.volumes.btrfs import chunks
 from cluster.kubelet.volumes.btrfs.store import Missing, Store
+from cluster.process.atomic_file import write_atomically
 from cluster.process.cancellation import run_uninterrupted
 from cluster.process.file_trees import walk
 from cluster.wording import pluralize, printable
@@ -102,8 +103,7 @@ class Scrubbing:
             with contextlib.suppress(Missing, FileNotFoundError):  # it was deleted meanwhile
                 yield from self._read_volume(volume, result)
         result.seconds, result.errors = unix_time() - result.time, chunks.error_count(self._path)
-        (new := self._file.with_suffix(".new")).write_bytes(msgspec.json.encode(result))
-        new.rename(self._file)
+        write_atomically(self._file, msgspec.json.encode(result))
 
     def _read_volume(self, volume: str, result: _Result) -> Iterator[None]:
         damage, files, copies = _Damage(volume, ""), self._store.files(volume), self._store.copies(volume)

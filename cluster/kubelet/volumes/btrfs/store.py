@@ -28,7 +28,7 @@ from cluster.kubelet.volumes.btrfs.pool import DIRECTORY, Pool
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, reserved_bytes
 from cluster.kubelet.volumes.mounts import read_mounts
 from cluster.kubelet.volumes.volume import VolumeError
-from cluster.process.atomic_file import sync_path, write_atomically
+from cluster.process.atomic_file import sync_file_system, sync_path, write_atomically
 
 log = logging.getLogger(__name__)
 
@@ -130,7 +130,7 @@ class Store:
             return False
 
         if equal := list(filter(is_equal, copies)):
-            subvolumes.flush(self.pool.path)
+            sync_file_system(self.pool.path)
         return list(filter(is_equal, equal))
 
     def record(self, volume: str, name: str) -> Record:
@@ -181,6 +181,7 @@ class Store:
             self.add_volume(volume, work)
 
     def add_volume(self, volume: str, work: Path) -> None:
+        """The files in `work` must be on disk: Btrfs can commit the rename before it writes their data."""
         if (self._volumes / volume).is_dir():
             return
         with self.working() as new:
@@ -195,6 +196,7 @@ class Store:
             with self._lock:
                 self._records.pop(volume, None)
                 self._discard(self._volumes / volume)
+            subvolumes.commit(self.pool.path)
 
     def require_place(self, volume: str) -> None:
         if len(self.copies(volume)) >= MAX_COPIES:

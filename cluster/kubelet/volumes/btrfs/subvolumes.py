@@ -89,12 +89,6 @@ def sync(path: Path) -> None:
         fcntl.ioctl(files, _SYNC)
 
 
-def flush(path: Path) -> None:
-    """Write all modified pages of the file system, including mapped ones, and commit them."""
-    with opened_directory(path) as files:
-        _check(_libc.syncfs(files), path)
-
-
 def equals(copy: Path, source: Path) -> bool:
     """Return whether `copy` is a snapshot of `source`, and no later transaction has changed that."""
 

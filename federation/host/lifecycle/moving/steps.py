@@ -18,7 +18,7 @@ from cluster.api.resources import SECRETS
 from cluster.backups.selection import list_all
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
-from cluster.process.atomic_file import write_atomically
+from cluster.process.atomic_file import remove_durably, write_atomically
 from cluster.snapshots.store_file import LOG
 from federation.dns.providers.choose import EMBEDDED
 from federation.errors import UnreachableError
@@ -89,7 +89,7 @@ def complete(home: Home, report: ProgressCallback) -> list[str]:
     with _explained(home):
         asyncio.run(_encrypt_secrets(home))
         asyncio.run(resume_failovers(home, report))
-    (home.path / _MOVING).unlink()
+    remove_durably(home.path / _MOVING)
     return list(_remaining_steps(config, is_serving=is_serving))
 
 
