@@ -12,6 +12,7 @@ import ssl
 from collections.abc import Callable
 
 from cluster.apiserver.handshakes import Handshakes
+from cluster.net.binding import bind_socket
 
 log = logging.getLogger(__name__)
 
@@ -33,11 +34,10 @@ def bind(address: tuple[str, int]) -> socket.socket:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6:
             listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        listener.bind(address)
-    except OSError as error:
+        bind_socket(listener, address)
+    except OSError:
         listener.close()
-        reason = str(error.strerror).lower()
-        raise OSError(error.errno, f"error while attempting to bind on address {address!r}: {reason}") from error
+        raise
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # connections inherit it
     listener.setblocking(False)
     return listener

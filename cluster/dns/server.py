@@ -14,6 +14,7 @@ from ipaddress import ip_address
 from typing import Any, Protocol, cast
 
 from cluster.dns.stored_sockets import lasting_socket
+from cluster.net.binding import bind_socket
 
 log = logging.getLogger(__name__)
 
@@ -258,7 +259,7 @@ class DnsServer:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             if version == 6:
                 sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-            sock.bind((self._address, self.port))
+            bind_socket(sock, (self._address, self.port))
         except OSError:
             sock.close()
             raise

@@ -1,13 +1,15 @@
 """One Service or client cannot take records or connections from the others."""
 
+import socket
 from ipaddress import IPv4Address
 from typing import Any, cast
 
+import pytest
 from hypothesis import given, strategies as st
 
 from cluster.dns.names import encode_name
 from cluster.dns.records import service_records
-from cluster.dns.server import MAX_TCP_CONNECTIONS, MAX_TCP_PER_CLIENT, Connections
+from cluster.dns.server import MAX_TCP_CONNECTIONS, MAX_TCP_PER_CLIENT, Connections, DnsServer
 from cluster.dns.wire import Type
 from cluster.machinery.objects import Object
 from tests.cpu_time import grows_linearly
@@ -41,6 +43,13 @@ def test_headless_records_are_unique_and_built_in_linear_time() -> None:
 
 def test_oversized_headless_service_keeps_only_its_addresses() -> None:
     assert {kind: len(data) for kind, data in headless(300, 100)[NAME].items()} == {Type.A: 100}
+
+
+def test_error_names_the_port_that_another_program_has() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = other.getsockname()[1]
+        with pytest.raises(OSError, match=rf"127\.0\.0\.1', {port}\): address already in use"):
+            DnsServer(cast("Any", None), "127.0.0.1", port).bind()
 
 
 def test_new_client_takes_a_connection_from_the_busiest() -> None:
