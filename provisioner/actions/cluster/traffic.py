@@ -1,5 +1,5 @@
 """
-The last action of creating a cluster: a Pod on each node must reach the next node's Pod, and a Service by its name.
+The test of new nodes: a Pod on each must reach the next node's Pod, and a Service by its name.
 
 The Pods are in kube-system, because an add-on that is still starting can block the deletion of a namespace.
 """
@@ -20,6 +20,7 @@ from provisioner.execution.actions import Action, Change
 from provisioner.operations import smoke
 from provisioner.operations.api_probe import operator_tls
 from provisioner.operations.pod_requests import PodRequests
+from provisioner.phases.join_nodes import not_ready
 from provisioner.polling import still_pending
 from provisioner.preflight.checks import TRAFFIC_TEST
 from provisioner.run import Run
@@ -55,33 +56,42 @@ def mark_untested(run: Run) -> None:
 
 
 async def require_traffic(run: Run) -> None:
-    """Run the test, and delete its objects. Raises ProvisionError."""
+    """Test a new cluster, and delete the test's objects. Raises ProvisionError."""
     async with admin_client(run) as client:
-        test = _TrafficTest(run, client)
-        await test.clean_up()  # after a run that was killed
-        try:
-            if TRAFFIC_TEST not in run.skipped_checks:
-                await test.run()
-        except BaseException:
-            try:
-                await test.clean_up()
-            except ProvisionError as error:
-                run.progress.line(f"warning: {error.what}: {error.why}")
-            raise
-        await test.clean_up()
+        await _TrafficTest(run, client, nodes_to_test(run.spec), f"`{run.home.reconcile_command}`").complete()
     run.home.untested.unlink(missing_ok=True)
 
 
+async def require_traffic_of_added(run: Run, client: ApiClient, added: Sequence[HostSpec]) -> None:
+    """Like `require_traffic`, for the added nodes and one other that is Ready."""
+    down = not_ready(run.spec, (await client.list(resources.NODES))["items"])
+    others = [host for host in run.spec.with_role(Role.NODE) if host not in added and host.name not in down]
+    await _TrafficTest(run, client, nodes_to_test(run.narrowed([*others[:1], *added]).spec), "the command").complete()
+
+
 class _TrafficTest:
-    def __init__(self, run: Run, client: ApiClient) -> None:
-        self._run, self._client = run, client
-        self._nodes = nodes_to_test(run.spec)
+    def __init__(self, run: Run, client: ApiClient, nodes: Sequence[HostSpec], command: str) -> None:
+        """`command` is what repeats the test."""
+        self._run, self._client, self._nodes, self._command = run, client, nodes, command
         self._hosts = run.waited_on(*self._nodes)
         self._pods: list[Object] = []
         self._obstacle = ""
         """Why the operator's own settings or policies keep a test Pod from running."""
 
-    async def run(self) -> None:
+    async def complete(self) -> None:
+        await self._clean_up()  # after a run that was killed
+        try:
+            if TRAFFIC_TEST not in self._run.skipped_checks:
+                await self._test()
+        except BaseException:
+            try:
+                await self._clean_up()
+            except ProvisionError as error:
+                self._run.progress.line(f"warning: {error.what}: {error.why}")
+            raise
+        await self._clean_up()
+
+    async def _test(self) -> None:
         await self._wait(self._start, "the test Pods do not run")
         if self._obstacle:
             self._run.progress.line(f"warning: traffic is not tested, because a test Pod cannot run: {self._obstacle}")
@@ -102,7 +112,7 @@ class _TrafficTest:
         ]:
             raise self._error("Pods cannot reach a Service by its name", "; ".join(failures), _DNS_ADVICE)
 
-    async def clean_up(self) -> None:
+    async def _clean_up(self) -> None:
         await self._wait(self._delete, "the traffic test's objects cannot be deleted")
 
     async def _start(self) -> str:
@@ -152,7 +162,7 @@ class _TrafficTest:
             raise self._error(failure, why, "Read `journalctl -u kubelet -u containerd` on the nodes.")
 
     def _error(self, what: str, why: str, advice: str) -> ProvisionError:
-        again = f"Then run `{self._run.home.reconcile_command}` again. `--skip-check {TRAFFIC_TEST}` skips this test."
+        again = f"Then run {self._command} again. `--skip-check {TRAFFIC_TEST}` skips this test."
         return ProvisionError(what, why=why, next_step=f"{advice} {again}")
 
 

@@ -14,6 +14,7 @@ from inventory.topology import with_changes
 from provisioner import operation_record
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.autoscaler.location import is_on_master
+from provisioner.actions.cluster.traffic import nodes_to_test, require_traffic_of_added
 from provisioner.actions.execute import execute
 from provisioner.actions.hooks import with_hooks
 from provisioner.actions.nodes.master_taints import master_taint_step
@@ -98,6 +99,9 @@ class Addition:
             # The kubelet waits for the runtime itself, and the other services do not need it.
             services = builder.add(*joining.services(), after=[files])
             builder.add(*joining.readiness(), after=[runtime, services])
+        if nodes_to_test(run.spec) and not run.spec.provider.makes_machines:  # machines have no firewall of their own
+            test = run_once(partial(require_traffic_of_added, run, client, new))
+            builder.add(Action("traffic", "test Pod traffic and DNS"), test)
         for action in taint_actions(with_changes(run.spec, self._names, {}), run.spec, last=builder.last):
             builder.add(action, master_taint_step(run, client, action), after=action.after)
 

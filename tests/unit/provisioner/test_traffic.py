@@ -1,4 +1,4 @@
-"""The traffic test that ends the creation of a cluster, on simulated hosts."""
+"""The traffic test of a new cluster and of added hosts, on simulated hosts."""
 
 import dataclasses
 
@@ -9,6 +9,8 @@ from inventory.model import PodNetwork
 from inventory.sources.nspawn import local_cluster
 from provisioner.actions.cluster.traffic import MAX_NODES, NAME, TEST_TRAFFIC, nodes_to_test
 from provisioner.transports.base import CommandResult
+from tests.operators.commands import COMMANDS
+from tests.operators.history import run_history
 from tests.operators.simulated.seams import replaced
 from tests.operators.simulated.site import simulated_site
 from tests.operators.site import KILLED
@@ -44,6 +46,21 @@ def test_it_is_repeated_after_a_kill_and_a_failure_until_it_passes(site):
     assert not [path for path in site.fingerprint() if NAME in path]
     with without_traffic():
         assert "Nothing to do" in site.provision(0, CREATE).stdout
+
+
+def test_an_added_host_is_tested_with_a_node_that_is_ready(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [], size=(3, 0))
+        add = COMMANDS["add_worker"].prepare(team)
+        site._world.named("host-1").stop("kubelet")
+        site._world.changed()
+
+        with without_traffic():
+            assert "host-2 to host-4" in str(team.run(add))
+            assert team.run(add).exit_code == 1
+        team.succeed(*add)
+
+        assert not [path for path in site.fingerprint() if NAME in path]
 
 
 def test_it_can_be_skipped_for_good(site):
