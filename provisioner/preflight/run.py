@@ -32,7 +32,7 @@ MAX_PROBED_PEERS = 20
 """In larger clusters each host probes only the hosts that follow it in the inventory, which avoids n² probes."""
 _EXAMINE = inspect.getsource(examine_host).encode()
 _PROBE = inspect.getsource(probe_peers).encode()
-_LOCAL_PORTS = frozenset([10248, 10249, 10253, 10256, 10257, 10259])
+_LOCAL_PORTS = frozenset([10248, 10249, 10253, 10254, 10256, 10257, 10259])
 """Ports that only the host itself connects to."""
 
 
@@ -123,8 +123,8 @@ def _ports(host: HostSpec, ports: PublicPorts) -> list[int]:
 
 
 async def _listen(run: Run, subject: Subject, seconds: float) -> None:
-    free = [port for port in _ports(subject.host, subject.host.ports) if port not in subject.facts.listening]
-    request = {"ports": free, "address": subject.host.address, "seconds": seconds}
+    """A port that is in use is tried too, because its service may still listen on an old address."""
+    request = {"ports": _ports(subject.host, subject.host.ports), "address": subject.host.address, "seconds": seconds}
     argv = ["python3", "-I", "-", "listen", json.dumps(request)]
     await run.transport(subject.host).run(argv, stdin=_PROBE)
 

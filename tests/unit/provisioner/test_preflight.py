@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from cluster.kube_proxy.pod_network import plan as pod_network
-from inventory.model import ClusterSpec
+from inventory.model import ClusterSpec, Role
 from inventory.node_settings_model import NodeSettings
 from inventory.sources.nspawn import local_cluster
 from provisioner.facts import collect_facts
@@ -460,3 +460,23 @@ def test_fapolicyd_needs_the_printed_rules_before_its_first_denial(spec, tmp_pat
     findings = results(spec, fapolicyd=examine_host.fapolicyd_rules(str(tmp_path)))
 
     assert [finding.check for finding in findings] == ["os.fapolicyd"] * reported
+
+
+async def test_a_port_is_probed_at_the_new_address_while_its_service_listens_on_the_old_one(tmp_path):
+    run, listened = run_of(tmp_path, 2), []
+    run = run.narrowed(dataclasses.replace(host, roles=frozenset({Role.ETCD, Role.INGRESS})) for host in run.spec.hosts)
+
+    def python(argv, _stdin):
+        if "listen" in argv:
+            listened.append(json.loads(argv[-1])["ports"])
+        reached = [{"closed": [], "seconds": 0.001, "full_mtu": True}]
+        return CommandResult(0, json.dumps(reached if "call" in argv else FIT), "")
+
+    for name in run.facts:
+        run.facts[name] = dataclasses.replace(run.facts[name], listening={2379: "etcd", 10254: "python3"})
+        run.transports[name] = FakeTransport()
+        run.transports[name].answers["python3"] = python
+
+    await preflight(run)
+
+    assert listened == [[80, 443, 2379, 2380]] * 2
