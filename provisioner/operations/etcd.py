@@ -18,6 +18,17 @@ MAX_QUOTA_FRACTION = 0.9
 """Maximum fraction of the quota in use for disarming the alarm. Any closer to the quota, it would soon return."""
 _QUORUM_READ = ("get", "hanse-asks-whether-there-is-a-quorum")
 _NEXT_START = "/run/hanse-etcd-start.env"
+_UNMOUNTED = r"""
+path=$(realpath -m "$1")
+while [ "$path" != / ]; do
+    unit=$(systemd-escape --path --suffix=mount "$path")
+    state=$(systemctl show --property=LoadState --value "$unit") || exit
+    [ "$state" = not-found ] || systemctl is-active --quiet "$unit" || found=$path
+    path=$(dirname "$path")
+done
+echo "${found-}"
+"""
+"""Prints the outermost directory that has a mount unit, as each entry of /etc/fstab does, but is not mounted."""
 
 
 class EtcdMember(NamedTuple):
@@ -217,6 +228,30 @@ async def delete_key(transport: Transport, key: str, *options: str) -> None:
 async def has_data(transport: Transport) -> bool:
     """Return whether the host has etcd member data."""
     return (await transport.run(["test", "-d", f"{settings.ETCD_DATA_DIR}/member/wal"])).exit_code == 0
+
+
+async def unmounted_disk(transport: Transport) -> str:
+    """Return a mount point that the member's directory needs, and that is configured but not mounted, or ""."""
+    result = await transport.run(["sh", "-c", _UNMOUNTED, "sh", str(settings.ETCD_DATA_DIR)])
+    return result.checked("cannot list etcd's mounts", "Correct the cause, then run again.", transport.host).strip()
+
+
+async def require_disk(transport: Transport) -> None:
+    """Raise ProvisionError if the member's disk is not mounted. It would hide whatever is written in its place."""
+    if not await has_data(transport) and (path := await unmounted_disk(transport)):
+        raise ProvisionError(
+            "etcd's disk is not mounted",
+            why=f"nothing is mounted at {path}, so the member's data may be intact",
+            next_step=f"{mount_advice(path)} Then run again.",
+            host=transport.host,
+        )
+
+
+def mount_advice(path: str) -> str:
+    return (
+        f"Run `systemctl start {path}` on the host. If the disk is lost, mount an empty one, or remove it from "
+        "/etc/fstab and run `systemctl daemon-reload`."
+    )
 
 
 async def set_for_next_start(transport: Transport, setting: str) -> None:

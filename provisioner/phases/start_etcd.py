@@ -34,6 +34,7 @@ async def start_etcd(run: Run) -> None:
     idle = [host for host in members if units_to_start(host, run.facts_of(host), UNITS)]
     has_data = await for_each(idle, lambda host: etcd.has_data(run.transport(host)))
     empty = [host for host in idle if not has_data[host.name]]
+    await for_each(empty, lambda host: etcd.require_disk(run.transport(host)))
     if empty and run.spec.quorum_formed:
         raise _without_data(run, empty)
 

@@ -32,6 +32,9 @@ DROPS_POD_TRAFFIC = "net.forward-rules"
 """The check whose findings are certain. A host with ufw may forward packets by rules that ufw does not list."""
 FORWARD_CHECKS = ("net.firewall-forward", DROPS_POD_TRAFFIC)
 
+SPACE_CHECKS = ("disk.releases", "disk.state", "disk.containerd", "disk.etcd")
+"""They ask for the space of an installation, so they do not keep an installed host from being repaired."""
+
 FOR_PODS = frozenset(
     {
         "cgroup.controllers", "cgroup.cpuset", "disk.containerd", "disk.containerd-filesystem", "kernel.bridge",

@@ -374,6 +374,15 @@ def lose_etcd_data(team: Team) -> Sequence[str]:
     return ()
 
 
+@command(Ability.EXISTING_HOSTS, failpoints=40, weight=0.5, causes_fault=True)
+def unmount_etcd_disk(team: Team) -> Sequence[str]:
+    members = team.hosts("etcd")
+    for host in team.chance.sample(members, team.chance.randint(1, len(members))):
+        team.note(f"etcd's disk is not mounted on {host}")
+        team.site.unmount_etcd(host)
+    return ()
+
+
 @command(Ability.DESTROYING_HOSTS, failpoints=150, weight=1.5, when=Team.hosts_without_data, causes_fault=True)
 def lose_host(team: Team) -> Sequence[str]:
     """`provision status` cannot know that an existing host is lost, so the operator follows the runbook."""

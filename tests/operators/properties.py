@@ -115,6 +115,8 @@ def _prepare(team: Team, advice: Mapping[str, str]) -> Sequence[str]:
         return arguments
     if "correct the clock" in manual_step:
         team.site.correct_clocks()
+    elif "If the disk is lost" in manual_step:
+        team.site.mount_disks()
     elif unlock := re.search(r"If it was killed, run `provision (?:federation )?(state unlock [^`]+)`", manual_step):
         return shlex.split(unlock[1])
     elif ("After a permanent loss" in manual_step or "After a change of address" in manual_step) and team.remedy:

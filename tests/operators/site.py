@@ -123,6 +123,14 @@ class Site(ABC):
         """Give the host an empty disk and another SSH key, and return its address. Requires EXISTING_HOSTS."""
         raise NotImplementedError
 
+    def unmount_etcd(self, host: str) -> None:
+        """Stop the host's etcd member and unmount its disk. Requires EXISTING_HOSTS."""
+        raise NotImplementedError
+
+    def mount_disks(self) -> None:
+        """Requires EXISTING_HOSTS."""
+        raise NotImplementedError
+
     def power_on(self) -> None:
         """Switch on the hosts that are off. Requires EXISTING_HOSTS."""
         raise NotImplementedError

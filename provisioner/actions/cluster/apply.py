@@ -36,7 +36,7 @@ from provisioner.execution.actions import Action, Change
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_and_check, run_once
 from provisioner.execution.fan_out import for_each, raise_together
-from provisioner.facts.host_facts import ETCD_UNIT, LOG_SHIPPER_UNIT, RUNTIME_UNITS, units_of
+from provisioner.facts.host_facts import ETCD_UNIT, FRESH, LOG_SHIPPER_UNIT, RUNTIME_UNITS, units_of
 from provisioner.machines.base import MachineState
 from provisioner.operation_record import RunKind
 from provisioner.operations.member_hosts import MismatchKind
@@ -69,9 +69,11 @@ from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import start_etcd
 from provisioner.phases.start_monitoring import monitoring_differs, start_monitoring
 from provisioner.phases.start_name_servers import start_name_servers
-from provisioner.phases.validate_hosts import validate_hosts
+from provisioner.phases.validate_hosts import check_facts
 from provisioner.phases.zone_keys import keep_zone_keys
 from provisioner.plan import SERVICES, Observed, Phase, hosts_of, make_plan, needing_files, needing_release
+from provisioner.preflight.checks import SPACE_CHECKS
+from provisioner.preflight.model import Result
 from provisioner.preflight.results import errors_of, warnings_of
 from provisioner.preflight.run import preflight
 from provisioner.releases import keep_release
@@ -180,8 +182,9 @@ def _plan_services(work: "Convergence") -> None:
     if has_etcd:
         compare = Action("etcd/compare", "compare etcd's members with the hosts")
         work.builder.add(compare, run_once(lambda: require_matching_members(work.run)))
-    if work.moves and work.previous and not work.run.spec.federation:
-        work.add(CLIENT_ADDRESSES, run_once(lambda: renumber.wait_for_clients(work.run, work.moves)))
+    if work.previous and not (work.run.spec.provider.makes_machines or work.run.spec.federation):
+        step = run_once(lambda: renumber.wait_for_clients(work.run, work.moves))
+        work.builder.add(work.action(CLIENT_ADDRESSES), step, phase=CLIENT_ADDRESSES if work.moves else "")
 
 
 async def apply_cluster(run: Run, record: ClusterRecord) -> None:
@@ -305,7 +308,8 @@ class Convergence:
             await renumber.require_same_machines(self.run, self.moves)
             renumber.require_etcd_data(self.run, self.moves, has_quorum=bool(self.members.listed))
         if not self.run.spec.hooks.get("before_provision"):  # it may be what makes the hosts pass
-            validate_hosts(self.run.spec, self.run.facts, self.run.skipped_checks)
+            results = check_facts(self.run.spec, self.run.facts, self.run.skipped_checks)
+            _require_passed(self.run, results, self._is_excused)
             await require_log_shipper(self.run, self.observed.release)
         await require_matching_clocks(self.run, self._connected())
 
@@ -418,8 +422,12 @@ class Convergence:
         run = self.run
         await self.lock()
         await gather_facts(run, [host for host in run.spec.hosts if refresh_facts or host.name not in run.facts])
-        await check_hosts(run, have_moved=bool(self.moves))
+        await check_hosts(run, have_moved=bool(self.moves), is_excused=self._is_excused)
         await require_log_shipper(run, self.bundle.digest)
+
+    def _is_excused(self, result: Result) -> bool:
+        facts = self.run.facts.get(result.host, FRESH)
+        return result.check in SPACE_CHECKS and bool(facts.files_hash) and self.bundle.digest in facts.releases
 
     async def store(self) -> None:
         self.run.home.write_record(self.record)
@@ -473,16 +481,22 @@ class Convergence:
         return not monitoring_differs(self.run)
 
 
-async def check_hosts(run: Run, *, have_moved: bool = False) -> None:
+async def check_hosts(
+    run: Run, *, have_moved: bool = False, is_excused: Callable[[Result], bool] = lambda _: False
+) -> None:
     """Run the full preflight on new or renumbered static hosts. Machines that Hanse created need only a basic one."""
     new = have_moved or any(not run.facts_of(host).files_hash for host in run.spec.hosts)
     if run.spec.provider.makes_machines or not new:
-        validate_hosts(run.spec, run.facts, run.skipped_checks)
-        return
-    results = await preflight(run)
-    for warning in warnings_of(results):
-        run.progress.line(f"warning: {warning.why}. {warning.fix}", warning.host)
-    if failures := errors_of(results):
+        results = check_facts(run.spec, run.facts, run.skipped_checks)
+    else:
+        results = await preflight(run)
+        for warning in warnings_of(results):
+            run.progress.line(f"warning: {warning.why}. {warning.fix}", warning.host)
+    _require_passed(run, results, is_excused)
+
+
+def _require_passed(run: Run, results: Sequence[Result], is_excused: Callable[[Result], bool]) -> None:
+    if failures := errors_of(result for result in results if not is_excused(result)):
         raise_together(failures, len(run.spec.hosts))
 
 

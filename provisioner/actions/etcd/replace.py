@@ -54,6 +54,7 @@ async def replace_member(run: Run, record: ClusterRecord, name: str, approve: Ap
             why="Hanse is not installed on the host",
             next_step=f"If it was reinstalled, run `{run.home.command('nodes replace')} {name}`.",
         )
+    await etcd.require_disk(run.transport(host))
     await connect_reachable_hosts(run, others)
     requested, members = _query_targets(run, name)
     current = await etcd_members.with_newest_store([*requested, run.transport(host)])

@@ -143,6 +143,7 @@ async def restore_etcd(
     await asyncio.to_thread(check_snapshot, run.home, snapshot)
     hosts = [host for host in run.spec.hosts if release or host.has(Role.ETCD) or host.serves_api]
     await connect_hosts(run, hosts, booting=False)
+    await for_each(run.spec.with_role(Role.ETCD), lambda host: etcd.require_disk(run.transport(host)))
     restore = await _with_live_revision_floor(run, restore)
     builder = Restoration(run, snapshot, restore, lacks_addons=lacks_addons).plan(release)
     async with locked_hosts(run, hosts):

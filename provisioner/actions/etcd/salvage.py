@@ -15,6 +15,7 @@ from cluster.wording import pluralize
 from inventory.model import HostSpec
 from provisioner.actions.etcd.snapshot import fetch_snapshot
 from provisioner.errors import InventoryError
+from provisioner.execution.fan_out import for_each
 from provisioner.operations import etcd
 from provisioner.operations.scratch_etcd import scratch_etcd
 from provisioner.operations.units import kill_unit
@@ -46,6 +47,7 @@ async def salvage(run: Run, host: HostSpec, others: Sequence[HostSpec]) -> Snaps
     await connect_hosts(run, [host], booting=False)
     await _require_lost_quorum(run, [host, *others])
     await connect_hosts(run, others, booting=False)  # the restore needs them, so fail before the member is stopped
+    await for_each([host, *others], lambda member: etcd.require_disk(run.transport(member)))
     transport = run.transport(host)
     async with locked_hosts(run, [host, *others]):
         with run.progress.phase("Salvage etcd's data"):

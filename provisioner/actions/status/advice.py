@@ -20,9 +20,14 @@ from provisioner.actions.status.model import ClusterStatus, HostStatus
 from provisioner.actions.status.unfinished import Unfinished
 from provisioner.machines.base import MachineState
 from provisioner.operations.clock import describe_skew, is_skewed
-from provisioner.operations.etcd import CORRUPT, NOSPACE
-from provisioner.preflight.checks import FORWARD_CHECKS
+from provisioner.operations.etcd import CORRUPT, NOSPACE, mount_advice
+from provisioner.preflight.checks import FORWARD_CHECKS, SPACE_CHECKS
 from provisioner.state import CLUSTER, RECONCILE
+
+_EFFECTS = {
+    **dict.fromkeys(FORWARD_CHECKS, "A firewall blocks Pods"),
+    **dict.fromkeys(SPACE_CHECKS, "A disk is nearly full"),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +48,8 @@ def advise(status: ClusterStatus) -> list[Advice]:
     """Return the advice, with each command once. It is empty if there is nothing to do."""
     if blocking := _lock(status) or _clocks(status):
         return blocking
+    if unmounted := list(_unmounted_disks(status)):  # the right recovery depends on what the disks have
+        return unmounted
     if exclusive := [work for work in status.unfinished if work.is_exclusive]:
         return [*_alarms(status), *(entry for work in exclusive for entry in _resumption(status, work))]
     lost_members = [*_excluded(status), *_lost_members(status), *_reinstalled(status)]
@@ -80,7 +87,7 @@ def _failed_checks(status: ClusterStatus) -> Iterator[Advice]:
         results = [result for result in status.failed_checks if result.check == check]
         whys = "; ".join(f"{result.host}: {result.why}".removeprefix(": ") for result in results)
         fixes = " ".join(dict.fromkeys(result.fix for result in results))
-        effect = "A firewall blocks Pods" if check in FORWARD_CHECKS else "The next change would be rejected"
+        effect = _EFFECTS.get(check, "The next change would be rejected")
         yield Advice(status.command("status"), f"{effect}. {whys}.", fixes, finding=check)
 
 
@@ -101,6 +108,12 @@ def _clocks(status: ClusterStatus) -> list[Advice]:
     reason = f"{skewed[0].name}: {describe_skew(skewed[0].clock_skew)}."
     manual_step = f"Compare `date -u` here and on {_names(skewed)}, and correct the clock that is wrong."
     return [_about(skewed, status.command("status"), reason, manual_step)]
+
+
+def _unmounted_disks(status: ClusterStatus) -> Iterator[Advice]:
+    for host in (host for host in status.hosts if host.unmounted_etcd_disk):
+        reason = f"etcd's disk is not mounted on {host.name}."
+        yield _about([host], status.command("status"), reason, mount_advice(host.unmounted_etcd_disk))
 
 
 def _resumption(status: ClusterStatus, work: Unfinished) -> Iterator[Advice]:
@@ -170,6 +183,7 @@ def take_over(status: ClusterStatus) -> Advice | None:
     down = [host for host in status.hosts if host.reachable and (host in members or host.apiserver)]
     left = [host for host in members if host not in down]
     sources = [host for host in left if not (host.etcd_lacks_data or host.is_excluded or host.has_outdated_store)]
+    sources = [host for host in sources if not host.unmounted_etcd_disk]
     is_serving = any(host.etcd == "healthy" or host.alarms or host.apiserver == "ready" for host in status.hosts)
     has_master = any(host.apiserver for host in status.hosts if host not in down)
     if is_serving or 2 * len(left) > len(members) or not (sources and has_master and status.was_created):

@@ -58,6 +58,8 @@ class HostStatus:
     """The alarms of the host's etcd member."""
     etcd_lacks_data: bool = False
     """Whether the stopped member's data directory was seen to be empty."""
+    unmounted_etcd_disk: str = ""
+    """The mount point of the member's disk, if that is not mounted. Its data is then unknown."""
     was_reinstalled: bool = False
     """Whether Hanse was installed on this existing host, and no longer is."""
     etcd_store: Store | None = None

@@ -383,7 +383,9 @@ async def _add_etcd_status(status: HostStatus, transport: Transport) -> None:
         return
     status.etcd = "unhealthy"
     if ETCD_UNIT in status.idle_units:
-        status.etcd_lacks_data = not await etcd.has_data(transport)
+        if not await etcd.has_data(transport):
+            status.unmounted_etcd_disk = await etcd.unmounted_disk(transport)
+            status.etcd_lacks_data = not status.unmounted_etcd_disk
     elif state := await etcd.state(transport):
         status.alarms = list(state.alarms)
 

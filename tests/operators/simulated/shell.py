@@ -347,6 +347,11 @@ async def _etcd_disk(call: Call) -> Output:
     return f"{call.host.free.get(ETCD_DATA, 1 << 40)}\n0\n"
 
 
+@_handles(_SCRIPTS, "--suffix=mount")
+async def _unmounted_disk(call: Call) -> Output:
+    return ETCD_DATA if call.host.unmounted_files else None
+
+
 @_handles(_SCRIPTS, "direct.open(url")
 async def _own_member_list(call: Call) -> Output:
     if not call.arguments[2].endswith("/members"):

@@ -268,6 +268,16 @@ class SimulatedSite(Site):
         self._world.named(host).remove(ETCD_DATA)
         self._world.changed()
 
+    def unmount_etcd(self, host: str) -> None:
+        machine = self._world.named(host)
+        machine.unmounted_files = {path: machine.files[path] for path in machine.below(ETCD_DATA)}
+        self.erase_etcd(host)
+
+    def mount_disks(self) -> None:
+        for host in self._world.hosts.values():
+            host.files, host.unmounted_files = host.files | host.unmounted_files, {}
+        self._world.changed()
+
     def destroy_host(self, host: str) -> None:
         del self._world.hosts[self._world.named(host).address]
         self._world.changed()

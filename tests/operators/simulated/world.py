@@ -76,6 +76,8 @@ class Host:
     lock_holder: str = ""
     """Who has the host's lock, other than the current run of `provision`."""
     files: dict[str, bytes] = field(default_factory=dict)
+    unmounted_files: dict[str, bytes] = field(default_factory=dict)
+    """Those on etcd's disk, while it is not mounted."""
     free: dict[str, int] = field(default_factory=dict)
     """The free bytes of the directories that are nearly full."""
     wanted: set[str] = field(default_factory=set)
@@ -179,6 +181,8 @@ class World:
         self.skew_violations: list[str] = []
         self.broken: set[tuple[str, str, str]] = set()
         """The host, unit and Kubernetes version of each service that cannot start."""
+        self.reported_addresses: dict[str, str] = {}
+        """The address in a Node's status, by name. The other Nodes have none."""
         self._numbers = itertools.count(1)
         self._is_settled = False
 
@@ -365,6 +369,8 @@ class World:
                     silent = {"status": "Unknown", "message": "Kubelet stopped posting node status."}
                     status = {"conditions": [{"type": "Ready", **({"status": "True"} if path in ready else silent)}]}
                     status["allocatable"] = {"pods": "110"}
+                    if address := self.reported_addresses.get(node["metadata"]["name"]):
+                        status["addresses"] = [{"type": "InternalIP", "address": address}]
                     if node.get("status") != status:
                         etcd.put(path, {**node, "status": status})
 
