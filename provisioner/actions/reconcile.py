@@ -19,6 +19,7 @@ from provisioner.actions.cluster.observe import has_result
 from provisioner.actions.cluster.traffic import require_traffic, traffic_action
 from provisioner.actions.describe import DescribedCluster, describe_record
 from provisioner.actions.nodes.publish_servers import publish_servers
+from provisioner.actions.open_runs import open_runs
 from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.actions.renumber import following_host_keys
 from provisioner.bundle.build import expected_digest
@@ -27,7 +28,7 @@ from provisioner.execution.actions import Action, ActionPlan, Change, hash_input
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_and_check, run_once
 from provisioner.first_boot_keys import replace_first_boot_keys, with_first_boot_key
-from provisioner.operation_record import end_reconciled_operations
+from provisioner.operation_record import RunKind, end_reconciled_operations
 from provisioner.phases.connect import disconnect
 from provisioner.phases.settings.images import wanted_archives
 from provisioner.pools.record import without_hosts
@@ -71,13 +72,14 @@ async def reconciling(
     run, record = new_run(cluster), cluster.record
     network, disks = await planned_network(run, record), await disks_action(run, record)
     secret = await secret_action(run, record)
+    resumes = record.quorum_formed and RunKind.CONVERGENCE in open_runs(home)
 
     async def finish() -> None:
         await work.record_result()
         end_reconciled_operations(home)
         if merge:
             user_kubeconfigs.merge_login(home)
-        if work.moves:
+        if work.moves or resumes:  # a resumed run no longer knows the moves
             user_kubeconfigs.refresh_login(home)
         if work.has_changes and work.previous and run.spec.federation:  # a host may have a new address
             await publish_servers(work.run)

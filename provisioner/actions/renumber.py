@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Sequence
 
 from cluster import settings
 from cluster.api import resources
+from cluster.client.rest import ApiClient
 from cluster.machinery.objects import name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.inspect import inspect_certificate
@@ -136,26 +137,42 @@ async def _is_other_machine(run: Run, old: HostSpec) -> bool:
         await transport.close()
 
 
+async def old_addresses_in_api(run: Run, client: ApiClient, moves: Sequence[Move] = ()) -> list[str]:
+    """
+    Describe each address of a Node, or of the Service `kubernetes`, that its host no longer has. Raises ApiError.
+
+    This compares with the hosts, because a resumed run no longer knows the `moves`. They add the old addresses that
+    hosts still have.
+    """
+    if run.spec.provider.makes_machines or run.spec.federation:
+        return []
+    left = {old.name: {*old.addresses} - {*new.addresses} for old, new in moves}
+    own = {
+        host.name: {*host.addresses, *run.facts_of(host).addresses}.difference(left.get(host.name, ()))
+        for host in run.spec.hosts
+        if host.name in run.facts
+    }
+    found = [
+        f"Node {name_of(node)} has {entry['address']}"
+        for node in (await client.list(resources.NODES))["items"]
+        for entry in node["status"].get("addresses") or ()
+        if entry["type"] == "InternalIP" and name_of(node) in own and entry["address"] not in own[name_of(node)]
+    ]
+    endpoints = await client.get(resources.ENDPOINTS, "kubernetes", namespace="default")
+    served = (entry["ip"] for subset in endpoints.get("subsets") or () for entry in subset["addresses"])
+    masters = {address for host in run.spec.masters for address in host.addresses}
+    return [*found, *(f"the Service kubernetes has {ip}" for ip in served if ip not in masters)]
+
+
 async def wait_for_clients(run: Run, moves: Sequence[Move]) -> None:
     """Wait until neither a Node nor the Service `kubernetes` has an old address. Raises ProvisionError."""
-    old_addresses = {old.name: {*old.addresses} - {*new.addresses} for old, new in moves}
-    vacated = {address for old, _ in moves for address in old.addresses} - {m.address for m in run.spec.masters}
     async with admin_client(run) as client:
 
         async def outdated() -> str:
             try:
-                nodes = (await client.list(resources.NODES))["items"]
-                endpoints = await client.get(resources.ENDPOINTS, "kubernetes", namespace="default")
+                return "; ".join(await old_addresses_in_api(run, client, moves))
             except ApiError as error:
                 return f"API error: {error}"
-            found = [
-                f"Node {name_of(node)} has {entry['address']}"
-                for node in nodes
-                for entry in node["status"].get("addresses") or ()
-                if entry["type"] == "InternalIP" and entry["address"] in old_addresses.get(name_of(node), ())
-            ]
-            served = (entry["ip"] for subset in endpoints.get("subsets") or () for entry in subset["addresses"])
-            return "; ".join([*found, *(f"the Service kubernetes has {ip}" for ip in served if ip in vacated)])
 
         if why := await still_pending(outdated, CLIENTS_TIMEOUT, again=1.0, hosts=run.waited_on()):
             raise ProvisionError(

@@ -10,6 +10,7 @@ from cluster.machinery.status_errors import ApiError
 from inventory.model import HostSpec, Role
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.describe import describe_record
+from provisioner.actions.renumber import old_addresses_in_api
 from provisioner.bundle.build import ensure_bundle
 from provisioner.bundle.model import UNBUILT, Bundle
 from provisioner.errors import ProvisionError
@@ -141,7 +142,7 @@ async def _observe_api(run: Run) -> list[str]:
             pending += await missing_labels(client, run.spec)
             nodes = await client.list(resources.NODES)
             pending += [f"wait until Node {name} is Ready" for name in not_ready(run.spec, nodes["items"])]
-            return pending
+            return pending + [f"wait while {found}" for found in await old_addresses_in_api(run, client)]
     except (ApiError, TimeoutError, OSError):
         return nothing_yet
 

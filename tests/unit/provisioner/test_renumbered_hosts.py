@@ -10,6 +10,7 @@ from tests.operators.history import Fault, Step, run_history
 from tests.operators.properties import REJECTED, BadAdviceError, check_nothing_lost, follow_advice, run_checked
 from tests.operators.simulated.seams import replaced
 from tests.operators.simulated.site import simulated_site
+from tests.operators.site import KILLED
 
 
 @contextlib.contextmanager
@@ -42,6 +43,20 @@ def test_an_interrupted_change_resumes(step, tmp_path):
         team = run_history(site, 1, [step], size=(3, 0))
 
     assert any(f"killed {step.at}" in line for line in team.log)
+
+
+def test_a_resumed_run_still_waits_for_the_api_to_have_the_new_addresses(tmp_path):
+    with cluster(tmp_path, (1, 1)) as (site, team):
+        renumbering = ["cluster", "sim", with_addresses(team, team.inventory(), site.renumber({"host-2": ""}))]
+        assert team.run(renumbering, "after record").exit_code == KILLED
+        site._world.reported_addresses["host-2"] = "127.8.0.2"
+
+        for _ in range(2):  # the second run has nothing else to do
+            assert "Node host-2 has 127.8.0.2" in str(team.run(renumbering))
+
+        site._world.reported_addresses.clear()
+        site._world.changed()
+        team.succeed(*renumbering)
 
 
 def test_a_master_that_keeps_its_old_peer_address_is_detected(tmp_path):
