@@ -35,6 +35,8 @@ class Run:
     """Gets a release that this machine lacks from a host."""
     skipped_checks: frozenset[str] = frozenset()
     """IDs of the preflight checks to skip."""
+    left_out: frozenset[str] = frozenset()
+    """The names of the hosts that `provision cluster --without` does not contact."""
     zone_keys: Mapping[str, bytes] | None = field(default=None, repr=False)
     """A federation's zone keys from the command line; None leaves them unchanged."""
     operator_files: Mapping[str, bytes] | None = field(default=None, repr=False)
@@ -47,6 +49,11 @@ class Run:
     def narrowed(self, hosts: Iterable[HostSpec]) -> "Run":
         """Return the run limited to these hosts, so that phases touch no others. Facts and connections are shared."""
         return dataclasses.replace(self, spec=dataclasses.replace(self.spec, hosts=tuple(hosts)))
+
+    @property
+    def present(self) -> "Run":
+        """The run without the hosts that are left out. Files must be generated from the whole run, to list them too."""
+        return self.narrowed(host for host in self.spec.hosts if host.name not in self.left_out)
 
     def transport(self, host: HostSpec) -> Transport:
         return self.transports[host.name]

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import dataclasses
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 
 from cluster import settings
 from cluster.api import resources
@@ -13,8 +13,8 @@ from cluster.machinery.status_errors import ApiError
 from cluster.pki.inspect import inspect_certificate
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.admin_client import admin_client
-from provisioner.actions.describe import describe_record
-from provisioner.errors import InventoryError, ProvisionError
+from provisioner.actions.describe import describe_record, hosts_named
+from provisioner.errors import HostUnreachableError, InventoryError, ProvisionError
 from provisioner.execution.fan_out import failures_in, for_each
 from provisioner.facts.host_facts import HostFacts
 from provisioner.machines.ssh_keys import read_pins, store_pins
@@ -64,6 +64,8 @@ async def following_host_keys(run: Run, *, dry: bool) -> AsyncIterator[None]:
     except* ProvisionError as group:
         errors = (error for each in group.exceptions if isinstance(each, ProvisionError) for error in failures_in(each))
         for error in errors:
+            if type(error) is HostUnreachableError and error.host and not run.spec.federation:
+                error.next_step += f" If it is down, add --without {error.host} to continue with the other hosts."
             if isinstance(error, ChangedHostKeyError) and error.host in {new.name for _, new in moves}:
                 error.next_step = (
                     "Check the host's new address in the inventory. If the host has also generated a new key, compare "
@@ -73,6 +75,22 @@ async def following_host_keys(run: Run, *, dry: bool) -> AsyncIterator[None]:
         raise
     finally:
         settle_pins(home, (recorded_cluster(home) or run.spec).hosts, [old for old, _ in moves])
+
+
+def require_dispensable(spec: ClusterSpec, names: Collection[str]) -> None:
+    """Raise InventoryError unless the cluster can run without these hosts."""
+    if not hosts_named(spec, list(names)):
+        return
+    members = [host.name for host in spec.with_role(Role.ETCD)]
+    why = ""
+    if spec.provider.makes_machines:
+        why = "the command starts or re-creates the machines that Hanse created"
+    elif not spec.quorum_formed:
+        why = "a new cluster needs all of its hosts"
+    elif 2 * len({*members} - {*names}) <= len(members) or all(host.name in names for host in spec.masters):
+        why = "it takes a master and most of etcd's members; otherwise see `provision runbook show lost_quorum`"
+    if why:
+        raise InventoryError(f"cannot leave out {', '.join(sorted(names))}", why=why, next_step="Remove --without.")
 
 
 async def require_same_machines(run: Run, moves: Sequence[Move]) -> None:

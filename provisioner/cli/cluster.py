@@ -109,6 +109,12 @@ NAME = click.argument("name", default="dev")
     help="Cloud: prepare credentials, a StorageClass and Helm values for the cloud's CSI driver (default: the "
     "previous setting, or off).",
 )
+@click.option(
+    "--without",
+    multiple=True,
+    metavar="HOST",
+    help="Leave out this host of your own, which is down. It stays in the cluster; may be repeated.",
+)
 @DRY_RUN_PLAN
 @YES
 @JSON
@@ -124,7 +130,7 @@ def cluster(
 ) -> None:
     """Create a cluster, or reconcile it with its inventory. Safe to run repeatedly."""
     connection = typed_connection()
-    how = {key: flags[key] for key in ("digest", "dry_run", "as_json", "sure")}
+    how = {key: flags[key] for key in ("digest", "dry_run", "as_json", "sure", "without")}
     with reported(flags["as_json"]) as progress:
         home, file = resolve_home(name, inventory, progress, connection)
         options = ClusterOptions(  # an option with the name of a field sets that field
@@ -140,6 +146,11 @@ def cluster(
             text = (
                 _ready(home, merged=not no_merge) if changes else f"Nothing to do: cluster {home.name} is up to date."
             )
+            if left_out := ", ".join(dict.fromkeys(flags["without"])):
+                text = (
+                    f"Cluster {home.name} is up to date, except for {left_out}. Run `{home.reconcile_command}` when "
+                    "all hosts are back, or remove or replace the lost ones with --dead."
+                )
             print_result(home, progress, flags["as_json"], text, changes=changes, kubeconfig=str(home.kubeconfig))
 
 

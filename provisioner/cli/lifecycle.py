@@ -1,7 +1,7 @@
 """Commands shared by clusters and federation hosts: reconcile and destroy."""
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 import click
 
@@ -18,6 +18,7 @@ from provisioner.actions.maintenance import announced
 from provisioner.actions.nodes.new_inventory import removed_host_warnings
 from provisioner.actions.pools.plan import losses
 from provisioner.actions.reconcile import reconciling
+from provisioner.actions.renumber import require_dispensable
 from provisioner.actions.team_state import locked_state
 from provisioner.cli.frame import (
     ConnectionOptions,
@@ -61,6 +62,7 @@ def reconcile(
     as_json: bool = False,
     merge: bool = False,
     sure: bool = False,
+    without: Collection[str] = (),
 ) -> int:
     """
     Execute the plan, or print it in a dry run, and return the number of its changes.
@@ -69,12 +71,14 @@ def reconcile(
         digest: If given, any other plan is rejected.
         merge: Whether to also update the user's kubeconfig.
         sure: Whether to delete the machines of pools without asking.
+        without: The hosts that are not contacted.
     """
     if not dry_run:
         home.remove_remains()
     existed, known = home.path.exists(), home.read_record()
     described = describe_options(home, options)
     require_autoscaler_possible(home, described.record, described.spec)
+    require_dispensable(described.spec, without)
     _check_inventory(described.spec, progress, connection)
     for warning in removed_host_warnings(home, described.record) if options.inventory else ():
         progress.line(warning)
@@ -83,7 +87,7 @@ def reconcile(
 
     def runs(cluster: DescribedCluster) -> Run:
         run = new_run(home, cluster, progress, connection, zone_keys)
-        return dataclasses.replace(run, operator_files=operator_files)
+        return dataclasses.replace(run, operator_files=operator_files, left_out=frozenset(without))
 
     async def plan_and_execute(cluster: DescribedCluster) -> int:
         async with reconciling(home, cluster, runs, dry=dry_run, exact=dry_run or bool(digest), merge=merge) as work:

@@ -431,6 +431,22 @@ def renumber_all_hosts(team: Team) -> Sequence[str]:
     return _renumber(team, dict.fromkeys(team.hosts(), ""))
 
 
+def _dispensable(team: Team) -> list[str]:
+    return [host for host in team.hosts() if team.hosts("etcd") != [host]]
+
+
+@command(Ability.EXISTING_HOSTS, failpoints=1, when=_dispensable, causes_fault=True)
+def renumber_without_a_host(team: Team) -> Sequence[str]:
+    """All hosts move, and one of them boots only afterwards."""
+    down, renumbering = team.chance.choice(_dispensable(team)), [*renumber_all_hosts(team)]
+    team.note(f"{down} does not boot")
+    team.site.power_off(down)
+    if team.run([*renumbering, f"--without={down}"], team.chance.randint(1, 400)).exit_code:
+        team.succeed(*renumbering, f"--without={down}")
+    team.remedy = ()
+    return ()
+
+
 @command(Ability.EXISTING_HOSTS, failpoints=250, when=lambda team: len(team.hosts()) > 1, causes_fault=True)
 def swap_addresses(team: Team) -> Sequence[str]:
     """Each of two or more hosts gets the address of the next."""

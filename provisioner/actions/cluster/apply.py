@@ -29,6 +29,7 @@ from provisioner.actions.hooks import hook_action, run_hook
 from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
 from provisioner.actions.open_runs import end_runs
 from provisioner.actions.settings.roll_out import plan_settings, with_staged_files
+from provisioner.actions.write_files import record_missed_change
 from provisioner.background import in_background
 from provisioner.bundle.model import UNBUILT, Bundle
 from provisioner.errors import InventoryError, ProvisionError
@@ -63,6 +64,7 @@ from provisioner.phases.member_addresses import (
 )
 from provisioner.phases.operator_files import keep_operator_files
 from provisioner.phases.push_bundle import push_bundle, share_bundle
+from provisioner.phases.require_dead import was_installed
 from provisioner.phases.settings.own_ca import install_own_ca
 from provisioner.phases.ship_logs import require_log_shipper
 from provisioner.phases.start_control_plane import start_control_plane
@@ -120,6 +122,12 @@ async def _plan_settings(work: "Convergence") -> None:
     planned = len(work.builder.steps)
     await plan_settings(work.builder, work.settings_change, work.uninspected)
     moved = [new.name for old, new in work.moves if old.addresses != new.addresses]
+    if work.run.left_out and len(work.builder.steps) > planned:
+        raise InventoryError(
+            "settings cannot change with --without",
+            why="a host that is left out would later get them without a health check",
+            next_step="Bring it back, or remove it, and change the settings then. Nothing has been changed.",
+        )
     if moved and len(work.builder.steps) > planned:
         raise InventoryError(
             "addresses and settings cannot change in one run",
@@ -137,7 +145,7 @@ def _plan_build(work: "Convergence") -> None:
 def _plan_machines(work: "Convergence") -> None:
     run, earlier = work.run, work.builder.last
     _plan_creation(work)
-    if any(host.name not in run.facts for host in run.spec.hosts):  # otherwise `execute` checks them first
+    if any(host.name not in run.facts for host in run.present.spec.hosts):  # otherwise `execute` checks them first
         work.add(Phase.CHECK_HOSTS, run_once(work.check_hosts))
     # Certificates are dated by this machine's clock, which local machines share.
     _plan_certificates(work, after=earlier if run.spec.provider.is_local else None)
@@ -163,9 +171,10 @@ def _plan_files(work: "Convergence") -> None:
 
 def _plan_services(work: "Convergence") -> None:
     def start(phase: Phase, do: Callable[[Run], Awaitable[None]], after: Sequence[str]) -> Sequence[str]:
-        if not hosts_of(phase, work.run.spec):
+        if not hosts_of(phase, work.run.present.spec):
             return after
-        return [work.add(phase, run_and_check(lambda: do(work.run), lambda: _are_started(work.run, phase)), after)]
+        step = run_and_check(lambda: do(work.run.present), lambda: _are_started(work.run.present, phase))
+        return [work.add(phase, step, after)]
 
     files = work.builder.last
     start(Phase.START_RUNTIME, start_runtime, files)  # it has no other dependency, and importing images is slow
@@ -257,12 +266,13 @@ class Convergence:
         run = self.run
         self.builder = PlanBuilder(RunKind.CONVERGENCE, run.spec.name)
         running = [name for name, state in self.observed.machines.items() if state is MachineState.RUNNING]
-        self.uninspected = [name for name in running if name not in run.facts]
+        self.uninspected = [name for name in running if name not in run.facts and name not in run.left_out]
         """The hosts that are unreachable until the network is changed."""
         self.moves = renumber.moved_hosts(renumber.recorded_cluster(run.home), run.spec)
+        unseen = {*self.uninspected, *run.left_out}
         self._changes = [
             *self._address_changes(),
-            *(change for change in make_plan(run.spec, self.observed) if change.host not in self.uninspected),
+            *(change for change in make_plan(run.spec, self.observed) if change.host not in unseen),
             *(Change(Phase.CHECK_HOSTS, "inspect the host and repair what differs", name) for name in self.uninspected),
         ]
         self.has_changes = bool(self._changes or self.network)
@@ -300,7 +310,7 @@ class Convergence:
 
     def add_hook(self, hook: str) -> None:
         if action := hook_action(self.run.spec, hook):
-            self.builder.add(action, run_once(lambda: run_hook(self.run, hook, self.run.spec.hosts)))
+            self.builder.add(action, run_once(lambda: run_hook(self.run, hook, self.run.present.spec.hosts)))
 
     async def check(self) -> None:
         """Run the checks that need only facts, on the hosts that exist. Raises ProvisionError."""
@@ -352,13 +362,14 @@ class Convergence:
         return [host for host in self.run.spec.hosts if host.name in self.run.transports]
 
     def needing_release(self) -> list[HostSpec]:
-        return needing_release(self.run.spec, Observed(release=self.bundle.digest, facts=self.run.facts))
+        return needing_release(self.run.present.spec, Observed(release=self.bundle.digest, facts=self.run.facts))
 
     @functools.cached_property
     def _needing_files(self) -> list[HostSpec]:
         """Read it only once the hosts have the release and their certificates are issued."""
-        complete = hosts_with_files(self.run, self.run.spec.hosts, self.bundle.digest)
-        return [host for host in self.run.spec.hosts if host.name not in complete]
+        hosts = self.run.present.spec.hosts
+        complete = hosts_with_files(self.run, hosts, self.bundle.digest)
+        return [host for host in hosts if host.name not in complete]
 
     async def build(self) -> None:
         self.bundle = await in_background(partial(build_bundle, self.run))
@@ -419,9 +430,9 @@ class Convergence:
         return all(host.name in self._locked for host in self._connected())
 
     async def check_hosts(self, *, refresh_facts: bool = False) -> None:
-        run = self.run
+        run, hosts = self.run, self.run.present.spec.hosts
         await self.lock()
-        await gather_facts(run, [host for host in run.spec.hosts if refresh_facts or host.name not in run.facts])
+        await gather_facts(run, [host for host in hosts if refresh_facts or host.name not in run.facts])
         await check_hosts(run, have_moved=bool(self.moves), is_excused=self._is_excused)
         await require_log_shipper(run, self.bundle.digest)
 
@@ -433,6 +444,8 @@ class Convergence:
         self.run.home.write_record(self.record)
         if self.moves:  # a resumed run no longer knows the old addresses
             settle_pins(self.run.home, self.run.spec.hosts, [old for old, _ in self.moves])
+        left_out = [host for host in self.run.spec.hosts if host.name in self.run.left_out]
+        record_missed_change(self.run.home, [host for host in left_out if was_installed(self.run, host)])
         mark_untested(self.run)
         keep_operator_files(self.run.operator_files, self.run.home.files)
         if needing_files(self.run.spec, dataclasses.replace(self.observed, recorded=read_recorded(self.run.home))):
@@ -473,19 +486,19 @@ class Convergence:
             return not await pending_addons(client, self.run.spec)
 
     async def start_monitoring(self) -> None:
-        await start_monitoring(self.run)
-        changed = [host for host in self.run.spec.hosts if monitoring_differs(self.run.narrowed([host]))]
-        await gather_facts(self.run, changed)
+        run = self.run.present
+        await start_monitoring(run)
+        await gather_facts(run, [host for host in run.spec.hosts if monitoring_differs(run.narrowed([host]))])
 
     async def is_monitored(self) -> bool:
-        return not monitoring_differs(self.run)
+        return not monitoring_differs(self.run.present)
 
 
 async def check_hosts(
     run: Run, *, have_moved: bool = False, is_excused: Callable[[Result], bool] = lambda _: False
 ) -> None:
     """Run the full preflight on new or renumbered static hosts. Machines that Hanse created need only a basic one."""
-    new = have_moved or any(not run.facts_of(host).files_hash for host in run.spec.hosts)
+    new = have_moved or any(not run.facts_of(host).files_hash for host in run.present.spec.hosts)
     if run.spec.provider.makes_machines or not new:
         results = check_facts(run.spec, run.facts, run.skipped_checks)
     else:

@@ -52,7 +52,7 @@ async def observe(run: Run, *, dry: bool = False, may_be_cut_off: bool = False) 
     """
     check_own_ca(run)
     machines = await asyncio.to_thread(run.provider.observe, run.spec.hosts)
-    running = [host for host in run.spec.hosts if machines[host.name] is MachineState.RUNNING]
+    running = [host for host in run.present.spec.hosts if machines[host.name] is MachineState.RUNNING]
     if dry:
         run.progress.line(_dry_run_notice(run, running))
     for warning in skipped_addons(run.spec) if run.operator_files is not None else ():
@@ -120,7 +120,7 @@ async def _observe_hosts(run: Run, hosts: Sequence[HostSpec], *, may_be_cut_off:
     except ProvisionError as error:
         failures = failures_in(error)
     await gather_facts(run, [host for host in hosts if host.name in run.transports])
-    for host in run.spec.hosts:
+    for host in run.present.spec.hosts:
         if host.name not in run.facts and not (may_be_cut_off and host in hosts):
             record_served_certificates(run.home.pki, host.name, {})  # a new machine uses the certificates it is sent
     if failures:
@@ -139,9 +139,9 @@ async def _observe_api(run: Run) -> list[str]:
             pending = await pending_addons(client, run.spec)
             if run.spec.federation:
                 return pending
-            pending += await missing_labels(client, run.spec)
+            pending += await missing_labels(client, run.present.spec)
             nodes = await client.list(resources.NODES)
-            pending += [f"wait until Node {name} is Ready" for name in not_ready(run.spec, nodes["items"])]
+            pending += [f"wait until Node {name} is Ready" for name in not_ready(run.present.spec, nodes["items"])]
             return pending + [f"wait while {found}" for found in await old_addresses_in_api(run, client)]
     except (ApiError, TimeoutError, OSError):
         return nothing_yet

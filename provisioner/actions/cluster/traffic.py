@@ -58,7 +58,7 @@ def mark_untested(run: Run) -> None:
 async def require_traffic(run: Run) -> None:
     """Test a new cluster, and delete the test's objects. Raises ProvisionError."""
     async with admin_client(run) as client:
-        await _TrafficTest(run, client, nodes_to_test(run.spec), f"`{run.home.reconcile_command}`").complete()
+        await _TrafficTest(run, client, nodes_to_test(run.present.spec), f"`{run.home.reconcile_command}`").complete()
     run.home.untested.unlink(missing_ok=True)
 
 

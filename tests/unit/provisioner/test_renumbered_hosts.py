@@ -59,6 +59,27 @@ def test_a_resumed_run_still_waits_for_the_api_to_have_the_new_addresses(tmp_pat
         team.succeed(*renumbering)
 
 
+@pytest.mark.parametrize(("size", "is_lost"), [((1, 1), True), ((3, 0), False)])
+def test_all_hosts_move_although_one_is_down(size, is_lost, tmp_path):
+    with cluster(tmp_path, size) as (site, team):
+        down, renumbering = team.hosts()[-1], COMMANDS["renumber_all_hosts"].prepare(team)
+        site.power_off(down)
+        assert f"add --without {down}" in str(team.run(renumbering))
+        assert "most of etcd's members" in rejection(team, *renumbering, f"--without={down}", "--without=host-1")
+
+        team.succeed(*renumbering, f"--without={down}")
+
+        assert team.run(["status", "sim"]).events[-1]["hosts"][0]["node"] == "Ready"
+        assert team.succeed("cluster", "sim", f"--without={down}").events[-1]["changes"] == 0
+        slower = team.inventory_option({**team.inventory(), "kubelet": {"maxPods": 7}})
+        assert "settings cannot change" in rejection(team, "cluster", "sim", slower, f"--without={down}")
+        if is_lost:
+            team.succeed("nodes", "remove", "sim", down, "--dead")
+        team.remedy = ()
+        follow_advice(team)
+        check_nothing_lost(team)
+
+
 def test_a_master_that_keeps_its_old_peer_address_is_detected(tmp_path):
     with cluster(tmp_path) as (site, team):
         site.set_peer_address("host-3", "127.8.1.3")
