@@ -113,10 +113,11 @@ async def require_same_machines(run: Run, moves: Sequence[Move]) -> None:
         )
 
 
-def require_etcd_data(run: Run, moves: Sequence[Move], *, has_quorum: bool) -> None:
+def require_etcd_data(run: Run, moves: Sequence[Move], surviving: Sequence[HostSpec], *, has_quorum: bool) -> None:
     """Raise InventoryError if hosts of etcd are empty, and installing them would not bring their members back."""
     members, moved = run.spec.with_role(Role.ETCD), {new.name for _, new in moves}
     empty = [host.name for host in members if host.name in run.facts and lacks_installation(run.facts_of(host))]
+    empty = [name for name in empty if all(host.name != name for host in surviving)]
     if not empty or run.spec.provider.makes_machines:
         return
     why = f"Hanse is not installed on {', '.join(empty)}"

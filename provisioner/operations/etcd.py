@@ -230,6 +230,11 @@ async def has_data(transport: Transport) -> bool:
     return (await transport.run(["test", "-d", f"{settings.ETCD_DATA_DIR}/member/wal"])).exit_code == 0
 
 
+async def own_data(transport: Transport) -> None:
+    """Give the member's data to its user, whose ID may differ after a reinstallation. Raises ProvisionError."""
+    await run_checked(transport, ["chown", "-R", "hanse-etcd:", f"{settings.ETCD_DATA_DIR}/member"], "take its data")
+
+
 async def unmounted_disk(transport: Transport) -> str:
     """Return a mount point that the member's directory needs, and that is configured but not mounted, or ""."""
     result = await transport.run(["sh", "-c", _UNMOUNTED, "sh", str(settings.ETCD_DATA_DIR)])

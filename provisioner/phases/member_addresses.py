@@ -153,6 +153,8 @@ async def _start_listening(run: Run, hosts: Sequence[HostSpec]) -> Views:
         if unit.inputs == _RELAYED or (unit.stale and host.name not in views):
             run.progress.line("restart etcd", host.name)
             await kill_unit(transport, ETCD_UNIT)
+        if host.name not in views:
+            await etcd.own_data(transport)
         await etcd.begin_start(transport)
 
     async def silent() -> str:

@@ -44,6 +44,7 @@ async def start_etcd(run: Run) -> None:
             await etcd.set_for_next_start(transport, "ETCD_INITIAL_CLUSTER_STATE=new")
             await restart_units(transport, UNITS)  # after a reboot, it may be waiting for members that do not exist
         else:
+            await etcd.own_data(transport)
             await start_units(transport, UNITS)
         await etcd.wait_healthy(transport)
 

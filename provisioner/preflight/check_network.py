@@ -157,8 +157,8 @@ def _reject_path(check_id: str, path: str, why: str, fix: str, severity: Severit
 _reject_path(
     "remains.etcd-data",
     "/var/lib/etcd/member",
-    "/var/lib/etcd contains the data of another etcd",
-    "Move /var/lib/etcd elsewhere.",
+    "/var/lib/etcd contains the data of an earlier or another etcd",
+    "Move /var/lib/etcd/member elsewhere, unless `provision status` says that the cluster needs it.",
 )
 _reject_path(
     "remains.cni-config",

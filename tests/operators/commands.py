@@ -469,6 +469,14 @@ def reinstall_host(team: Team) -> Sequence[str]:
     return team.remedy
 
 
+@command(Ability.EXISTING_HOSTS, failpoints=150, when=lambda team: not team.has_data, causes_fault=True)
+def reinstall_masters_around_etcd(team: Team) -> Sequence[str]:
+    for host in team.hosts("etcd"):
+        team.note(f"{host} is reinstalled, and keeps etcd's disk")
+        team.site.reinstall_around_etcd(host)
+    return ()
+
+
 @command(Ability.OFFSITE, failpoints=60, weight=3, when=lambda team: not team.status["offsite"])
 def enable_offsite(team: Team) -> Sequence[str]:
     """The operator saves the recovery key when `provision status` advises that."""

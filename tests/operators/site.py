@@ -123,6 +123,10 @@ class Site(ABC):
         """Give the host an empty disk and another SSH key, and return its address. Requires EXISTING_HOSTS."""
         raise NotImplementedError
 
+    def reinstall_around_etcd(self, host: str) -> None:
+        """Like `reinstall`, but the address and etcd's disk stay. Requires EXISTING_HOSTS."""
+        raise NotImplementedError
+
     def unmount_etcd(self, host: str) -> None:
         """Stop the host's etcd member and unmount its disk. Requires EXISTING_HOSTS."""
         raise NotImplementedError

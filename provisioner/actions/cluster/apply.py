@@ -43,6 +43,7 @@ from provisioner.operation_record import RunKind
 from provisioner.operations.member_hosts import MismatchKind
 from provisioner.operations.units import stopped_units
 from provisioner.phase_titles import display_title
+from provisioner.phases import surviving_data
 from provisioner.phases.apply_addons import apply_addons, pending_addons
 from provisioner.phases.configure_hosts import configure_hosts, expecting_files, hosts_with_files, read_recorded
 from provisioner.phases.connect import connect_hosts, disconnect, locked_hosts, require_matching_clocks
@@ -242,8 +243,10 @@ async def converging(
             observed = await with_file_changes(staged, observed)
         running = [host for host in run.spec.with_role(Role.ETCD) if run.facts_of(host).unit(ETCD_UNIT).active]
         members = await compare_with_hosts(run, running if run.spec.quorum_formed else ())
+        surviving = [] if members.listed else await surviving_data.with_surviving_data(run)
         async with contextlib.AsyncExitStack() as held:
-            yield Convergence(run, record, new_run, observed, bundle, network, staged.staged_files, held, members)
+            files = staged.staged_files
+            yield Convergence(run, record, new_run, observed, bundle, network, files, held, members, surviving)
 
 
 @dataclasses.dataclass
@@ -261,6 +264,8 @@ class Convergence:
     held: contextlib.AsyncExitStack
     """The hosts' locks and the Ansible process that is started in advance."""
     members: Comparison
+    surviving: Sequence[HostSpec]
+    """The reinstalled hosts whose members start again with their data."""
 
     def __post_init__(self) -> None:
         run = self.run
@@ -316,7 +321,7 @@ class Convergence:
         """Run the checks that need only facts, on the hosts that exist. Raises ProvisionError."""
         if self.previous:
             await renumber.require_same_machines(self.run, self.moves)
-            renumber.require_etcd_data(self.run, self.moves, has_quorum=bool(self.members.listed))
+            renumber.require_etcd_data(self.run, self.moves, self.surviving, has_quorum=bool(self.members.listed))
         if not self.run.spec.hooks.get("before_provision"):  # it may be what makes the hosts pass
             results = check_facts(self.run.spec, self.run.facts, self.run.skipped_checks)
             _require_passed(self.run, results, self._is_excused)
@@ -437,6 +442,8 @@ class Convergence:
         await require_log_shipper(run, self.bundle.digest)
 
     def _is_excused(self, result: Result) -> bool:
+        if result.check in surviving_data.CHECKS:
+            return any(host.name == result.host for host in self.surviving)
         facts = self.run.facts.get(result.host, FRESH)
         return result.check in SPACE_CHECKS and bool(facts.files_hash) and self.bundle.digest in facts.releases
 
@@ -471,6 +478,7 @@ class Convergence:
         return not self.needing_release()
 
     async def install_files(self) -> None:
+        await surviving_data.mount_surviving_data(self.run, self.surviving)
         await configure_hosts(self.run, self.bundle.digest, self._needing_files)
 
     async def have_files(self) -> bool:

@@ -8,6 +8,7 @@ members are queried again and the step is checked for safety again.
 import asyncio
 import contextlib
 import dataclasses
+from collections.abc import Sequence
 from functools import partial
 
 from cluster.client.kubeconfig import ClientConfig, load_kubeconfig
@@ -50,6 +51,7 @@ from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import start_etcd
 from provisioner.phases.start_monitoring import start_monitoring
 from provisioner.phases.start_name_servers import start_name_servers
+from provisioner.phases.surviving_data import with_surviving_data
 from provisioner.run import Run
 from provisioner.transports.base import Transport
 
@@ -82,6 +84,8 @@ async def with_membership(run: Run, change: ControlPlaneChange, *, resumed: bool
     if not (change.new_members or change.old_members):
         return change
     retiring = [host.name for host in change.retiring if host.has(Role.ETCD)]
+    if 2 * len(retiring) >= len(change.after.with_role(Role.ETCD)):
+        await _require_no_surviving_data(run, retiring)
     if len(retiring) == len(change.after.with_role(Role.ETCD)):
         raise InventoryError(
             f"etcd has lost its data on {', '.join(retiring)}",
@@ -96,6 +100,17 @@ async def with_membership(run: Run, change: ControlPlaneChange, *, resumed: bool
     wrong = wrong_addresses(compare_members(quorum.listed, run.spec.with_role(Role.ETCD)))
     wrong = [mismatch for mismatch in wrong if mismatch.name not in gone]
     return dataclasses.replace(change, members=quorum.members, membership=membership, wrong_addresses=tuple(wrong))
+
+
+async def _require_no_surviving_data(run: Run, names: Sequence[str]) -> None:
+    """The other members have no quorum without these hosts, so their data is needed."""
+    await gather_facts(run, [host for host in run.spec.hosts if host.name in names])
+    if surviving := await with_surviving_data(run):
+        raise InventoryError(
+            f"etcd needs the data that is still on {', '.join(host.name for host in surviving)}",
+            why="the other hosts have no quorum",
+            next_step=f"Run `{run.home.reconcile_command}`, which installs the hosts and keeps that data.",
+        )
 
 
 def _query_targets(run: Run, change: ControlPlaneChange) -> tuple[list[Transport], list[HostSpec]]:

@@ -238,8 +238,12 @@ def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
         return
     others = [host for host in members if host not in (*deleted, *empty)]
     reason = f"etcd has lost its data on {_names((*deleted, *empty))}."
+    if surviving := [host for host in deleted if host.has_surviving_etcd_data]:
+        reason = f"Hanse is no longer installed on {_names(deleted)}."
     if starts := list(_starts(status, others, reason)):
         yield from starts
+    elif surviving and 2 * len(others) <= len(members):
+        yield _about(surviving, status.command(RECONCILE), f"{reason} etcd's data is still on {_names(surviving)}.")
     elif any(host.reachable for host in others) and 2 * sum(not host.reachable for host in others) <= len(members):
         return  # the right recovery depends on the members that are unknown
     elif 2 * len(others) > len(members):
@@ -251,7 +255,10 @@ def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
         restore, manual_step = f"{status.command('etcd restore')} --on-new-hosts", ""
         if deleted[0].was_reinstalled:
             restore += f" --inventory {status.name}.yaml"
-            manual_step = f"Save the inventory with `{status.command('inventory')} > {status.name}.yaml`."
+            manual_step = (
+                "If etcd's disk has survived, mount it and run `provision status` again instead. Otherwise save the "
+                f"inventory with `{status.command('inventory')} > {status.name}.yaml`."
+            )
         yield _about(deleted, restore, reason, manual_step)
     else:
         source = f" --from-data-dir {others[0].name}" if others else ""

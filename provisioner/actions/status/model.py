@@ -62,6 +62,8 @@ class HostStatus:
     """The mount point of the member's disk, if that is not mounted. Its data is then unknown."""
     was_reinstalled: bool = False
     """Whether Hanse was installed on this existing host, and no longer is."""
+    has_surviving_etcd_data: bool = False
+    """Whether the reinstalled host still has the data of its member."""
     etcd_store: Store | None = None
     """The ID and the revision of the member's store; None if the member does not respond."""
     has_outdated_store: bool = False

@@ -70,6 +70,7 @@ from provisioner.phases.require_dead import lacks_installation, was_installed
 from provisioner.phases.served_certificates import in_use, record_served_certificates
 from provisioner.phases.settings.node_metadata import node_change
 from provisioner.phases.settings.variables import desired_versions
+from provisioner.phases.surviving_data import has_surviving_data
 from provisioner.phases.validate_hosts import check_facts
 from provisioner.preflight.checks import DROPS_POD_TRAFFIC
 from provisioner.preflight.model import Result, Severity
@@ -342,6 +343,7 @@ async def _host_status(
                 status.was_reinstalled = (
                     lacks_installation(facts) and run.spec.quorum_formed and was_installed(run, host)
                 )
+                status.has_surviving_etcd_data = await has_surviving_data(run, host)
                 status.clock_skew = round(facts.clock_skew, 1)
                 status.release, status.components = facts.release, _components(run, host, facts)
                 record_served_certificates(run.home.pki, host.name, facts.certificates)

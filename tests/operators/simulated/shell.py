@@ -158,6 +158,13 @@ async def _cat(call: Call) -> Output:
     return call.host.files.get(call.arguments[0], _failure("No such file or directory"))
 
 
+@_handles(_PROGRAMS, "grep")
+async def _search_database(call: Call) -> Output:
+    """The database has the CA of the system that wrote it."""
+    _, text, _ = call.arguments
+    return None if call.world.member_on(call.host) and text in call.host.earlier_ca else _failure()
+
+
 @_handles(_PROGRAMS, "stat")
 async def _size(call: Call) -> Output:
     return str(len(call.host.files[call.arguments[1]]))
@@ -255,7 +262,8 @@ async def _identity(call: Call) -> Output:
 
 @_handles(_SCRIPTS, '"product_uuid"')
 async def _examine(call: Call) -> Output:
-    return json.dumps(examined(call.host.number))
+    remains = [f"{ETCD_DATA}/member"] if call.host.below(f"{ETCD_DATA}/member") else []
+    return json.dumps(examined(call.host.number) | {"remains": remains})
 
 
 @_handles(_SCRIPTS, '"full_mtu"')

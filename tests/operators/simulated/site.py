@@ -26,7 +26,7 @@ from tests.operators.simulated.offsite import snapshot_and_upload
 from tests.operators.simulated.seams import Bucket, simulating
 from tests.operators.simulated.trust import Identity
 from tests.operators.simulated.window import SimulatedWindow
-from tests.operators.simulated.world import CLIENT_UNITS, ETCD_DATA, UNITS, Etcd, Host, Killed, World
+from tests.operators.simulated.world import AUTHORIZED_KEYS, CLIENT_UNITS, ETCD_DATA, UNITS, Etcd, Host, Killed, World
 from tests.operators.site import KILLED, Ability, Failpoint, Result, Site
 
 SECRETS = "/api/v1/namespaces/default/secrets"
@@ -235,6 +235,15 @@ class SimulatedSite(Site):
         new = self._world.add_host(host, old.address if keeps_address else f"127.8.0.{number}")
         new.key = f"key-{number}"
         return new.address
+
+    def reinstall_around_etcd(self, host: str) -> None:
+        machine = self._world.named(host)
+        machine.power_off()
+        machine.earlier_ca, machine.key = machine.pki("ca.crt").decode(), f"key-{next(self._numbers)}"
+        kept = [AUTHORIZED_KEYS, *machine.below(ETCD_DATA)]
+        machine.files = {path: content for path, content in machine.files.items() if path in kept}
+        machine.power_on()
+        self._world.changed()
 
     def set_peer_address(self, host: str, address: str) -> None:
         """Leave an old address in etcd's member list, as earlier releases did."""

@@ -76,6 +76,8 @@ class Host:
     lock_holder: str = ""
     """Who has the host's lock, other than the current run of `provision`."""
     files: dict[str, bytes] = field(default_factory=dict)
+    earlier_ca: str = ""
+    """The CA that the host had before it was reinstalled."""
     unmounted_files: dict[str, bytes] = field(default_factory=dict)
     """Those on etcd's disk, while it is not mounted."""
     free: dict[str, int] = field(default_factory=dict)

@@ -197,6 +197,31 @@ def test_reinstalled_hosts_that_took_the_quorum_with_them_return_after_a_restore
         check_nothing_lost(team)
 
 
+@pytest.mark.parametrize(("size", "reinstalled"), [((1, 1), ["host-1"]), ((3, 0), ["host-2", "host-3"])])
+def test_etcd_continues_with_the_data_that_has_survived_a_reinstallation(size, reinstalled, tmp_path):
+    with cluster(tmp_path, size) as (site, team):
+        site.write_secret(team.operator, "after-the-snapshot", "kept")
+        for host in reinstalled:
+            site.reinstall_around_etcd(host)
+        replacing = team.run(["nodes", "replace", "sim", *reinstalled, "--accept-new-host-keys"])
+        assert "etcd needs the data" in str(replacing)
+        assert advised(team)[0] == "provision cluster sim"
+
+        follow_advice(team)
+
+        assert site.read_secrets(team.operator)["after-the-snapshot"] == "kept"
+
+
+def test_the_data_of_another_etcd_on_a_reinstalled_host_is_not_started(tmp_path):
+    with cluster(tmp_path, (1, 0)) as (site, team):
+        site.reinstall_around_etcd("host-1")
+        host = site._world.named("host-1")
+        host.earlier_ca = "that of another cluster"
+        team.succeed("nodes", "accept-key", "sim", "host-1", f"--fingerprint={host.key}")
+
+        assert "another etcd" in rejection(team, "cluster", "sim")
+
+
 def test_the_claims_of_a_reinstalled_worker_are_kept_and_named(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=False) as site:
         team = run_history(site, 1, [Step("add_database")], size=(1, 1))
