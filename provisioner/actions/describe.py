@@ -39,7 +39,7 @@ from inventory.sources.cloud import cloud_cluster
 from inventory.sources.nspawn import local_cluster
 from inventory.validate import zone_problems
 from provisioner.actions.describe_cloud import NO_CLOUD, cloud_settings
-from provisioner.actions.immutable_fields import reject_immutable_changes, require_numbers
+from provisioner.actions.immutable_fields import changed_roles_error, reject_immutable_changes, require_numbers
 from provisioner.actions.inventory_file import (
     InventoryFile,
     located_errors,
@@ -151,13 +151,30 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
     record = dataclasses.replace(record, kubernetes_version=kubernetes_version(home, known, file, record.release))
     current = describe_record(home, known) if known else None
     record = _with_ingress(record, spec.network, current)
-    if current:
+    if known and current:
         reject_immutable_changes(home, current, spec)
+        _reject_overridden_roles(home, known, record, spec)
         record = dataclasses.replace(record, earlier_issuers=issuers_to_remember(current, spec))
     else:
         record = _with_waiting_members(record, spec)
     require_numbers(home, spec, options.masters, options.etcd_members)
     return DescribedCluster(describe_record(home, record), record)
+
+
+def _reject_overridden_roles(home: ClusterHome, known: ClusterRecord, record: ClusterRecord, spec: ClusterSpec) -> None:
+    """Once a `nodes` command has stored the roles, they override the inventory's, so an edit would have no effect."""
+    if not record.roles or record.inventory == known.inventory or spec.federation or spec.provider.makes_machines:
+        return
+    before, after = _stated_roles(home, known), _stated_roles(home, record)
+    for host, roles in zip(spec.hosts, hosts_of(spec).values(), strict=True):
+        if after.get(host.name, roles) not in (roles, before.get(host.name)):
+            raise changed_roles_error(home, host)
+
+
+def _stated_roles(home: ClusterHome, record: ClusterRecord) -> Mapping[str, tuple[str, ...]]:
+    if not any(host.get("roles") for host in values_of(record.inventory).get("hosts", ())):
+        return {}
+    return hosts_of(_spec_of(home, dataclasses.replace(record, roles={})))
 
 
 def with_inventory(record: ClusterRecord, file: InventoryFile) -> ClusterRecord:

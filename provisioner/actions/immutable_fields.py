@@ -48,6 +48,8 @@ def _reject_changed_host(home: ClusterHome, current: ClusterSpec, old: HostSpec,
         )
     if not current.quorum_formed:
         return
+    if old.has(Role.NODE) and not new.has(Role.NODE):
+        raise changed_roles_error(home, old)
     if old.has(Role.ETCD) and (old.public_address or new.public_address) and old.etcd_peer_url != new.etcd_peer_url:
         raise InventoryError(
             f"cannot change the public address of {old.name}",
@@ -61,6 +63,15 @@ def _reject_changed_host(home: ClusterHome, current: ClusterSpec, old: HostSpec,
             next_step=f"Restore the previous value, or run `provision nodes remove {home.name} {old.name}` and "
             "add the host again with the new one.",
         )
+
+
+def changed_roles_error(home: ClusterHome, host: HostSpec) -> InventoryError:
+    return InventoryError(
+        f"cannot change the roles of {host.name}",
+        why=f"it is installed with {', '.join(sorted(host.roles - {Role.INGRESS}))}",
+        next_step="Restore them. To keep Pods off a host, give it `taints`. For other roles, remove it with "
+        f"`{home.command('nodes remove')}` and add it again.",
+    )
 
 
 def _reject_changed_ip_families(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:

@@ -1,5 +1,6 @@
 """The number of masters is fixed at creation and changes only through the `nodes` commands."""
 
+import dataclasses
 from pathlib import Path
 
 import pytest
@@ -44,3 +45,13 @@ def test_counts_must_not_contradict_explicit_roles(home: ClusterHome) -> None:
     with pytest.raises(InventoryError, match="--masters 2 conflicts with"):
         members(home, EXPLICIT_ROLES, masters=2)
     assert members(home, EXPLICIT_ROLES, masters=1, etcd_members=1) == ["a"]
+
+
+@pytest.mark.parametrize("stored", [{}, {"a": ("control_plane", "etcd", "node"), "b": ("node",)}])
+def test_a_host_cannot_lose_the_node_role_whether_or_not_a_command_has_stored_the_roles(home, stored):
+    members(home, EXPLICIT_ROLES)
+    home.write_record(dataclasses.replace(home.read_record(), quorum_formed=True, roles=stored))
+
+    with pytest.raises(InventoryError, match="cannot change the roles of a"):
+        members(home, EXPLICIT_ROLES.replace("master, node", "master"))
+    assert members(home, EXPLICIT_ROLES.replace("etcd, master", "control_plane, etcd")) == ["a"]
