@@ -11,7 +11,7 @@ from cluster.wording import are
 from inventory.model import HostSpec, Role
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.errors import ProvisionError
-from provisioner.execution.fan_out import for_each
+from provisioner.execution.fan_out import failures_in, for_each
 from provisioner.operations import etcd, etcd_guard, etcd_members
 from provisioner.operations.units import restart_units, start_units
 from provisioner.phases.gather_facts import gather_facts
@@ -48,7 +48,14 @@ async def start_etcd(run: Run) -> None:
             await start_units(transport, UNITS)
         await etcd.wait_healthy(transport)
 
-    await for_each(idle, start, concurrency=max(len(idle), 1))
+    try:
+        await for_each(idle, start, concurrency=max(len(idle), 1))
+    except ProvisionError as error:
+        if run.spec.quorum_formed and 2 * len(idle) < len(members):
+            for failure in failures_in(error):
+                replace = f"{run.home.command('etcd repair')} --replace {failure.host}"
+                failure.next_step += f" If its data is damaged, or was rolled back with the machine, run `{replace}`."
+        raise
     _remember_quorum(run)
     for host in members:
         if units_to_restart(host, run.facts_of(host), UNITS):

@@ -51,6 +51,14 @@ def test_no_command_takes_an_unmounted_disk_for_lost_data(size, tmp_path):
         check_nothing_lost(team)
 
 
+def test_a_member_that_cannot_start_leads_to_its_replacement(site, team):
+    host = site._world.named("sim-3")
+    site._world.broken.add((host.name, "etcd", host.processes["etcd"].version))
+    host.stop("etcd")
+
+    assert "etcd repair sim --replace sim-3" in str(team.run(["cluster", "sim"]))
+
+
 def test_little_free_space_does_not_keep_a_service_from_being_started(site, team):
     host = site._world.named("sim-2")
     host.free = {"/opt/hanse/releases": 800 << 20, "/var/lib": 1 << 30}
