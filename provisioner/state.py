@@ -226,6 +226,10 @@ class ClusterHome:
             remove_tree(self._remains)
         return has_remains
 
+    def has_host(self, host: str) -> bool:
+        """Return whether the host has certificates, which it does from its installation until its removal."""
+        return (self.pki / "hosts" / host).exists()
+
     def forget_host(self, host: str) -> None:
         """Delete a removed host's keys and certificates."""
         keys = self.pki / "hosts" / host

@@ -9,6 +9,7 @@ import aiohttp
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.machinery.status_errors import AlreadyExists
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.net.server_verification import verifying_context
 from cluster.pki import catalogue, revoked_nodes
@@ -22,11 +23,11 @@ _KUBELET = next(entry for entry in catalogue.CERTIFICATES if entry.name == "kube
 async def revoke_node(client: ApiClient, node: str, now: dt.datetime) -> None:
     """Revoke the node's certificates that were issued before `now`. Raises ApiError."""
     namespace, data = revoked_nodes.NAMESPACE, {node: format_time(now)}
-    if await get_or_none(client, resources.CONFIG_MAPS, revoked_nodes.NAME, namespace):
-        await client.patch(resources.CONFIG_MAPS, revoked_nodes.NAME, {"data": data}, namespace=namespace)
-    else:
+    try:
         metadata = {"name": revoked_nodes.NAME, "namespace": namespace}
         await client.create(resources.CONFIG_MAPS, {"metadata": metadata, "data": data})
+    except AlreadyExists:
+        await client.patch(resources.CONFIG_MAPS, revoked_nodes.NAME, {"data": data}, namespace=namespace)
 
 
 async def revoked_before(client: ApiClient, node: str) -> dt.datetime | None:

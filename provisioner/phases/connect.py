@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import shlex
 from collections.abc import AsyncIterator, Sequence
 
 from cluster.waiting import Wait
@@ -12,8 +13,9 @@ from provisioner.facts.ownership import ForeignHostError, require_own_host
 from provisioner.first_boot_keys import replace_keys_before_installing
 from provisioner.machines.registry import descriptor_of
 from provisioner.operations import clock
+from provisioner.phases.host_pins import pinned_as
 from provisioner.run import Run
-from provisioner.transports.login import AuthenticationFailedError, HostKeyError
+from provisioner.transports.login import AuthenticationFailedError, ChangedHostKeyError, HostKeyError
 from provisioner.transports.reconnecting import ReconnectingTransport
 from provisioner.transports.ssh import SshTransport, connect
 
@@ -35,7 +37,17 @@ async def connect_hosts(run: Run, hosts: Sequence[HostSpec], *, booting: bool, f
     """
 
     async def one(host: HostSpec) -> None:
-        first = await (_connect_when_booted(run, host) if booting else connect(host, run.access))
+        try:
+            first = await (_connect_when_booted(run, host) if booting else connect(host, run.access))
+        except ChangedHostKeyError as error:
+            is_new = not (run.spec.provider.makes_machines or run.home.has_host(host.name))
+            if is_new and not host.ssh.bastion:  # `nodes accept-key` would not know it
+                forget = shlex.join(["ssh-keygen", "-R", pinned_as(host), "-f", str(run.home.known_hosts)])
+                error.next_step = (
+                    "Another machine may be using its address. If the host was reinstalled or replaced, run "
+                    f"`{forget}`, then run again with --accept-new-host-keys; otherwise do not continue."
+                )
+            raise
         transport = ReconnectingTransport(
             first, lambda: connect(host, run.access), lambda text: run.progress.line(text, host.name)
         )

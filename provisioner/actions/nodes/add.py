@@ -18,7 +18,9 @@ from provisioner.actions.cluster.traffic import nodes_to_test, require_traffic_o
 from provisioner.actions.execute import execute
 from provisioner.actions.hooks import with_hooks
 from provisioner.actions.nodes.master_taints import master_taint_step
+from provisioner.actions.renumber import other_host_in
 from provisioner.bundle.model import UNBUILT, Bundle
+from provisioner.errors import InventoryError
 from provisioner.execution.actions import Action, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once
@@ -124,8 +126,16 @@ async def require_clock_of_a_master(run: Run) -> None:
 async def check_existing_hosts(run: Run, new: Sequence[HostSpec]) -> None:
     """Check connected hosts before they enter a record. Their `fit` step prints warnings. Raises ProvisionError."""
     await require_matching_clocks(run, new)
+    await gather_facts(run, new)
+    for host in new:
+        if original := other_host_in(run.spec, host, run.facts_of(host)):
+            raise InventoryError(
+                f"the host at {host.reached_at} is {original}, or a copy of it",
+                why=f"it has the certificates of {original}",
+                next_step="Correct the address. If it is a copy, power it off, because it acts as that host, and "
+                "install its operating system anew.",
+            )
     if not run.spec.hooks.get("before_provision"):  # it may install what the checks ask for
-        await gather_facts(run, new)
         results = await asyncio.gather(*(preflight(run, [host]) for host in new))
         if failures := errors_of([result for of_host in results for result in of_host]):
             raise_together(failures, len(new))

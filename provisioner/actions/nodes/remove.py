@@ -8,6 +8,7 @@ from functools import partial
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.maintenance.drain import pods_to_evict
 from cluster.node_autoscaler.local_data import DataHolder
@@ -28,6 +29,7 @@ from provisioner.execution.execute import Step
 from provisioner.machines.base import MachineState
 from provisioner.operation_record import OpenRun, RunKind
 from provisioner.operations import drain, node_traffic, node_volumes
+from provisioner.operations.node_certificates import revoke_node
 from provisioner.operations.node_taints import taint_actions
 from provisioner.phases.clean_hosts import clean_hosts, forget_hosts
 from provisioner.phases.connect import disconnect
@@ -184,6 +186,8 @@ class Leaving:
         return not await drain.has_active_pods(self._client, self._host.name)
 
     async def _delete_node(self) -> None:
+        if self._dead and not self._run.spec.provider.makes_machines:  # its disk was not cleaned
+            await revoke_node(self._client, self._host.name, utc_now())
         with contextlib.suppress(NotFound):
             await self._client.delete(resources.NODES, self._host.name)
 

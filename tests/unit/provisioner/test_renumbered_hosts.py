@@ -2,9 +2,13 @@
 
 import contextlib
 import copy
+import re
+import shlex
+import subprocess
 
 import pytest
 
+from cluster.pki.revoked_nodes import NAME as REVOKED
 from tests.operators.commands import COMMANDS, with_addresses
 from tests.operators.history import Fault, Step, run_history
 from tests.operators.properties import REJECTED, BadAdviceError, check_nothing_lost, follow_advice, run_checked
@@ -220,6 +224,29 @@ def test_the_data_of_another_etcd_on_a_reinstalled_host_is_not_started(tmp_path)
         team.succeed("nodes", "accept-key", "sim", "host-1", f"--fingerprint={host.key}")
 
         assert "another etcd" in rejection(team, "cluster", "sim")
+
+
+def test_a_worker_that_was_removed_as_dead_returns_with_another_disk(tmp_path):
+    with cluster(tmp_path, (1, 1)) as (site, team):
+        add = ["nodes", "add", "sim", team.inventory_option(team.inventory()), "--accept-new-host-keys"]
+        site.power_off("host-2")
+        team.succeed("nodes", "remove", "sim", "host-2", "--dead")
+        site.reinstall("host-2", keeps_address=True)
+
+        forget = re.search(r"`(ssh-keygen -R [^`]+)`", team.run(add).events[-1]["next_step"])[1]
+        subprocess.run(shlex.split(forget), check=True, capture_output=True)
+        team.succeed(*add)
+
+        assert "host-2" in site._store().objects[f"/api/v1/namespaces/kube-system/configmaps/{REVOKED}"]["data"]
+
+
+def test_a_copy_of_a_worker_is_not_added(tmp_path):
+    with cluster(tmp_path, (1, 1)) as (site, team):
+        inventory, new = team.inventory(), site.new_host()
+        site._world.named(new["name"]).files = dict(site._world.named("host-2").files)
+        inventory["hosts"].append(new | {"roles": ["node"]})
+
+        assert "is host-2, or a copy of it" in rejection(team, "nodes", "add", "sim", team.inventory_option(inventory))
 
 
 def test_the_claims_of_a_reinstalled_worker_are_kept_and_named(tmp_path):
