@@ -59,6 +59,9 @@ class Site:
         self.boot({number: address})
         return old
 
+    def fingerprint(self, number):
+        return self.hosts.sh(number, "ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub").split()[1]
+
     def runbook(self, name, **variables):
         done = run_runbook(Operator(self.person.home, ""), name, CLUSTER=self.name, **variables)
         assert done.code == 0, done.err + done.out
@@ -104,9 +107,12 @@ class Site:
 
 
 @contextlib.contextmanager
-def created(operator, name, roles):
+def created(operator, name, roles, *, with_ingress=False):
     with new_operators(operator, name, 1, {}) as [person], plain_hosts(operator, name, len(roles)) as hosts:
         site = Site(person, hosts, roles)
+        if with_ingress:
+            site.settings["network"] = {"load_balancer_addresses": [site.unused_address()]}
+            site.write_inventory()
         person.provision("cluster", name, f"--inventory={site.inventory}", "--accept-new-host-keys")
         yield site
 
@@ -117,12 +123,28 @@ def site(operator):
         yield site
 
 
-def test_the_only_master_moves(operator):
-    with created(operator, "single", [MASTER, WORKER]) as site:
-        site.boot({0: site.unused_address()})
+def test_the_only_master_moves_while_the_worker_is_down_and_is_reinstalled_around_its_data(operator, tmp_path):
+    with created(operator, "single", [MASTER, WORKER], with_ingress=True) as site:
+        person, master, worker = site.person, site.host(0).name, site.host(1).name
+        site.boot({0: site.unused_address(), 1: site.unused_address()})
+        site.hosts.machines.kill(worker)
 
+        person.provision("cluster", site.name, f"--inventory={site.inventory}", f"--without={worker}")
+        person.kubectl("create", "configmap", "last-write")
+        site.boot({1: site.host(1).address})
         site.runbook("new_address", INVENTORY=str(site.inventory))
+        site.assert_everything_has_the_addresses()
 
+        site.hosts.machines.kill(master)
+        disk = site.hosts.root(0).with_name("etcd")
+        kept = shutil.copytree(disk, tmp_path / "etcd")  # the copy belongs to another user, as after a reinstallation
+        site.reinstall(0, site.host(0).address, tmp_path)
+        shutil.copytree(kept, disk, dirs_exist_ok=True)
+        person.provision("nodes", "accept-key", site.name, master, f"--fingerprint={site.fingerprint(0)}")
+        assert site.status()["advice"][0]["command"] == f"provision cluster {site.name}"
+        person.provision("cluster", site.name)
+
+        person.kubectl("get", "configmap", "last-write")
         site.assert_everything_has_the_addresses()
         site.assert_pods_reach_each_other(0, 1)
 
@@ -143,11 +165,12 @@ def test_two_masters_that_moved_in_turn_keep_writing_without_the_third(site):
 
 def test_old_addresses_in_etcd_are_reported_and_repaired_without_a_quorum(site):
     ids = {m["name"]: m["ID"] for m in json.loads(site.hosts.sh(0, f"{ETCDCTL} member list -w json"))["members"]}
+    # The members with wrong URLs can still dial the first one, so no update causes an election while it leads.
+    members = f"{ETCDCTL} --endpoints={site.host(1).etcd_client_url},{site.host(2).etcd_client_url}"
+    eventually(lambda: run([*site.hosts.ssh(0), f"{members} endpoint health"]).code == 0, "all members are healthy")
+    site.hosts.sh(0, f"{members} move-leader {ids[site.host(0).name]:x}")
     for name in (site.host(1).name, site.host(2).name):  # as releases that did not update the list have left it
-        url = f"https://{site.unused_address()}:2380"
-        # An update closes connections between the members, so the next one may meet an election.
-        script = f"{ETCDCTL} member update {ids[name]:x} --peer-urls={url}; {ETCDCTL} member list"
-        eventually(lambda: url in run([*site.hosts.ssh(0), script]).out, "etcd has the old address")  # noqa: B023
+        site.hosts.sh(0, f"{ETCDCTL} member update {ids[name]:x} --peer-urls=https://{site.unused_address()}:2380")
     status = site.status()
     assert not status["healthy"]
     assert sorted(each["name"] for each in status["member_mismatches"]) == [site.host(1).name, site.host(2).name]
@@ -207,9 +230,8 @@ def test_a_reinstalled_master_returns_under_its_name(site, tmp_path):
     old = site.reinstall(2, site.host(2).address, tmp_path)
     refused = site.person.try_provision("nodes", "replace", site.name, name, "--dead")
     assert f"nodes accept-key {site.name} {name} --fingerprint" in " ".join(refused.err.split())
-    fingerprint = site.hosts.sh(2, "ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub").split()[1]
 
-    output = site.runbook("reinstalled_master", NODE=name, FINGERPRINT=fingerprint)
+    output = site.runbook("reinstalled_master", NODE=name, FINGERPRINT=site.fingerprint(2))
 
     assert "certs rotate-ca" in output
     assert etcd_accepts(site, old) == [False] * 3
