@@ -93,6 +93,26 @@ def _ports_open(fleet: Fleet) -> Iterator[Finding]:
             yield Finding(f"cannot reach {reach.target} on port {ports}", host=reach.source)
 
 
+@CHECKS.register(
+    "fleet.source",
+    "etcd's members connect from their own addresses",
+    "Remove the other address from the host, or make the inventory's address the source of the route (`src`).",
+)
+def _source_addresses(fleet: Fleet) -> Iterator[Finding]:
+    """etcd rejects a peer whose certificate lacks the address that it comes from. One direction of two is enough."""
+    members = {host.name: host for host in fleet.spec.with_role(Role.ETCD) if not host.public_address}
+    rejected = {
+        (reach.source, reach.target): reach.source_address
+        for reach in fleet.reach
+        if {reach.source, reach.target} <= members.keys()
+        and reach.source_address not in ("", *members[reach.source].addresses)
+    }
+    for (source, target), address in rejected.items():
+        if (target, source) in rejected:
+            own = members[source].address
+            yield Finding(f"etcd on {target} would reject connections from {address} instead of {own}", host=source)
+
+
 @CHECKS.register("fleet.mtu", "the path MTU matches the interface MTU", "Lower the interfaces' MTU to the path MTU.")
 def _path_mtu(fleet: Fleet) -> Iterator[Finding]:
     for reach in fleet.reach:

@@ -69,6 +69,8 @@ class Reach:
     """A packet of the interface's MTU arrived without fragmentation."""
     seconds: float = 0.0
     """Round-trip time."""
+    source_address: str = ""
+    """The address from which the source's connections come."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,6 +45,16 @@ def reaches(address: str, port: int, end: float) -> bool:
             return True
 
 
+def source_for(address: str) -> str:
+    """Return the address from which this host's connections to another come, or "" without a route. Sends nothing."""
+    with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.connect((address, 9))
+        except OSError:
+            return ""
+        return str(probe.getsockname()[0])
+
+
 def checksum(data: bytes) -> int:
     """Return the Internet checksum (RFC 1071) of an even number of bytes."""
     total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))
@@ -94,7 +104,12 @@ def call(request: "dict[str, Any]") -> "list[dict[str, Any]]":
         closed = [port for port in target["ports"] if not reaches(target["address"], port, end)]
         small = ping(target["address"], 84, 3)
         large = ping(target["address"], target["size"], 3)
-        return {"closed": closed, "seconds": small, "full_mtu": large is not None}
+        return {
+            "closed": closed,
+            "seconds": small,
+            "full_mtu": large is not None,
+            "from": source_for(target["address"]),
+        }
 
     with ThreadPoolExecutor(len(request["targets"])) as pool:
         return list(pool.map(probe, request["targets"]))

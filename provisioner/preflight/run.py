@@ -152,6 +152,7 @@ async def _probe(run: Run, host: HostSpec, targets: Sequence[Subject], seconds: 
             result["seconds"] is None and not has_nat[target.host.name],
             result["full_mtu"] or has_nat[target.host.name],
             result["seconds"] or 0.0,
+            result["from"],
         )
         for target, result in zip(targets, results, strict=True)
     ]

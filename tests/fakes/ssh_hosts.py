@@ -84,7 +84,7 @@ class StubHost:
         if source == _CALL and arguments[0] == "listen":
             await asyncio.sleep(query["seconds"])
             return None
-        return [{"closed": [], "seconds": 0.001, "full_mtu": True} for _ in query["targets"]]
+        return [{"closed": [], "seconds": 0.001, "full_mtu": True, "from": ""} for _ in query["targets"]]
 
     def _facts(self) -> dict[str, Any]:
         return fresh_facts(self.address, time.time())

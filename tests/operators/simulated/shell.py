@@ -271,7 +271,9 @@ async def _probe_peers(call: Call) -> Output:
     query = json.loads(call.arguments[1])
     if call.arguments[0] == "listen":
         return await asyncio.sleep(query["seconds"])
-    return json.dumps([{"closed": [], "seconds": 0.001, "full_mtu": True} for _ in query["targets"]])
+    return json.dumps(
+        [{"closed": [], "seconds": 0.001, "full_mtu": True, "from": call.host.address} for _ in query["targets"]]
+    )
 
 
 @_handles(_SCRIPTS, "base64.b64encode(read(p))")

@@ -322,7 +322,7 @@ def test_probes_tell_open_ports_from_closed_ones() -> None:
         target = {"address": "127.0.0.1", "ports": [open_port, shut], "size": 1500}
         (result,) = probe_peers.call({"targets": [target], "seconds": 0.4})
     listening.join()
-    assert result["closed"] == [shut]
+    assert (result["closed"], result["from"]) == ([shut], "127.0.0.1")
     assert result["full_mtu"] or result["seconds"] is None  # without permission to ping, there is no reply
 
 
@@ -469,7 +469,7 @@ async def test_a_port_is_probed_at_the_new_address_while_its_service_listens_on_
     def python(argv, _stdin):
         if "listen" in argv:
             listened.append(json.loads(argv[-1])["ports"])
-        reached = [{"closed": [], "seconds": 0.001, "full_mtu": True}]
+        reached = [{"closed": [], "seconds": 0.001, "full_mtu": True, "from": ""}]
         return CommandResult(0, json.dumps(reached if "call" in argv else FIT), "")
 
     for name in run.facts:
@@ -480,3 +480,13 @@ async def test_a_port_is_probed_at_the_new_address_while_its_service_listens_on_
     await preflight(run)
 
     assert listened == [[80, 443, 2379, 2380]] * 2
+
+
+@pytest.mark.parametrize(("second", "failing"), [("10.89.0.12", []), ("10.89.0.2", ["dev-1", "dev-2"])])
+def test_two_members_that_both_connect_from_other_addresses_are_rejected(second, failing):
+    spec = without_interfaces(local_cluster("dev", 3, "10.89.0.0/24", "/key"))
+    reach = Reach("dev-1", "dev-2", source_address="10.89.0.1"), Reach("dev-2", "dev-1", source_address=second)
+
+    found = run_checks(Fleet(spec, (subject(spec, 0), subject(spec, 1)), reach))
+
+    assert [(result.check, result.host) for result in found] == [("fleet.source", host) for host in failing]
