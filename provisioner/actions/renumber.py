@@ -30,11 +30,11 @@ from provisioner.transports.ssh import connect
 CLIENTS_TIMEOUT = 120.0  # seconds; the address of an API server leaves the Endpoints when its lease expires
 _BOOT_ID = ("cat", "/proc/sys/kernel/random/boot_id")
 
-Move = tuple[HostSpec, HostSpec]
+AddressChange = tuple[HostSpec, HostSpec]
 """A host before and after its address has changed."""
 
 
-def moved_hosts(before: ClusterSpec | None, after: ClusterSpec) -> list[Move]:
+def moved_hosts(before: ClusterSpec | None, after: ClusterSpec) -> list[AddressChange]:
     """Return the hosts that the other hosts or the operator reach at another address. Providers keep their own."""
     if before is None or after.provider.makes_machines:
         return []
@@ -93,7 +93,7 @@ def require_dispensable(spec: ClusterSpec, names: Collection[str]) -> None:
         raise InventoryError(f"cannot leave out {', '.join(sorted(names))}", why=why, next_step="Remove --without.")
 
 
-async def require_same_machines(run: Run, moves: Sequence[Move]) -> None:
+async def require_same_machines(run: Run, moves: Sequence[AddressChange]) -> None:
     """Raise InventoryError if an address belongs to another host, or if a copy of a host still has its old one."""
     for host in run.spec.hosts:
         if installed := other_host_in(run.spec, host, run.facts_of(host)):
@@ -113,7 +113,9 @@ async def require_same_machines(run: Run, moves: Sequence[Move]) -> None:
         )
 
 
-def require_etcd_data(run: Run, moves: Sequence[Move], surviving: Sequence[HostSpec], *, has_quorum: bool) -> None:
+def require_etcd_data(
+    run: Run, moves: Sequence[AddressChange], surviving: Sequence[HostSpec], *, has_quorum: bool
+) -> None:
     """Raise InventoryError if hosts of etcd are empty, and installing them would not bring their members back."""
     members, moved = run.spec.with_role(Role.ETCD), {new.name for _, new in moves}
     empty = [host.name for host in members if host.name in run.facts and lacks_installation(run.facts_of(host))]
@@ -156,7 +158,7 @@ async def _is_other_machine(run: Run, old: HostSpec) -> bool:
         await transport.close()
 
 
-async def old_addresses_in_api(run: Run, client: ApiClient, moves: Sequence[Move] = ()) -> list[str]:
+async def old_addresses_in_api(run: Run, client: ApiClient, moves: Sequence[AddressChange] = ()) -> list[str]:
     """
     Describe each address of a Node, or of the Service `kubernetes`, that its host no longer has. Raises ApiError.
 
@@ -183,7 +185,7 @@ async def old_addresses_in_api(run: Run, client: ApiClient, moves: Sequence[Move
     return [*found, *(f"the Service kubernetes has {ip}" for ip in served if ip not in masters)]
 
 
-async def wait_for_clients(run: Run, moves: Sequence[Move]) -> None:
+async def wait_for_clients(run: Run, moves: Sequence[AddressChange]) -> None:
     """Wait until neither a Node nor the Service `kubernetes` has an old address. Raises ProvisionError."""
     async with admin_client(run) as client:
 

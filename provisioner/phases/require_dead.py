@@ -77,6 +77,12 @@ def lacks_installation(facts: HostFacts) -> bool:
     return not facts.files_hash and not facts.release
 
 
+def was_reinstalled(run: Run, host: HostSpec) -> bool:
+    """Return whether the facts show that a host of the running cluster has lost its installation."""
+    is_empty_now = host.name in run.facts and lacks_installation(run.facts_of(host))
+    return is_empty_now and run.spec.quorum_formed and was_installed(run, host)
+
+
 async def is_empty(transport: Transport) -> bool:
     """Return whether Hanse is not installed on the host. Raises ProvisionError if that cannot be determined."""
     result = await transport.run(["sh", "-c", ownership.SCRIPT, "sh", ""])

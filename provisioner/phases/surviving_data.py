@@ -11,7 +11,7 @@ from inventory.model import HostSpec, Role
 from inventory.settings.export import bind_mounts
 from provisioner.execution.fan_out import for_each
 from provisioner.operations.etcd import run_checked
-from provisioner.phases.require_dead import lacks_installation, was_installed
+from provisioner.phases.require_dead import was_reinstalled
 from provisioner.run import Run
 
 CHECKS = ("remains.etcd-data", "disk.data-directories")
@@ -26,8 +26,7 @@ async def has_surviving_data(run: Run, host: HostSpec) -> bool:
 
     The data is recognized by the CA's signature, because every Namespace has a ConfigMap with its certificate.
     """
-    is_reinstalled = host.name in run.facts and lacks_installation(run.facts_of(host)) and was_installed(run, host)
-    if not (is_reinstalled and host.has(Role.ETCD) and run.spec.quorum_formed):
+    if not (host.has(Role.ETCD) and was_reinstalled(run, host)):
         return False
     *_, signature, _, _ = (run.home.pki / "ca.crt").read_text().partition("-----END")[0].split("\n")
     database = f"{bind_mounts(host).get(_DATA, _DATA)}/member/snap/db"

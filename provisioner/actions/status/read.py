@@ -66,7 +66,7 @@ from provisioner.operations.prometheus_probe import Monitoring, monitoring
 from provisioner.phases.join_nodes import not_ready
 from provisioner.phases.member_addresses import compare_with_hosts
 from provisioner.phases.offsite.state import directory_of, is_key_saved, state_digest
-from provisioner.phases.require_dead import lacks_installation, was_installed
+from provisioner.phases.require_dead import was_reinstalled
 from provisioner.phases.served_certificates import in_use, record_served_certificates
 from provisioner.phases.settings.node_metadata import node_change
 from provisioner.phases.settings.variables import desired_versions
@@ -340,9 +340,7 @@ async def _host_status(
                 if other := other_host_in(run.spec, host, facts):
                     raise ProvisionError("another host has its address", why=f"it is {other}", next_step="")
                 run.facts[host.name] = facts
-                status.was_reinstalled = (
-                    lacks_installation(facts) and run.spec.quorum_formed and was_installed(run, host)
-                )
+                status.was_reinstalled = was_reinstalled(run, host)
                 status.has_surviving_etcd_data = await has_surviving_data(run, host)
                 status.clock_skew = round(facts.clock_skew, 1)
                 status.release, status.components = facts.release, _components(run, host, facts)
