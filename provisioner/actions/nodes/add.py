@@ -9,7 +9,7 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import NotFound
-from inventory.model import HostSpec
+from inventory.model import HostSpec, Role
 from inventory.topology import with_changes
 from provisioner import operation_record
 from provisioner.actions.admin_client import admin_client
@@ -128,17 +128,25 @@ async def check_existing_hosts(run: Run, new: Sequence[HostSpec]) -> None:
     await require_matching_clocks(run, new)
     await gather_facts(run, new)
     for host in new:
-        if original := other_host_in(run.spec, host, run.facts_of(host)):
-            raise InventoryError(
-                f"the host at {host.reached_at} is {original}, or a copy of it",
-                why=f"it has the certificates of {original}",
-                next_step="Correct the address. If it is a copy, power it off, because it acts as that host, and "
-                "install its operating system anew.",
-            )
+        _require_another_machine(run, host)
     if not run.spec.hooks.get("before_provision"):  # it may install what the checks ask for
         results = await asyncio.gather(*(preflight(run, [host]) for host in new))
         if failures := errors_of([result for of_host in results for result in of_host]):
             raise_together(failures, len(new))
+
+
+def _require_another_machine(run: Run, host: HostSpec) -> None:
+    """Raise InventoryError for a host of the cluster, or a copy of an etcd member. A worker's copy is converted."""
+    facts = run.facts_of(host)
+    name = other_host_in(run.spec, host, facts)
+    original = next((other for other in run.spec.hosts if other.name == name), None)
+    if original and (original.has(Role.ETCD) or (original.address in facts.addresses and not original.public_address)):
+        raise InventoryError(
+            f"the host at {host.reached_at} is {name}, or a copy of it",
+            why=f"it has the certificates of {name}",
+            next_step="Correct the address. If it is a copy, power it off, because it acts as that host, and install "
+            "its operating system anew.",
+        )
 
 
 class Joining:

@@ -240,13 +240,13 @@ def test_a_worker_that_was_removed_as_dead_returns_with_another_disk(tmp_path):
         assert "host-2" in site._store().objects[f"/api/v1/namespaces/kube-system/configmaps/{REVOKED}"]["data"]
 
 
-def test_a_copy_of_a_worker_is_not_added(tmp_path):
+def test_a_copy_of_a_master_is_not_added(tmp_path):
     with cluster(tmp_path, (1, 1)) as (site, team):
         inventory, new = team.inventory(), site.new_host()
-        site._world.named(new["name"]).files = dict(site._world.named("host-2").files)
+        site._world.named(new["name"]).files = dict(site._world.named("host-1").files)
         inventory["hosts"].append(new | {"roles": ["node"]})
 
-        assert "is host-2, or a copy of it" in rejection(team, "nodes", "add", "sim", team.inventory_option(inventory))
+        assert "is host-1, or a copy of it" in rejection(team, "nodes", "add", "sim", team.inventory_option(inventory))
 
 
 def test_the_claims_of_a_reinstalled_worker_are_kept_and_named(tmp_path):
