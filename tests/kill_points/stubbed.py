@@ -157,7 +157,7 @@ class StubbedSite:
             for module in (begin_change, restore):
                 patched.setattr(module, "require_matching_members", _pass_gate)
             patched.setattr(add, "preflight", _preflight)
-            patched.setattr(apply, "validate_hosts", lambda *_: None)
+            patched.setattr(apply, "check_facts", lambda *_: [])
             patched.setattr(observe, "expect_file_changes", _no_differences)
             for module in (connect, read):
                 patched.setattr(module, "connect", _connect)

@@ -136,7 +136,7 @@ SEEDED: list[tuple[str, dict[str, Any], str]] = [
     ("remains.rke2", {"remains": ["/var/lib/rancher/rke2"]}, "RKE2 created"),
     ("remains.k0s", {"remains": ["/var/lib/k0s"]}, "k0s created"),
     ("remains.microk8s", {"remains": ["/var/snap/microk8s"]}, "MicroK8s created"),
-    ("remains.etcd-data", {"remains": ["/var/lib/etcd/member"]}, "data of another etcd"),
+    ("remains.etcd-data", {"remains": ["/var/lib/etcd/member"]}, "another etcd"),
     ("remains.cni-config", {"remains": ["/etc/cni/net.d"]}, "another Pod network"),
     ("remains.admin-conf", {"remains": ["/etc/kubernetes/admin.conf"]}, "kubeconfig of another cluster"),
     ("remains.kubelet-runs", {"units": ["kubelet", "chrony"]}, "kubelet is already running"),

@@ -31,7 +31,7 @@ def cluster(folder: pathlib.Path, *, empty: Sequence[str], formed: bool) -> Run:
     run = Run(spec=spec, home=home, provider=ExistingMachines(), access=access, progress=JsonProgress())
     for host in spec.with_role(Role.ETCD):
         transport = FakeTransport(host.name)
-        for program in ("systemctl", "sh", ETCDCTL):
+        for program in ("systemctl", "sh", "chown", ETCDCTL):
             transport.answers[program] = lambda argv, stdin: DONE
         has_data = CommandResult(int(host.name in empty), "", "")
         transport.answers["test"] = lambda argv, stdin, result=has_data: result  # type: ignore[misc]
@@ -40,10 +40,11 @@ def cluster(folder: pathlib.Path, *, empty: Sequence[str], formed: bool) -> Run:
 
 
 def commands_on(run: Run, host: str) -> list[str]:
-    """Return a summary of the commands run on a host."""
+    """Return a summary of the commands that start or configure a host's member."""
     transport = run.transports[host]
     assert isinstance(transport, FakeTransport)
-    return [argv[-1] if argv[0] == "sh" else argv[1] for argv in transport.commands if argv[0] in ("sh", "systemctl")]
+    changing = [argv for argv in transport.commands if argv[0] in ("sh", "systemctl") and argv[-1] != "/var/lib/etcd"]
+    return [argv[-1] if argv[0] == "sh" else argv[1] for argv in changing]
 
 
 async def test_first_start_bootstraps_a_cluster_and_records_it(tmp_path: pathlib.Path) -> None:
