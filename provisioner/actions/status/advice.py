@@ -243,7 +243,7 @@ def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
     if starts := list(_starts(status, others, reason)):
         yield from starts
     elif surviving and 2 * len(others) <= len(members):
-        yield _about(surviving, status.command(RECONCILE), f"{reason} etcd's data is still on {_names(surviving)}.")
+        yield from _with_surviving_data(status, surviving, reason)
     elif any(host.reachable for host in others) and 2 * sum(not host.reachable for host in others) <= len(members):
         return  # the right recovery depends on the members that are unknown
     elif 2 * len(others) > len(members):
@@ -265,6 +265,15 @@ def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
         without = "".join(f" --without {host.name}" for host in deleted)
         loss = "" if others else " Writes after the snapshot are lost."
         yield _about((*deleted, *empty), f"{status.command('etcd restore')}{source}{without}", f"{reason}{loss}")
+
+
+def _with_surviving_data(status: ClusterStatus, surviving: list[HostStatus], reason: str) -> Iterator[Advice]:
+    """The command needs the keys of all hosts that respond, and most of the members. The other advice comes first."""
+    members = [host for host in status.hosts if Role.ETCD in host.roles]
+    if 2 * sum(not host.reachable for host in members) > len(members) and not any(h.login_advice for h in status.hosts):
+        without = "".join(f" --without {host.name}" for host in status.hosts if host.reachable)
+        reason += f" etcd's data is still on {_names(surviving)}."
+        yield _about(surviving, f"{status.command(RECONCILE)}{without}", reason)
 
 
 def _member_mismatches(status: ClusterStatus) -> Iterator[Advice]:

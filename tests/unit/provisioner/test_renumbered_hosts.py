@@ -216,6 +216,11 @@ def test_etcd_continues_with_the_data_that_has_survived_a_reinstallation(size, r
         assert site.read_secrets(team.operator)["after-the-snapshot"] == "kept"
 
 
+def test_all_new_keys_are_pinned_before_the_surviving_data_is_used(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        run_history(site, 1, [Step("reinstall_masters_around_etcd")], size=(3, 0))
+
+
 def test_the_data_of_another_etcd_on_a_reinstalled_host_is_not_started(tmp_path):
     with cluster(tmp_path, (1, 0)) as (site, team):
         site.reinstall_around_etcd("host-1")

@@ -20,6 +20,7 @@ SILENT = {"reachable": "no response within 8 s", "etcd": "unknown", "apiserver":
 NO_SSH = {"reachable": "no response within 8 s", "etcd": "unknown"}
 IDLE = {"idle_units": ["kubelet"]}
 EMPTY = {"idle_units": ["etcd"], "etcd": "unhealthy", "etcd_lacks_data": True}
+KEPT = {"idle_units": ["etcd"], "was_reinstalled": True, "has_surviving_etcd_data": True}
 FULL = {"etcd": "unhealthy", "alarms": ["NOSPACE"]}
 CORRUPT = {"etcd": "unhealthy", "alarms": ["CORRUPT"]}
 BEHIND = {"clock_skew": -86400.0 * 70}
@@ -51,6 +52,7 @@ def observed(*masters, worker=WELL, **more):
         (observed(EMPTY, DELETED, WELL), "etcd restore c --from-data-dir m3 --without m2"),
         (observed(EMPTY, STOPPED, WELL), "machines start c m2"),
         (observed(EMPTY), "etcd restore c"),
+        (observed(KEPT, KEPT, SILENT), "cluster c --without m3"),
         (observed(DELETED), "etcd restore c --on-new-hosts"),
         (observed({"apiserver": "expired"}, invalid_certificates=["admin"]), "certs rotate c --due"),
         (observed(STOPPED, invalid_certificates=["admin"]), "cluster c"),
