@@ -206,3 +206,35 @@ def test_runbook_directory_and_unknown_name() -> None:
 def test_runbook_is_found_by_its_former_name() -> None:
     assert runbook("replace_first_master") == runbook("replace_master")
     assert "replace_first_master" not in runbook_names()
+
+
+STAND_INS = """
+call() {
+  test "$1" != kubeconfig || return 0
+  echo "$*" >> "$FOLDER/calls"
+  test "$(wc -l < "$FOLDER/calls")" -ne "$FAILING" || return 4
+  case "$*" in
+    "get OBJECT "*"--cluster SOURCE") return 2 ;;
+    *managedcertificate* | *renewal-time* | *nodes.total*) echo exists ;;
+  esac
+}
+provision() { call "$@"; }; federate() { call "$@"; }; kubectl() { call "$@"; }; tar() { call "$@"; }
+"""
+"""Answer as after a successful mitigation. The call with the number $FAILING cannot reach its server."""
+
+
+@pytest.mark.parametrize("name", runbook_names())
+def test_no_gate_passes_if_one_of_its_commands_gets_no_answer(name: str, tmp_path: pathlib.Path) -> None:
+    page, calls = runbook(name), tmp_path / "calls"
+    (tmp_path / "secrets.txt").write_text("shop tls certificate source\n")
+
+    def passes(gate: Block, failing: int) -> bool:
+        calls.write_text("")
+        variables = {**os.environ, **{each: each for each in page.needs}, "FOLDER": tmp_path, "FAILING": str(failing)}
+        argv = ["bash", "-euo", "pipefail", "-c", STAND_INS + gate.commands]
+        return subprocess.run(argv, env=variables, capture_output=True, check=False).returncode == 0
+
+    for gate in (block for block in page.mitigation if block.purpose is Purpose.GATE):
+        assert passes(gate, 0), gate.commands
+        commands = calls.read_text().splitlines()
+        assert [command for number, command in enumerate(commands, 1) if passes(gate, number)] == []
