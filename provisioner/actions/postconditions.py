@@ -20,7 +20,7 @@ async def have_files(run: Run, hosts: Sequence[HostSpec], release: str) -> bool:
 
 async def are_stopped(run: Run, hosts: Sequence[HostSpec], units: Collection[str]) -> bool:
     await gather_facts(run, hosts)
-    return not any(run.facts_of(host).unit(unit).active for host in hosts for unit in units)
+    return all(run.facts_of(host).unit(unit).stopped for host in hosts for unit in units)
 
 
 async def are_current(run: Run, host: HostSpec, units: Collection[str]) -> bool:

@@ -82,6 +82,8 @@ class UnitFacts:
 
     active: bool = False
     failed: bool = False
+    changing: bool = False
+    """The unit is starting, stopping, or waiting for systemd to restart it."""
     stale: bool = False
     """The unit is running, but its inputs have changed since it started."""
     inputs: str = ""
@@ -92,6 +94,11 @@ class UnitFacts:
     """When the unit stopped, in RFC 3339; empty if it is running or has not run since boot."""
     error: str = ""
     """The error that a running service reports in its systemd status."""
+
+    @property
+    def stopped(self) -> bool:
+        """Whether the unit neither runs nor is about to. A unit that is not active may be waiting for another one."""
+        return not (self.active or self.changing)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -194,6 +201,7 @@ def parse_facts(data: Mapping[str, Any], before: float, after: float) -> HostFac
         name: UnitFacts(
             active=unit["active"] == "active",
             failed=unit["active"] == "failed",
+            changing=unit["active"] in ("activating", "deactivating"),
             stale=bool(unit["running_inputs"]) and unit["running_inputs"] != unit["wanted_inputs"],
             inputs=unit["running_inputs"],
             started=int(unit["started"] or 0),

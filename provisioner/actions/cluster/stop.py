@@ -25,7 +25,7 @@ async def stop_services(run: Run) -> list[str]:
             await gather_facts(run, hosts)
 
             async def stop(host: HostSpec) -> list[str]:
-                running = [unit for unit in reversed(units_of(host)) if run.facts_of(host).unit(unit).active]
+                running = [unit for unit in reversed(units_of(host)) if not run.facts_of(host).unit(unit).stopped]
                 if running:
                     await stop_units(run.transport(host), running)
                 return [f"{host.name}: {unit}" for unit in running]

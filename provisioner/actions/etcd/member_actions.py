@@ -3,13 +3,13 @@
 from collections.abc import Sequence
 
 from inventory.model import HostSpec
-from provisioner.actions.postconditions import are_stopped
 from provisioner.execution.actions import Action, Difference
 from provisioner.execution.execute import Step, run_and_check
 from provisioner.facts.host_facts import ETCD_UNIT
 from provisioner.operations.member_hosts import Mismatch, wrong_addresses
 from provisioner.operations.membership import MembershipStep, StepKind
 from provisioner.operations.units import start_units
+from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.member_addresses import compare_with_hosts, correct_addresses
 from provisioner.run import Run
 
@@ -38,7 +38,8 @@ def address_step(run: Run) -> Step:
 
 def member_start(run: Run, host: HostSpec) -> tuple[Action, Step]:
     async def is_running() -> bool:
-        return not await are_stopped(run, [host], (ETCD_UNIT,))
+        await gather_facts(run, [host])
+        return run.facts_of(host).unit(ETCD_UNIT).active
 
     step = Step(lambda: start_units(run.transport(host), (ETCD_UNIT,)), is_running)
     return Action(f"{host.name}/etcd", "start the etcd member", host.name), step

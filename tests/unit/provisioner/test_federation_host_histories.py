@@ -158,3 +158,50 @@ def test_errors_of_shared_code_name_the_federations_commands(team):
     result = team.run(["nodes", "replace", "sim", "host-1", "--dead", team.inventory_option(inventory)])
     assert "`provision status --federation NAME`" in str(result)
     assert "`provision etcd restore --federation NAME`" in str(result)
+
+
+def test_stop_also_stops_services_that_are_still_starting(team):
+    """After a power cut, etcd waits for its peers, and the API server for etcd."""
+    host = team.site._world.named("host-1")
+    for unit in ("etcd", "federation-apiserver"):
+        host.processes[unit].is_ready = False
+    for name in ("host-2", "host-3"):
+        team.site._world.named(name).stop("etcd")
+
+    assert "host-1: etcd" in team.succeed("stop", "sim").events[-1]["stopped"]
+    assert not host.processes
+
+
+def test_a_restore_stops_an_api_server_that_waits_for_etcd(team):
+    snapshot = team.succeed("etcd", "snapshot", "sim").events[-1]["snapshot"]
+    hosts = team.site._world.hosts.values()
+    for host in hosts:
+        host.stop("etcd")
+        host.stop("federation-controller-manager")
+        host.processes["federation-apiserver"].is_ready = False
+    waiting = {host.processes["federation-apiserver"].started for host in hosts}
+
+    team.succeed("etcd", "restore", "sim", snapshot, "--yes")
+
+    assert waiting.isdisjoint(host.processes["federation-apiserver"].started for host in hosts)
+
+
+@pytest.mark.parametrize("is_reinstalled", [True, False])
+def test_a_new_public_address_is_rejected_and_comes_with_a_replacement_of_the_host(team, is_reinstalled):
+    inventory = team.inventory()
+    if is_reinstalled:
+        new = {"name": "host-3", "address": team.site.reinstall("host-3", keeps_address=False)}
+    else:
+        team.site.destroy_host("host-3")
+        new = team.site.new_host()
+    inventory["hosts"][-1]["public_address"] = new["address"]
+
+    rejected = team.run(["cluster", "sim", team.inventory_option(inventory)])
+    assert rejected.exit_code == 2
+    assert "cannot change the public address of host-3 / the other etcd members know it as" in str(rejected)
+
+    inventory["hosts"][-1] |= new
+    option = "--accept-new-host-keys" if is_reinstalled else "--dead"
+    team.succeed("nodes", "replace", "sim", "host-3", team.inventory_option(inventory), option)
+    assert team.succeed("status", "sim").events[-1]["healthy"]
+    assert team.inventory()["hosts"][-1]["public_address"] == new["address"]
