@@ -65,17 +65,20 @@ def plan_fleet(
         return MemberUpgrade(home, record, dataclasses.replace(options, release=release), pace, report)
 
     plan.resumed = [upgrade_of(record) for record in unfinished_members(home) if record.member in clusters]
-    provisioned = asyncio.run(_provisioned_clusters(report))
+    provisioned, silent = asyncio.run(_provisioned_clusters(report))
     for name in [name for name in dict.fromkeys(names or sorted(clusters)) if name not in plan.members]:
         record = _record_of(clusters[name], provisioned, options)
-        if record is None and names:
+        if record is None and (names or name in silent):
             raise WrongInputError(
                 f"cluster {name} cannot be upgraded from this machine",
                 why=f"it is none of the clusters in {state_folder()} that respond",
-                next_step="Attach its state with `provision state attach`, or upgrade it with its own installer.",
+                next_step=f"Follow the advice of `provision status {name}`, or name the other members with --member."
+                if name in silent
+                else "Attach its state with `provision state attach`, or upgrade it with its own installer.",
             )
         if record is None:
-            plan.skipped[name] = "`provision` does not manage it on this machine"
+            unless = f", unless it is {' or '.join(silent)}, which did not respond" if silent else ""
+            plan.skipped[name] = f"`provision` does not manage it on this machine{unless}"
         elif (member := upgrade_of(record)).is_needed():
             plan.pending.append(member)
         else:
@@ -118,8 +121,8 @@ def _record_of(cluster: Object, provisioned: Mapping[str, str], options: Upgrade
     return MemberRecord(member, local_name, host["release"], ".".join(host["components"]["kubernetes"].split(".")[:2]))
 
 
-async def _provisioned_clusters(report: ProgressCallback) -> dict[str, str]:
-    """Return the names of this machine's clusters, by the UID that identifies a member."""
+async def _provisioned_clusters(report: ProgressCallback) -> tuple[dict[str, str], list[str]]:
+    """Return this machine's clusters by the UID that identifies a member, and those that do not respond."""
     folder, names = state_folder() / "clusters", {}
 
     async def identify(name: str) -> None:
@@ -129,5 +132,6 @@ async def _provisioned_clusters(report: ProgressCallback) -> dict[str, str]:
         except (JoinError, KubeconfigError, TimeoutError) as error:
             report(f"warning: cannot tell whether {name} is a member: {str(error) or 'it does not respond'}")
 
-    await asyncio.gather(*(identify(file.parent.name) for file in folder.glob("[!.]*/kubeconfig")))
-    return names
+    local = sorted(file.parent.name for file in folder.glob("[!.]*/kubeconfig"))
+    await asyncio.gather(*map(identify, local))
+    return names, [name for name in local if name not in names.values()]
