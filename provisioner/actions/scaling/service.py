@@ -60,6 +60,7 @@ class Service:
                 await asyncio.wait([campaign])
             if not campaign.cancelled():
                 campaign.result()
+        log.info("ending, because no pool is autoscaled, or because the program or its cloud credentials have changed")
 
     def _login(self) -> bytes:
         """Return the kubeconfig, or nothing if this instance has no work."""
