@@ -10,6 +10,7 @@ import logging
 import os
 import socket
 import threading
+from pathlib import Path
 
 from cluster.clock import monotonic
 
@@ -18,6 +19,8 @@ log = logging.getLogger(__name__)
 KEEP_ALIVES_PER_TIMEOUT = 4
 FAILING = "failing: "
 """The status prefix of a service that is running but cannot do its work. `provision` checks for it."""
+READY_FILE = "HANSE_READY_FILE"
+"""The variable that names a file to create when ready. It is for a starter that exits, and so cannot keep a socket."""
 READY = threading.Event()
 """Set once this process has reported readiness."""
 
@@ -42,6 +45,8 @@ def notify_ready() -> bool:
     A service without an event loop calls `Watchdog.keep_alive` from its own main loop.
     """
     READY.set()
+    if path := os.environ.get(READY_FILE):
+        Path(path).touch()
     _WATCHDOG.attach_to_running_loop()
     return notify("READY=1")
 

@@ -47,7 +47,8 @@ from federation.placement.status.holds import holds_of
 from federation.problems.find import CERTIFICATES, Observed, find_problems
 
 START_SECONDS = 45.0
-SETTLE_SECONDS = 1.5
+SETTLE_SECONDS = 0.5
+"""How long a service must keep running after it is ready."""
 
 
 async def init(
@@ -110,7 +111,8 @@ async def _start_services(
                 raise
             if before_controllers is not None:
                 await before_controllers()
-    await check_alive(running, [name for name in started if name != APISERVER])
+    # Also those that were running: the supervisor may just have restarted one that keeps failing.
+    await check_alive(running, [service.name for service in services if service.name != APISERVER])
     return started
 
 
@@ -129,17 +131,20 @@ def _start(running: Processes, service: Service) -> bool:
 
 
 async def check_alive(running: Processes, names: Sequence[str]) -> None:
-    """Raise FederateError if a service exits right after starting, as it does for an invalid flag or file."""
-    if not names:
-        return
+    """Wait until the services are ready. Raises FederateError if one exits, as it does for a port that is in use."""
+    wait = Wait(START_SECONDS, 0.1)
+    while starting := [name for name in names if running.running(name) and not running.is_ready(name)]:
+        if not await wait.pause():
+            raise _not_started(running, starting[0], f"was not ready within {START_SECONDS:.0f} s")
     await asyncio.sleep(SETTLE_SECONDS)
     for name in names:
         if running.running(name) is None:
-            raise FederateError(
-                f"{name} exited right after starting",
-                why=running.last_log_line(name),
-                next_step=f"See {running.log(name)}, then run the same command again.",
-            )
+            raise _not_started(running, name, "exited right after starting")
+
+
+def _not_started(running: Processes, name: str, failure: str) -> FederateError:
+    next_step = f"See {running.log(name)}, then run the same command again."
+    return FederateError(f"{name} {failure}", why=running.last_log_line(name), next_step=next_step)
 
 
 def _difference(present: FederationConfig, wanted: FederationConfig) -> str:
@@ -186,8 +191,9 @@ def is_running(home: Home) -> bool:
 
 
 def is_up_to_date(home: Home) -> bool:
-    """Return whether all services run the installed version of Hanse."""
-    return all(processes(home).runs_installed_code(name) for name in expected(home.require()))
+    """Return whether all services are ready with the installed version of Hanse."""
+    running = processes(home)
+    return all(running.runs_installed_code(name) and running.is_ready(name) for name in expected(home.require()))
 
 
 def stop(home: Home, *, keep: str = "") -> list[str]:
@@ -201,9 +207,11 @@ def run_alone(home: Home, service: Service) -> None:
     """Start and supervise one service, and stop the others. Raises FederateError."""
     running = processes(home)
     stop(home, keep=service.name)
-    is_started = _start(running, service)
-    _start(running, supervisor_of(running))
-    asyncio.run(check_alive(running, [service.name] if is_started else []))
+    _start(running, service)
+    try:
+        asyncio.run(check_alive(running, [service.name]))
+    finally:
+        _start(running, supervisor_of(running))
 
 
 def destroy(home: Home) -> None:

@@ -228,6 +228,18 @@ def test_port_in_use_can_be_changed_and_destroy_keeps_other_files(operator: Oper
     assert [path.name for path in data.iterdir()] == ["notes"]
 
 
+def test_init_fails_until_the_name_server_can_listen(operator: Operator) -> None:
+    port, dns = free_ports(2)
+    options = ("--dns-zone=fed.example.com", f"--secure-port={port}", f"--dns-port={dns}")
+    with socket.socket(type=socket.SOCK_DGRAM) as taken:
+        taken.bind(("127.0.0.1", dns))
+        failed = operator.run("init", "prod", *options)
+    assert (failed.returncode, "dns-server exited" in failed.stderr) == (1, True), failed.stdout + failed.stderr
+
+    assert operator.json("init", "prod")["started"] == ["dns-server"]
+    socket.create_connection(("127.0.0.1", dns)).close()
+
+
 def test_transfer_key_is_generated_for_secondaries_and_kept_private(operator: Operator) -> None:
     port, dns_port, secondary = free_ports(3)
     ports = (f"--secure-port={port}", f"--dns-port={dns_port}")

@@ -1,5 +1,6 @@
 """Input that `federate` rejects before it changes anything, and how it identifies its own processes."""
 
+import contextlib
 import datetime as dt
 import json
 import os
@@ -17,12 +18,15 @@ from click.testing import CliRunner
 from federation.cli import federate, service_gateway
 from federation.cli.control_plane import format_problems, format_status
 from federation.errors import FederateError
+from federation.host import control_plane
 from federation.host.control_plane import check_alive
 from federation.host.home import FederationConfig, Home, checked_zone
 from federation.host.processes import Processes, Service
 from tests.waiting import eventually
 
 SLEEP = Service("sleeper", (sys.executable, "-c", "import time; time.sleep(60)"))
+_NOTIFY = "from cluster.process.systemd import notify_ready; notify_ready()"
+READY = Service("ready", (sys.executable, "-c", f"{_NOTIFY}; {SLEEP.argv[2]}"))
 
 
 @pytest.fixture(autouse=True)
@@ -132,16 +136,54 @@ def test_reused_pid_is_not_signalled(tmp_path: Path) -> None:
         assert processes.running("sleeper") is None
 
 
-async def test_service_that_exits_immediately_is_reported_with_its_last_output(tmp_path: Path) -> None:
-    processes = Processes(tmp_path / "run")
-    processes.start(Service("short", (sys.executable, "-c", "raise SystemExit('--zone is wrong')")))
+def test_a_process_is_still_found_after_the_clock_was_set(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    processes = Processes(tmp_path)
     processes.start(SLEEP)
+    process, create_time = processes.running("sleeper"), psutil.Process.create_time
+    # Linux derives start times from the time of the boot, which moves with the clock.
+    monkeypatch.setattr(psutil.Process, "create_time", lambda self: create_time(self) + 60)
+    try:
+        assert processes.stop("sleeper") or sys.platform != "linux"
+    finally:
+        with contextlib.suppress(psutil.NoSuchProcess):
+            process.kill()
+
+
+def test_a_process_that_an_earlier_release_has_started_is_found_and_not_waited_for(tmp_path: Path) -> None:
+    record = {"pid": os.getpid(), "started": psutil.Process().create_time(), "argv": []}
+    (tmp_path / "old.pid").write_text(json.dumps(record))
+    assert Processes(tmp_path).running("old") is not None
+    assert Processes(tmp_path).is_ready("old")
+
+
+async def test_service_that_exits_during_a_slow_start_is_reported_with_its_last_output(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(control_plane, "SETTLE_SECONDS", 0)
+    processes = Processes(tmp_path / "run")
+    processes.start(Service("short", (sys.executable, "-c", "import time; time.sleep(0.3); exit('--zone is wrong')")))
+    processes.start(READY)
     try:
         with pytest.raises(FederateError, match="short exited right after starting: --zone is wrong"):
-            await check_alive(processes, ["sleeper", "short"])
-        await check_alive(processes, [])
+            await check_alive(processes, ["ready", "short"])
+        await check_alive(processes, ["ready"])
     finally:
-        processes.stop("sleeper")
+        processes.stop("ready")
+
+
+async def test_service_that_is_not_ready_after_a_restart_is_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    processes = Processes(tmp_path / "run")
+    try:
+        processes.start(READY)
+        await check_alive(processes, ["ready"])
+        processes.start(Service("ready", SLEEP.argv))
+        monkeypatch.setattr(control_plane, "START_SECONDS", 0.2)
+        with pytest.raises(FederateError, match="ready was not ready within"):
+            await check_alive(processes, ["ready"])
+    finally:
+        processes.stop("ready")
 
 
 def test_status_formats_ages_and_counts_for_humans() -> None:
