@@ -10,8 +10,7 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.discovery import preferred_resources
 from cluster.controller_manager.context import Context
-from cluster.controller_manager.ownership import controller_of
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key, Object, controller_of
 from cluster.machinery.status_errors import NotFound
 
 _WITH_REPLICAS = (

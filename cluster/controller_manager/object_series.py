@@ -11,8 +11,7 @@ from typing import Any
 from cluster import prometheus_text
 from cluster.api import resources
 from cluster.controller_manager.context import SharedInformers
-from cluster.controller_manager.ownership import controller_of
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, controller_of
 from cluster.machinery.quantity import Quantity
 from cluster.machinery.timestamps import parse_time
 

@@ -8,9 +8,8 @@ from collections.abc import Callable
 
 from cluster.client.informer import Informer
 from cluster.client.workqueue import WorkQueue
-from cluster.controller_manager.ownership import controller_of
 from cluster.machinery.labels import Selector, selector_of
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, controller_of, key_of
 
 SelectorOf = Callable[[Object], Selector]
 

@@ -10,17 +10,8 @@ from dataclasses import dataclass
 from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from cluster.machinery.labels import Selector
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, controller_of, is_being_deleted, key_of
 from cluster.machinery.status_errors import Invalid, NotFound
-
-
-def controller_of(obj: Object) -> Object | None:
-    """Return the controller's owner reference, or None for an orphan."""
-    for reference in obj["metadata"].get("ownerReferences") or ():
-        if reference.get("controller"):
-            controller: Object = reference
-            return controller
-    return None
 
 
 def owner_reference(owner: Object, resource: Resource) -> Object:
@@ -42,10 +33,6 @@ def controller_index(obj: Object) -> list[str]:
 
 
 BY_CONTROLLER = "by-controller"
-
-
-def is_being_deleted(obj: Object) -> bool:
-    return bool(obj["metadata"].get("deletionTimestamp"))
 
 
 @dataclass(frozen=True, slots=True)

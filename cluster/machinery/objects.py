@@ -46,6 +46,19 @@ def is_ready(obj: Object) -> bool:
     return any(condition.get("type") == "Ready" and condition.get("status") == "True" for condition in conditions)
 
 
+def is_being_deleted(obj: Object) -> bool:
+    return bool(obj["metadata"].get("deletionTimestamp"))
+
+
+def controller_of(obj: Object) -> Object | None:
+    """Return the controller's owner reference, or None for an orphan."""
+    for reference in obj["metadata"].get("ownerReferences") or ():
+        if reference.get("controller"):
+            controller: Object = reference
+            return controller
+    return None
+
+
 def copy_object(obj: Object) -> Object:
     """Return a deep copy. A JSON round trip is seven times faster than copy.deepcopy."""
     copied: Object = orjson.loads(orjson.dumps(obj))

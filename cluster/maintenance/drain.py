@@ -4,7 +4,8 @@ from collections.abc import Iterable, Sequence
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, is_being_deleted, key_of
+from cluster.machinery.pod_claims import claim_keys
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound, TooManyRequests
 from cluster.maintenance import drain_rules as rules
 from cluster.waiting import Wait
@@ -65,18 +66,18 @@ class Drain:
         if not self._evicts:
             self.ended_jobs = sorted({rules.job_of(pod) for pod in pods} - {""})
             return ""
-        self._grace_periods = {_uid(pod): self._grace_period(pod) for pod in pods if rules.is_terminating(pod)}
+        self._grace_periods = {_uid(pod): self._grace_period(pod) for pod in pods if is_being_deleted(pod)}
         return await self._evict_next(pods) or (f"Pod {key_of(pods[0])} is still terminating" if pods else "")
 
     def _awaited_jobs(self, pods: Sequence[Object]) -> list[str]:
-        running = {_uid(pod): rules.job_of(pod) for pod in pods if rules.job_of(pod) and not rules.is_terminating(pod)}
+        running = {_uid(pod): rules.job_of(pod) for pod in pods if rules.job_of(pod) and not is_being_deleted(pod)}
         if self._job_pods is None:
             self._job_pods = set(running)
         return [] if self._job_limit.is_over else sorted({running[uid] for uid in running.keys() & self._job_pods})
 
     async def _evict_next(self, pods: Sequence[Object]) -> str:
         """Return why a Pod cannot be evicted. No Pod stops that its budget does not protect, unless all can."""
-        running = [pod for pod in pods if not rules.is_terminating(pod)]
+        running = [pod for pod in pods if not is_being_deleted(pod)]
         in_turns, obstacle = await self._check_budgets(running) if running else ([], "")
         wave = rules.next_to_evict(pods, in_turns)
         if not (self.has_evicted and in_turns):
@@ -92,7 +93,7 @@ class Drain:
         tight = list(rules.tight_budgets((await self._client.list(_BUDGETS))["items"], pods))
         nodes, in_turns = (await self._client.list(resources.NODES))["items"] if tight else [], []
         for budget in tight:
-            volumes = await self._volumes(key for pod in budget.pods for key in rules.claims_of(pod))
+            volumes = await self._volumes(key for pod in budget.pods for key in claim_keys(pod, ephemeral=False))
             movable = [pod for pod in budget.pods if not rules.has_no_successor(pod, nodes, volumes)]
             if (pinned := len(budget.pods) - len(movable)) > budget.allowed and not self.has_evicted:
                 return [], (
@@ -106,7 +107,7 @@ class Drain:
         volumes = {}
         for key in claims:
             claim = await get_or_none(self._client, _CLAIMS, key.name, key.namespace)
-            name = claim["spec"].get("volumeName") if claim and not rules.is_terminating(claim) else None
+            name = claim["spec"].get("volumeName") if claim and not is_being_deleted(claim) else None
             if name and (volume := await get_or_none(self._client, _VOLUMES, name)):
                 volumes[key] = volume
         return volumes

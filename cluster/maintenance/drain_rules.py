@@ -5,7 +5,8 @@ from typing import NamedTuple
 
 from cluster.api.storage.matching import volume_reaches_node
 from cluster.machinery.labels import selector_of
-from cluster.machinery.objects import Key, Object, is_ready, key_of, labels_of, name_of
+from cluster.machinery.objects import Key, Object, controller_of, is_being_deleted, is_ready, key_of, labels_of, name_of
+from cluster.machinery.pod_claims import claim_keys
 from cluster.machinery.tolerations import first_untolerated
 
 DRAIN_SECONDS = 300.0
@@ -31,26 +32,17 @@ def is_skipped(pod: Object) -> bool:
     if _MIRROR in (pod["metadata"].get("annotations") or {}):
         return True
     has_finished = (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
-    return has_finished or _controller(pod).get("kind") == "DaemonSet"
-
-
-def is_terminating(obj: Object) -> bool:
-    return bool(obj["metadata"].get("deletionTimestamp"))
+    return has_finished or (controller_of(pod) or {}).get("kind") == "DaemonSet"
 
 
 def job_of(pod: Object) -> str:
     """Return NAMESPACE/NAME of the Pod's Job, or an empty string."""
-    owner = _controller(pod)
+    owner = controller_of(pod) or {}
     return f"{key_of(pod).namespace}/{owner['name']}" if owner.get("kind") == "Job" else ""
 
 
 def grace_seconds(pod: Object) -> int:
     return int(pod["spec"].get("terminationGracePeriodSeconds", 30))
-
-
-def claims_of(pod: Object) -> list[Key]:
-    sources = (volume.get("persistentVolumeClaim") for volume in pod["spec"].get("volumes") or ())
-    return [Key(key_of(pod).namespace, source["claimName"]) for source in sources if source]
 
 
 def tight_budgets(budgets: Iterable[Object], pods: Sequence[Object]) -> Iterator[TightBudget]:
@@ -71,11 +63,15 @@ def has_no_successor(pod: Object, nodes: Iterable[Object], volumes: Mapping[Key,
     `volumes` has the PersistentVolume of each bound claim.
     """
     spec = pod["spec"]
-    if not _controller(pod):
+    if not controller_of(pod):
         return True
     if first_untolerated(spec.get("tolerations") or (), [_CORDON], [_CORDON["effect"]]) is None:
         return False
-    own = [volumes[key] for key in claims_of(pod) if key in volumes and volumes[key]["spec"].get("nodeAffinity")]
+    own = [
+        volumes[key]
+        for key in claim_keys(pod, ephemeral=False)
+        if key in volumes and volumes[key]["spec"].get("nodeAffinity")
+    ]
     selector = (spec.get("nodeSelector") or {}).items()
     others = (labels_of(node) for node in nodes if name_of(node) != spec["nodeName"])
     return bool(own or selector) and not any(
@@ -92,8 +88,6 @@ def next_to_evict(pods: Sequence[Object], in_turns: Sequence[Object]) -> list[Ob
     """
     slow = [pod for pod in pods if grace_seconds(pod) > DRAIN_SECONDS]
     wave = in_turns or slow or pods
-    return sorted((pod for pod in wave if not is_terminating(pod)), key=lambda pod: bool(claims_of(pod)))
-
-
-def _controller(pod: Object) -> Object:
-    return next((owner for owner in pod["metadata"].get("ownerReferences") or () if owner.get("controller")), {})
+    return sorted(
+        (pod for pod in wave if not is_being_deleted(pod)), key=lambda pod: bool(claim_keys(pod, ephemeral=False))
+    )

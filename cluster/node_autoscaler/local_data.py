@@ -16,10 +16,10 @@ from cluster.api.storage.claims import annotation, nodes_used
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.api.storage.cloud_volumes import as_csi
 from cluster.api.storage.matching import volume_reaches_node
-from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
+from cluster.machinery.objects import Key, Object, is_being_deleted, key_of, labels_of, name_of
+from cluster.machinery.pod_claims import claim_keys
 from cluster.node_autoscaler.snapshot import autoscaler_annotation
 from cluster.scheduler.node_info import HOSTNAME_LABEL
-from cluster.scheduler.volumes.pod_claims import claim_keys
 
 CLAIMS = resources.named("persistentvolumeclaims")
 VOLUMES = resources.named("persistentvolumes")
@@ -80,7 +80,7 @@ class LocalData:
                 self._add(self.reaching(volume), holder)
         by_name = {name_of(volume): volume for volume in volumes}
         for content in contents:
-            if not _is_terminating(content):
+            if not is_being_deleted(content):
                 self._add(self._nodes_of_snapshot(content, by_name), _snapshot_holder(content))
 
     def reaching(self, volume: Object) -> set[str]:
@@ -144,13 +144,13 @@ def _data_holder(volume: Object, claims: Mapping[str, Object]) -> DataHolder | N
     """Return the object that holds a volume's data, or None if it has no data or is already being deleted."""
     uid, policy = (volume["spec"].get("claimRef") or {}).get("uid"), volume["spec"].get("persistentVolumeReclaimPolicy")
     claim = claims.get(uid or "")
-    if claim is not None and not _is_terminating(claim):
+    if claim is not None and not is_being_deleted(claim):
         return DataHolder(CLAIMS, key_of(claim), claim["metadata"]["uid"])
     if uid:
         has_data = policy == "Retain" or (claim is None and policy != "Delete")
     else:  # a provisioned volume has had a claim, and is about to be bound again
         has_data = policy == "Retain" or annotation(volume, annotations.PROVISIONED_BY) == LOCAL_PROVISIONER
-    if not has_data or _is_terminating(volume):
+    if not has_data or is_being_deleted(volume):
         return None
     return DataHolder(VOLUMES, key_of(volume), volume["metadata"].get("uid", ""))
 
@@ -160,7 +160,3 @@ def _snapshot_holder(content: Object) -> DataHolder:
     if ref.get("uid") and annotation(content, snapshots.BEING_DELETED) is None:
         snapshot = DataHolder(snapshots.SNAPSHOTS, Key(ref["namespace"], ref["name"]), ref["uid"])
     return DataHolder(snapshots.CONTENTS, key_of(content), content["metadata"]["uid"], snapshot)
-
-
-def _is_terminating(obj: Object) -> bool:
-    return bool(obj["metadata"].get("deletionTimestamp"))

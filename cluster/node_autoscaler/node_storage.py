@@ -5,10 +5,10 @@ from collections import defaultdict
 from cluster.api.storage.claims import capacity_bytes, class_of_claim, class_of_volume
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.pod_claims import claim_names
 from cluster.node_autoscaler.local_data import selected_values
 from cluster.node_autoscaler.snapshot import Snapshot, by_name
 from cluster.scheduler.volumes.capacity import largest_volume
-from cluster.scheduler.volumes.pod_claims import claim_names
 
 
 class NodeStorage:

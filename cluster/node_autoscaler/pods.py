@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from cluster.client.component import go_duration
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, controller_of
 from cluster.machinery.timestamps import parse_time
 from cluster.node_autoscaler.snapshot import autoscaler_annotation, condition
 from cluster.scheduler.conditions import UNSCHEDULABLE
@@ -16,14 +16,10 @@ SYSTEM_POD_SECONDS = 3600
 """The age until which a Pod of kube-system without a disruption budget keeps its node."""
 
 
-def controller_of(pod: Object) -> Object:
-    return next((owner for owner in pod["metadata"].get("ownerReferences") or () if owner.get("controller")), {})
-
-
 def belongs_to_node(pod: Object) -> bool:
     """Return whether this is a daemon Pod or a static Pod."""
     return (
-        controller_of(pod).get("kind") == "DaemonSet"
+        (controller_of(pod) or {}).get("kind") == "DaemonSet"
         or "kubernetes.io/config.mirror" in (pod["metadata"].get("annotations") or ())
         or autoscaler_annotation(pod, "daemonset-pod") == "true"
     )

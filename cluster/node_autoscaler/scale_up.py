@@ -12,8 +12,9 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from cluster.machinery.objects import controller_of
 from cluster.node_autoscaler.model import Addition, Notice, Pool
-from cluster.node_autoscaler.pods import controller_of, is_delayed, is_unschedulable, needs_place
+from cluster.node_autoscaler.pods import is_delayed, is_unschedulable, needs_place
 from cluster.node_autoscaler.simulation import Simulation
 from cluster.node_autoscaler.situation import Situation, time_text
 from cluster.node_autoscaler.templates import Template

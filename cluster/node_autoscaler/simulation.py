@@ -5,9 +5,8 @@ import random
 from collections.abc import Iterator, Sequence
 from itertools import islice
 
-from cluster.machinery.objects import Key, Object, key_of, labels_of
+from cluster.machinery.objects import Key, Object, controller_of, key_of, labels_of
 from cluster.node_autoscaler.node_storage import NodeStorage
-from cluster.node_autoscaler.pods import controller_of
 from cluster.node_autoscaler.snapshot import Snapshot, is_cordoned, is_ready
 from cluster.node_autoscaler.templates import Template
 from cluster.scheduler.cluster_state import ClusterState
@@ -100,9 +99,9 @@ class Simulation:
     def add_node(self, template: Template, name: str) -> None:
         """Add a Node, or make one that is still starting look as it will."""
         self.state.set_node(template.node(name))
-        running = {controller_of(pod.pod).get("uid") for pod in self.state.ready[name].pods.values()}
+        running = {(controller_of(pod.pod) or {}).get("uid") for pod in self.state.ready[name].pods.values()}
         for daemon in self.preview(template, name).pods.values():
-            if controller_of(daemon.pod)["uid"] not in running:
+            if (controller_of(daemon.pod) or {})["uid"] not in running:
                 self.state.assume(daemon, name)
         limits = template.observed.volume_limits if template.observed else {}
         drivers = [{"name": driver, "allocatable": {"count": count}} for driver, count in limits.items()]
@@ -210,7 +209,7 @@ def _daemon_pods(snapshot: Snapshot) -> Iterator[tuple[PodInfo, PodInfo]]:
     The second is a real Pod if there is one, because admission may add requests and containers.
     """
     real = {
-        (controller_of(pod).get("uid"), generation): pod
+        ((controller_of(pod) or {}).get("uid"), generation): pod
         for pod in snapshot.pods
         if (generation := labels_of(pod).get("pod-template-generation"))
     }

@@ -15,9 +15,9 @@ from dataclasses import dataclass, field
 
 from cluster.clock import monotonic
 from cluster.machinery.objects import Key
+from cluster.machinery.pod_claims import claim_keys
 from cluster.scheduler.pod_info import PodInfo
 from cluster.scheduler.queueing_hints import ClusterEvent, Hint, concerns, own_change
-from cluster.scheduler.volumes.pod_claims import claim_keys
 
 FIRST_BACKOFF = 1.0  # seconds
 LAST_BACKOFF = 10.0  # seconds

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from cluster.machinery.objects import Key
+from cluster.machinery.pod_claims import claim_keys
 from cluster.scheduler.cluster_state import ClusterState
 from cluster.scheduler.cycle import Cycle
 from cluster.scheduler.pod_info import PodInfo
 from cluster.scheduler.pod_terms import PodTerm
-from cluster.scheduler.volumes.pod_claims import claim_keys
 
 
 class Change(Enum):

@@ -19,8 +19,8 @@ from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import unix_time, utc_now
-from cluster.kubelet.pods.accessors import is_being_deleted, is_terminal, uid_of, uses_host_network
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.kubelet.pods.accessors import is_terminal, uid_of, uses_host_network
+from cluster.machinery.objects import Key, Object, is_being_deleted, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_micro_time
 from cluster.single_process.hollow import node_objects

@@ -14,9 +14,8 @@ from typing import Any
 
 from cluster.api import resources
 from cluster.controller_manager.jobs.job_indexes import index_of
-from cluster.controller_manager.ownership import controller_of
 from cluster.controller_manager.pods import is_active
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, controller_of
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed, settle
 from tests.fakes.hollow_cluster import HollowCluster, wanted_node

@@ -18,12 +18,12 @@ from cluster.api.resources import NODE_LEASE_NAMESPACE
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.kubelet.pods.accessors import all_containers, is_being_deleted, uid_of
+from cluster.kubelet.pods.accessors import all_containers, uid_of
 from cluster.kubelet.pods.api_objects import ApiObjects
 from cluster.kubelet.pods.plan import Observation, Waiting
 from cluster.kubelet.pods.status import StatusInputs, build_status
 from cluster.kubelet.pods.status_manager import RETRY_SECONDS, status_patch
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, is_being_deleted, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_micro_time
 from cluster.single_process.hollow import node_objects

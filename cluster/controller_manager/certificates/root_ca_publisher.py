@@ -14,8 +14,7 @@ from cluster import text_file
 from cluster.api import resources
 from cluster.client.controller import Controller, is_being_emptied
 from cluster.controller_manager.context import Context, enqueue_all
-from cluster.controller_manager.service_accounts.default_account import is_terminating
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, key_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 
 log = logging.getLogger(__name__)
@@ -72,7 +71,7 @@ class RootCaPublisher:
 
     async def reconcile(self, key: Key) -> None:
         namespace = self._namespaces.get(key)
-        if namespace is None or is_terminating(namespace):
+        if namespace is None or is_being_deleted(namespace):
             return
         current = self._maps.get(Key(key.name, NAME))
         try:

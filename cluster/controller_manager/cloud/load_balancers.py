@@ -13,9 +13,8 @@ from cluster.controller_manager.cloud.known_clouds import open_cloud
 from cluster.controller_manager.cloud.provider import Balancer, CloudError
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.endpoints.load_balancer import BALANCED
-from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import condition
-from cluster.machinery.objects import Key, Object, copy_object
+from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted
 from cluster.machinery.status_errors import Conflict, Invalid, NotFound
 from cluster.net.families import FAMILIES
 

@@ -19,10 +19,9 @@ from cluster.clock import utc_now
 from cluster.controller_manager.conditions import with_condition
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.devices.resource_claim import RESOURCE_CLAIMS, claim_keys
-from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pod_disruption import delete_as_disrupted
 from cluster.controller_manager.pods import LONGEST_SECONDS, condition
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, is_being_deleted, key_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import parse_time
 from cluster.machinery.tolerations import tolerates

@@ -32,8 +32,7 @@ from cluster.controller_manager.endpoints.topology_hints import (
     is_automatic,
     shares_of,
 )
-from cluster.controller_manager.ownership import is_being_deleted
-from cluster.machinery.objects import Key, Object, copy_object, is_ready, key_of
+from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, is_ready, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time
 

@@ -14,9 +14,9 @@ from cluster.client.written_versions import WrittenVersions
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.endpoints.endpoint_slice import MANAGED_BY, SERVICE_NAME, TRIGGER_TIME, service_of_slice
 from cluster.controller_manager.endpoints.service_endpoints import repacked
-from cluster.controller_manager.ownership import is_being_deleted, owner_reference
+from cluster.controller_manager.ownership import owner_reference
 from cluster.controller_manager.workloads.template_hash import without_empty
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
 
 MANAGER = "endpointslicemirroring-controller.k8s.io"

@@ -32,9 +32,8 @@ from cluster.controller_manager.endpoints.previous_addresses import (
     previous_addresses,
     previous_condition,
 )
-from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import condition
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, is_being_deleted, key_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time
 from cluster.net.families import IPV4, IPV6, Family, Network

@@ -14,16 +14,10 @@ from cluster.client.written_versions import WrittenVersions
 from cluster.clock import utc_now
 from cluster.controller_manager.context import CATCH_UP, Context
 from cluster.controller_manager.jobs.job import JOBS
-from cluster.controller_manager.ownership import (
-    BY_CONTROLLER,
-    controller_index,
-    controller_of,
-    is_being_deleted,
-    owner_reference,
-)
+from cluster.controller_manager.ownership import BY_CONTROLLER, controller_index, owner_reference
 from cluster.controller_manager.pods import condition
 from cluster.machinery.cron_schedule import CronError, Schedule, latest_scheduled_time, zone_of
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.machinery.objects import Key, Object, controller_of, copy_object, is_being_deleted, key_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
 

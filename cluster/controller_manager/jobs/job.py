@@ -20,17 +20,10 @@ from cluster.controller_manager.jobs.job_backoff import Backoff, wait_for_index
 from cluster.controller_manager.jobs.job_policies import match_failure_policy
 from cluster.controller_manager.jobs.job_status import FINALIZER, Ending, Tally, is_tracked
 from cluster.controller_manager.owned_pods import OwnedPods, set_selector
-from cluster.controller_manager.ownership import (
-    BY_CONTROLLER,
-    Claimer,
-    controller_index,
-    controller_of,
-    is_being_deleted,
-    owner_reference,
-)
+from cluster.controller_manager.ownership import BY_CONTROLLER, Claimer, controller_index, owner_reference
 from cluster.controller_manager.pod_batch import BURST, PodWriter, delete_all, slow_start
 from cluster.controller_manager.pods import by_least_progress, is_terminal, phase, pod_from_template
-from cluster.machinery.objects import Key, Object, copy_object, is_ready, key_of
+from cluster.machinery.objects import Key, Object, controller_of, copy_object, is_being_deleted, is_ready, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
 
 JOBS = resources.named("jobs.batch")

@@ -10,9 +10,8 @@ from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
 from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
-from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import condition
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key, Object, is_being_deleted
 from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.machinery.timestamps import parse_time
 

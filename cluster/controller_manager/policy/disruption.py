@@ -13,13 +13,12 @@ from cluster.client.controller import Controller, Requeue
 from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.controller_scales import ControllerScales
-from cluster.controller_manager.ownership import controller_of
 from cluster.controller_manager.pod_disruption import TARGET, patch_pod_status, pod_condition
 from cluster.controller_manager.pods import condition, is_terminal
 from cluster.controller_manager.selector_text import format_selector
 from cluster.controller_manager.workloads.deployment_rollout import scaled_value
 from cluster.machinery.labels import selector_of
-from cluster.machinery.objects import Key, Object, copy_object, is_ready, key_of
+from cluster.machinery.objects import Key, Object, controller_of, copy_object, is_ready, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
 

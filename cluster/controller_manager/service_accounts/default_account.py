@@ -7,14 +7,10 @@ Source: kube-controller-manager, pkg/controller/serviceaccount.
 from cluster.api import resources
 from cluster.client.controller import Controller, is_being_emptied
 from cluster.controller_manager.context import Context, enqueue_all
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, is_being_deleted, key_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError
 
 DEFAULT = "default"
-
-
-def is_terminating(namespace: Object) -> bool:
-    return bool(namespace["metadata"].get("deletionTimestamp"))
 
 
 class ServiceAccountController:
@@ -34,7 +30,7 @@ class ServiceAccountController:
 
     async def reconcile(self, key: Key) -> None:
         namespace = self._namespaces.get(key)
-        if namespace is None or is_terminating(namespace) or self._accounts.get(Key(key.name, DEFAULT)):
+        if namespace is None or is_being_deleted(namespace) or self._accounts.get(Key(key.name, DEFAULT)):
             return
         account = {
             "apiVersion": "v1",

@@ -11,10 +11,9 @@ from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.volumes.local_sources import LocalSource, NoSource, of_content, of_volume
 from cluster.controller_manager.volumes.local_volumes import NodeDisks, has_kubelet, hostname_of
-from cluster.machinery.objects import Key, Object, copy_object
+from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
 

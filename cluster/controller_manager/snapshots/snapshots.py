@@ -12,7 +12,6 @@ from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.snapshots.rules import (
     SnapshotError,
     class_for,
@@ -24,7 +23,7 @@ from cluster.controller_manager.snapshots.rules import (
     source_claim,
 )
 from cluster.controller_manager.volumes.protection import CLAIMS
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, key_of
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 from cluster.machinery.timestamps import format_time
 

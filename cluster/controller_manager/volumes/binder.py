@@ -17,7 +17,6 @@ from cluster.client.controller import Controller, Requeue
 from cluster.client.written_versions import WrittenVersions
 from cluster.clock import monotonic
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
-from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import is_terminal
 from cluster.controller_manager.volumes import bound_objects, metrics
 from cluster.controller_manager.volumes.binding import (
@@ -30,7 +29,7 @@ from cluster.controller_manager.volumes.binding import (
 )
 from cluster.controller_manager.volumes.protection import CLAIMS, PODS_BY_CLAIM, VOLUMES, claim_index
 from cluster.controller_manager.volumes.recycler import Recycler
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, key_of
 from cluster.machinery.status_errors import NotFound
 
 RECHECK_INTERVAL = 15.0

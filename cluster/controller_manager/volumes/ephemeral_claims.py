@@ -7,9 +7,9 @@ Source: kube-controller-manager, pkg/controller/volume/ephemeral.
 from cluster.api import resources
 from cluster.client.controller import Controller, is_being_emptied
 from cluster.controller_manager.context import Context
-from cluster.controller_manager.ownership import controller_of, is_being_deleted, owner_reference
+from cluster.controller_manager.ownership import owner_reference
 from cluster.controller_manager.volumes.protection import CLAIMS, PODS_BY_CLAIM, claim_index
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.machinery.objects import Key, Object, controller_of, copy_object, is_being_deleted, key_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError
 
 

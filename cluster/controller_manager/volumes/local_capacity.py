@@ -18,7 +18,6 @@ from cluster.api.storage.volume_problems import problems_of
 from cluster.backups.history.contents import is_marked_lost, is_retained
 from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.context import Context
-from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.volumes.local_expectation import directory_of, expected_on, expected_snapshots
 from cluster.controller_manager.volumes.local_volumes import (
     DiskCapacity,
@@ -28,7 +27,7 @@ from cluster.controller_manager.volumes.local_volumes import (
     hostname_of,
 )
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
-from cluster.machinery.objects import Key, Object, copy_object, is_ready
+from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, is_ready
 from cluster.machinery.quantity import BINARY_SI, Quantity
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 

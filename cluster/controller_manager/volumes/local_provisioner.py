@@ -24,7 +24,6 @@ from cluster.backups.instant.conversion import REPLACED_CLASS
 from cluster.client.controller import Controller, Requeue
 from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
-from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.volumes import metrics
 from cluster.controller_manager.volumes.local_sources import LocalSources, NoSource, SourceInUse
 from cluster.controller_manager.volumes.local_volumes import (
@@ -41,7 +40,7 @@ from cluster.controller_manager.volumes.local_volumes import (
     volume_name,
 )
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
-from cluster.machinery.objects import Key, Object, copy_object, is_ready, key_of
+from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, is_ready, key_of
 from cluster.machinery.quantity import BINARY_SI, Quantity
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from cluster.machinery.timestamps import format_time

@@ -17,25 +17,14 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.controller_manager.conditions import with_condition
 from cluster.controller_manager.context import Context, enqueue_all
-from cluster.controller_manager.ownership import controller_of, is_being_deleted
 from cluster.controller_manager.pods import is_terminal
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.machinery.objects import Key, Object, controller_of, copy_object, is_being_deleted, key_of
+from cluster.machinery.pod_claims import claims_of_pod
 from cluster.machinery.status_errors import NotFound
 
 CLAIMS = resources.named("persistentvolumeclaims")
 VOLUMES = resources.named("persistentvolumes")
 CLASSES = resources.named("volumeattributesclasses.storage.k8s.io")
-
-
-def claims_of_pod(pod: Object) -> list[str]:
-    """Return the names of the Pod's claims, including those of ephemeral volumes."""
-    claim_names = []
-    for volume in pod["spec"].get("volumes") or ():
-        if volume.get("persistentVolumeClaim"):
-            claim_names.append(str(volume["persistentVolumeClaim"]["claimName"]))
-        elif volume.get("ephemeral"):
-            claim_names.append(f"{pod['metadata']['name']}-{volume['name']}")
-    return claim_names
 
 
 PODS_BY_CLAIM = "by-claim"

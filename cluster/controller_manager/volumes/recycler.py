@@ -13,11 +13,11 @@ from cluster.api.storage.annotations import USED_ON
 from cluster.api.storage.claims import is_bound_to, nodes_used
 from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.context import Context, enqueue_all
-from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import is_terminal
 from cluster.controller_manager.volumes import bound_objects, metrics, recycling
-from cluster.controller_manager.volumes.protection import CLAIMS, PODS_BY_CLAIM, VOLUMES, claim_index, claims_of_pod
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.controller_manager.volumes.protection import CLAIMS, PODS_BY_CLAIM, VOLUMES, claim_index
+from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, key_of
+from cluster.machinery.pod_claims import claims_of_pod
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 
 RECHECK_INTERVAL = 15.0

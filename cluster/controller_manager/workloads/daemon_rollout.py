@@ -8,12 +8,11 @@ import datetime
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import is_available, is_terminal, phase
 from cluster.controller_manager.workloads.controller_revision import HASH_LABEL
 from cluster.controller_manager.workloads.deployment_rollout import scaled_value
 from cluster.controller_manager.workloads.node_placement import fits_labels, fits_taints
-from cluster.machinery.objects import Object, copy_object, is_ready
+from cluster.machinery.objects import Object, copy_object, is_being_deleted, is_ready
 
 _ALWAYS_TOLERATED = (
     ("node.kubernetes.io/not-ready", "NoExecute"),

@@ -12,13 +12,7 @@ from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.failure_backoff import FailureBackoff
 from cluster.controller_manager.owned_pods import OwnedPods, set_selector
-from cluster.controller_manager.ownership import (
-    BY_CONTROLLER,
-    Claimer,
-    controller_index,
-    is_being_deleted,
-    owner_reference,
-)
+from cluster.controller_manager.ownership import BY_CONTROLLER, Claimer, controller_index, owner_reference
 from cluster.controller_manager.pod_batch import BURST, PodWriter, delete_all, slow_start
 from cluster.controller_manager.pods import is_terminal, phase, pod_from_template, seconds_until_available
 from cluster.controller_manager.workloads.controller_revision import HASH_LABEL, REVISIONS, RevisionKeeper, hash_of
@@ -32,7 +26,7 @@ from cluster.controller_manager.workloads.daemon_rollout import (
     status_of,
     template_generation,
 )
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, key_of
 from cluster.machinery.status_errors import ApiError
 
 FIRST_BACKOFF, LAST_BACKOFF = 1.0, 900.0

@@ -14,14 +14,7 @@ from cluster.client.written_versions import WrittenVersions
 from cluster.clock import utc_now
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.owned_pods import OwnedPods
-from cluster.controller_manager.ownership import (
-    BY_CONTROLLER,
-    Claimer,
-    controller_index,
-    controller_of,
-    is_being_deleted,
-    owner_reference,
-)
+from cluster.controller_manager.ownership import BY_CONTROLLER, Claimer, controller_index, owner_reference
 from cluster.controller_manager.pods import LONGEST_NAME, condition
 from cluster.controller_manager.workloads import deployment_rollout, deployment_status as progress
 from cluster.controller_manager.workloads.deployment_revisions import (
@@ -42,7 +35,7 @@ from cluster.controller_manager.workloads.deployment_rollout import ReplicaSetSc
 from cluster.controller_manager.workloads.deployment_status import desired_replicas
 from cluster.controller_manager.workloads.template_hash import HASH_LABEL, same_template, template_hash
 from cluster.machinery.labels import selector_of
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.machinery.objects import Key, Object, controller_of, copy_object, is_being_deleted, key_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from cluster.machinery.timestamps import format_time
 

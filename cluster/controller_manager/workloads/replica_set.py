@@ -17,14 +17,7 @@ from cluster.client.written_versions import WrittenVersions
 from cluster.clock import utc_now
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.owned_pods import OwnedPods, SelectorOf, set_selector
-from cluster.controller_manager.ownership import (
-    BY_CONTROLLER,
-    Claimer,
-    controller_index,
-    controller_of,
-    is_being_deleted,
-    owner_reference,
-)
+from cluster.controller_manager.ownership import BY_CONTROLLER, Claimer, controller_index, owner_reference
 from cluster.controller_manager.pod_batch import BURST, PodWriter, delete_all, slow_start
 from cluster.controller_manager.pods import (
     in_order_of_deletion,
@@ -34,7 +27,7 @@ from cluster.controller_manager.pods import (
     seconds_until_available,
 )
 from cluster.machinery.labels import NOTHING, Selector
-from cluster.machinery.objects import Key, Object, copy_object, is_ready
+from cluster.machinery.objects import Key, Object, controller_of, copy_object, is_being_deleted, is_ready
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
 

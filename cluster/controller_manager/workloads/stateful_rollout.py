@@ -11,12 +11,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cluster.api.versions import Gate, enabled
-from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pod_batch import BURST
 from cluster.controller_manager.pods import is_available, is_terminal, phase
 from cluster.controller_manager.workloads.controller_revision import HASH_LABEL
 from cluster.controller_manager.workloads.deployment_rollout import scaled_value
-from cluster.machinery.objects import Object, is_ready
+from cluster.machinery.objects import Object, is_being_deleted, is_ready
 
 POD_NAME_LABEL = "statefulset.kubernetes.io/pod-name"
 _NAME = re.compile(r"(.*)-([0-9]+)$", re.ASCII | re.DOTALL)

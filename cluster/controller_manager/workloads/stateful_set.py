@@ -13,13 +13,7 @@ from cluster.client.written_versions import WrittenVersions
 from cluster.clock import utc_now
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.owned_pods import OwnedPods, set_selector
-from cluster.controller_manager.ownership import (
-    BY_CONTROLLER,
-    Claimer,
-    controller_index,
-    is_being_deleted,
-    owner_reference,
-)
+from cluster.controller_manager.ownership import BY_CONTROLLER, Claimer, controller_index, owner_reference
 from cluster.controller_manager.pod_batch import slow_start
 from cluster.controller_manager.pods import phase, pod_from_template, seconds_until_available
 from cluster.controller_manager.workloads import claim_retention
@@ -35,7 +29,7 @@ from cluster.controller_manager.workloads.stateful_rollout import (
     revision_label,
     status_of,
 )
-from cluster.machinery.objects import Key, Object, copy_object, key_of
+from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, key_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
 
 CLAIMS = resources.named("persistentvolumeclaims")

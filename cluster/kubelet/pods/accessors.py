@@ -140,10 +140,6 @@ def is_terminal(pod: Object) -> bool:
     return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
 
 
-def is_being_deleted(pod: Object) -> bool:
-    return bool(pod["metadata"].get("deletionTimestamp"))
-
-
 def uses_host_network(pod: Object) -> bool:
     return bool(pod["spec"].get("hostNetwork"))
 

@@ -18,7 +18,6 @@ from cluster.kubelet.pods.accessors import (
     app_containers,
     ephemeral_containers,
     init_containers,
-    is_being_deleted,
     is_terminal,
     may_restart_all,
     restarts,
@@ -29,7 +28,7 @@ from cluster.kubelet.pods.reported_runs import ALL_RESTARTING, LOST
 from cluster.kubelet.resources.requests_and_limits import qos_class
 from cluster.kubelet.resources.resize_status import RESIZE_CONDITIONS
 from cluster.kubelet.runtime.interface import Container, ContainerState
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, is_being_deleted
 
 
 @dataclass(frozen=True, slots=True)

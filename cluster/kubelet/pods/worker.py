@@ -21,7 +21,6 @@ from cluster.kubelet.pods.accessors import (
     find_container,
     full_name,
     grace_period,
-    is_being_deleted,
     is_static,
     is_terminal,
     restart_policy,
@@ -40,7 +39,7 @@ from cluster.kubelet.resources.resize import PodResize, ResizeFailed
 from cluster.kubelet.resources.resource_claims import DevicesMissing
 from cluster.kubelet.runtime.interface import ContainerRuntimeError
 from cluster.kubelet.volumes.volume import NodeFull, VolumeError
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, is_being_deleted
 from cluster.machinery.status_errors import ApiError
 
 log = logging.getLogger(__name__)

@@ -12,10 +12,10 @@ from cluster.api.storage.claims import class_of_claim
 from cluster.api.storage.cloud_volumes import DRIVERS, as_csi, inline_volume_as_csi
 from cluster.api.versions import Gate, enabled
 from cluster.machinery.objects import Key, Object
+from cluster.machinery.pod_claims import claim_names
 from cluster.scheduler.node_info import NodeInfo
 from cluster.scheduler.plugins.claims import Lookup
 from cluster.scheduler.plugins.filters import Rejection
-from cluster.scheduler.volumes.pod_claims import claim_names
 
 _TOO_MANY = Rejection("NodeVolumeLimits", ("node(s) exceed max volume count",), False)
 

@@ -4,12 +4,12 @@ Classify a Pod's PersistentVolumeClaims as missing, bound or waiting for delayed
 Pure. Source: kube-scheduler, plugins/volumebinding (podHasPVCs, GetPodVolumeClaims).
 """
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 
 from cluster.api.storage.claims import class_of_claim, is_fully_bound, requested_bytes
 from cluster.api.storage.classes import binds_late
 from cluster.machinery.objects import Key, Object
+from cluster.machinery.pod_claims import claim_names
 from cluster.scheduler.plugins.claims import Lookup, belongs
 
 _UNBOUND = "pod has unbound immediate PersistentVolumeClaims"
@@ -22,19 +22,6 @@ class PodClaims:
     """Claims to bind once the Pod has a Node, smallest first."""
     fault: str = ""
     """Why the Pod cannot be scheduled on any Node."""
-
-
-def claim_names(pod: Object) -> Iterator[tuple[str, bool]]:
-    """Yield each claim name, and whether the claim belongs to an ephemeral volume."""
-    for volume in pod["spec"].get("volumes") or ():
-        if volume.get("persistentVolumeClaim"):
-            yield str(volume["persistentVolumeClaim"]["claimName"]), False
-        elif volume.get("ephemeral"):
-            yield f"{pod['metadata']['name']}-{volume['name']}", True
-
-
-def claim_keys(pod: Object) -> set[Key]:
-    return {Key(pod["metadata"].get("namespace") or "", name) for name, _ in claim_names(pod)}
 
 
 def claims_of(pod: Object, claim: Lookup, storage_class: Lookup) -> PodClaims:

@@ -11,18 +11,11 @@ import math
 from dataclasses import dataclass
 
 from cluster.kubelet.containers.specs import supplemental_groups
-from cluster.kubelet.pods.accessors import (
-    ContainerKind,
-    PodContainer,
-    all_containers,
-    is_being_deleted,
-    restart_policy,
-    restarts,
-)
+from cluster.kubelet.pods.accessors import ContainerKind, PodContainer, all_containers, restart_policy, restarts
 from cluster.kubelet.pods.plan import Observation, ProbeResults, Waiting
 from cluster.kubelet.pods.status import StatusInputs, build_status
 from cluster.kubelet.runtime.interface import Container, ContainerState, LinuxUser, Sandbox
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, is_being_deleted
 
 RUN_SECONDS = "hollow.hanse.io/run-seconds"
 EXIT_CODE = "hollow.hanse.io/exit-code"

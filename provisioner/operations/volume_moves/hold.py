@@ -20,10 +20,10 @@ from cluster.backups.selection import list_all
 from cluster.backups.stopping import pods_using
 from cluster.backups.workloads import mounted_claims
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.machinery.objects import Object, is_ready, labels_of, name_of
+from cluster.machinery.objects import Object, is_being_deleted, is_ready, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, Forbidden, Invalid, NotFound
 from cluster.maintenance.drain import evict
-from cluster.maintenance.drain_rules import is_terminating, tight_budgets
+from cluster.maintenance.drain_rules import tight_budgets
 from cluster.waiting import Wait
 from provisioner.operations.volume_moves.record import MOVE, VolumeMove
 from provisioner.operations.volume_moves.temporary import new_spec
@@ -157,7 +157,7 @@ async def stop_pods(client: ApiClient, move: VolumeMove, seconds: float, *, dry_
 
 def _exceeded_budget(pods: Sequence[Object], budgets: Sequence[Object]) -> str:
     """Return why the Pods cannot stop together. Otherwise the first would stay down while the others are refused."""
-    if not (budget := next(tight_budgets(budgets, [pod for pod in pods if not is_terminating(pod)]), None)):
+    if not (budget := next(tight_budgets(budgets, [pod for pod in pods if not is_being_deleted(pod)]), None)):
         return ""
     why = f"the disruption budget {budget.key.name} allows {budget.allowed}"
     return f"{len(budget.pods)} Pods share a claim and must stop together, but {why}"
