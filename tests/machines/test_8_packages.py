@@ -11,6 +11,7 @@ from cluster.maintenance.packages import commands, dnf
 from cluster.maintenance.packages.detect import packages_of
 from cluster.maintenance.packages.update import HostPackages, Outcome
 from cluster.maintenance.packages.updaters import other_updaters
+from cluster.waiting import Wait
 from provisioner.machines.base_image import DEFAULT_IMAGE
 from provisioner.transports.login import SshAccess
 from provisioner.transports.ssh import SshTransport, connect
@@ -26,7 +27,7 @@ PAUSED = "touch /run/began; until [ -e /run/go-on ]; do sleep 0.2; done"
 AS_NEW = r"""
 touch /run/go-on
 rm -rf /run/reboot-required /run/hanse-packages /var/lib/hanse /etc/apt/preferences.d/* /boot/* /etc/probe.conf
-names=$(dpkg-query --show --showformat='${Package}\n' | grep -E '^(hanse-|linux-image-)')
+names=$(dpkg-query --show --showformat='${Package}\n' | grep -E '^(hanse-|linux-image-|intel-microcode|libc6-probe)')
 [ -z "$names" ] || dpkg --purge --force-all $names >/dev/null 2>&1
 umount /boot 2>/dev/null; rm -f /run/began /run/go-on
 """
@@ -267,6 +268,58 @@ async def test_old_kernels_make_room_for_the_new_one_and_the_running_one_stays(h
     assert {*host.sh("ls /boot").split()} == {f"vmlinuz-{each}" for each in (running, old[-1], "90.1.0-4-amd64")}
     assert "linux-image-90.1.0-4-amd64" in host.sh("apt-mark showauto")
     assert host.versions("hanse-orphan") == "1"
+
+
+async def test_a_kernel_that_the_boot_loader_passes_over_is_a_missing_fix(host: Host) -> None:
+    running = host.sh("uname -r").lower()
+    newer = f"linux-image-9{running}"
+    host.sh(package(f"linux-image-{running}", 1) + package(newer, 1))
+    assert (await host.update()).missing_fixes == (), "the reboot is still to come"
+    host.sh("rm -r /run/hanse-packages; touch -d '1 year ago' /var/lib/dpkg/info/linux-image-*")
+
+    outcome = await host.update()
+
+    assert [fix.package for fix in outcome.missing_fixes] == [newer]
+    async with host.packages() as packages:
+        assert (await packages.read_state()).remaining.missing_fixes == outcome.missing_fixes
+
+
+@pytest.mark.parametrize(
+    ("change", "why"),
+    [
+        (package("intel-microcode", 1), "intel-microcode"),
+        (package("libc6-probe-dev", 1), ""),
+        (package("linux-image-1", 1, files="cp DEBIAN/postinst DEBIAN/postrm") + "dpkg -r linux-image-1", ""),
+    ],
+    ids=["microcode", "headers of the C library", "removed kernel"],
+)
+async def test_only_what_a_boot_loads_requires_a_reboot(host: Host, change: str, why: str) -> None:
+    host.sh(change)
+
+    async with host.packages() as packages:
+        assert await packages.reboot_due() == why
+
+
+async def test_a_program_that_blocks_the_shutdown_delays_the_reboot(host: Host) -> None:
+    host.sh(f"systemd-run --quiet --collect --unit=backup systemd-inhibit --what=shutdown sh -c '{PAUSED}'")
+    host.wait_for("/run/began")
+
+    async with host.packages() as packages:
+        assert "blocks the shutdown" in await packages.why_no_reboot()
+        host.sh("systemctl stop backup")
+        assert not await Wait(60).last_obstacle(packages.why_no_reboot)
+
+
+async def test_an_approved_update_leaves_out_what_someone_else_has_changed_since(host: Host) -> None:
+    host.sh(update("hanse-a") + update("hanse-b"))
+    async with host.packages() as packages:
+        approved = (await packages.find_pending()).changes
+        host.sh(package("hanse-a", 3) + update("hanse-c") + "apt-get update -qq")
+
+        outcome = await packages.update(approved=approved)
+
+    assert (outcome.error, [fix.package for fix in outcome.missing_fixes]) == (None, ["hanse-c"])
+    assert host.versions("hanse-a", "hanse-b", "hanse-c") == "3 2 1"
 
 
 async def test_an_update_deletes_its_own_downloads(host: Host) -> None:

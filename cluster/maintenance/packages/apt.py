@@ -38,8 +38,11 @@ _REBOOT_DUE = rf"""
 if [ -e /run/reboot-required ]; then echo {REQUESTED}; exit; fi
 boot=@$({BOOT_TIME}) || exit 1
 cd /var/lib/dpkg/info || exit 1
-find . -maxdepth 1 \( -name 'libc6*.list' -o -name systemd.list -o -name dbus.list -o -name 'linux-image-*.list' \) \
-    -newermt "$boot" ! -newermt now | sed -n '1s,^\./\(.*\)\.list$,\1,p'
+for name in $(find . -maxdepth 1 -name '*.list' -newermt "$boot" ! -newermt now -printf '%f\n' | sed 's/\.list$//'); do
+    case $name in libc6 | libc6:* | systemd | dbus | dbus-broker | linux-image-* | *-microcode)
+        if [ "$(dpkg-query -Wf '${{db:Status-Status}}' "$name")" = installed ]; then echo "$name"; exit; fi
+    esac
+done
 """
 """Prints why a reboot is required, or nothing. Minimal installations do not create /run/reboot-required."""
 

@@ -32,6 +32,15 @@ for lock in {" ".join(_LOCKS)}; do
     done
 done
 """
+# Before systemd 257, an inhibitor lock does not stop root's reboot. Since then, the reboot would fail after the drain.
+_BUSY = rf"""
+running_manager() ({_RUNNING})
+running=$(running_manager); logind=org.freedesktop.login1
+if [ -n "$running" ]; then echo "$running is changing its packages"
+elif busctl get-property $logind /org/freedesktop/login1 $logind.Manager BlockInhibited | grep -q shutdown; then
+    echo 'a program blocks the shutdown (see `systemd-inhibit --list`)'
+fi
+"""
 # The command is in a file, because systemd would expand its `$`. The unit refuses to stop, because needrestart
 # restarts each service that uses a library which the update has replaced.
 _START = rf"""
@@ -82,6 +91,11 @@ class Tool(NamedTuple):
 async def running_manager(shell: Shell) -> str:
     """Return which package manager is at work on the host, or an empty string."""
     return (await shell.run(["sh", "-c", _RUNNING])).stdout.strip()
+
+
+async def why_busy(shell: Shell) -> str:
+    """Return which work on the host must end before a reboot, or an empty string."""
+    return (await shell.run(["sh", "-c", _BUSY])).stdout.strip()
 
 
 async def wait_until_idle(shell: Shell, report: Callable[[str], None] = lambda _: None) -> None:

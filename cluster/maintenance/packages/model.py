@@ -69,11 +69,10 @@ class Installed:
     unfinished: tuple[str, ...] = ()
     """The packages whose installation or removal has begun and not ended."""
 
-    def has(self, package: Package) -> bool:
-        """Return whether the change has been made."""
-        if not package.after:
-            return (package.name, package.before) not in self.versions
-        return (package.name, package.after) in self.versions
+    def lacks(self, package: Package) -> bool:
+        """Return whether the change has not been made, and no other has taken its place."""
+        is_as_before = not package.before or (package.name, package.before) in self.versions
+        return is_as_before and not (package.after and (package.name, package.after) in self.versions)
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,9 +6,11 @@ from dataclasses import dataclass, field, replace
 import msgspec
 
 from cluster.maintenance.decoding import decode
-from cluster.maintenance.packages.commands import LOG, RUNTIME, running_manager, wait_until_idle
+from cluster.maintenance.packages.commands import LOG, RUNTIME, running_manager, wait_until_idle, why_busy
+from cluster.maintenance.packages.kernels import kernels_in, passed_over
 from cluster.maintenance.packages.model import (
     REQUESTED,
+    Installed,
     MissingFix,
     Package,
     PackageError,
@@ -108,7 +110,7 @@ class HostPackages:
             if before.unfinished:
                 self._report(f"finishing the interrupted installation of {', '.join(before.unfinished)}")
                 await manager.finish_interrupted(shell)
-            await self._make_changes(only_security, approved)
+            await self._make_changes(await self._changes(only_security, approved))
             outcome = await self._check_result(only_security)
         except PackageError as error:
             outcome = Outcome(error=error)
@@ -125,14 +127,24 @@ class HostPackages:
         has_resumed = was_updating or before.unfinished != after.unfinished
         return replace(outcome, changed=max(installed, has_resumed), is_damaged=is_damaged)
 
-    async def _make_changes(self, only_security: bool, approved: Collection[Package] | None) -> None:
+    async def _changes(self, only_security: bool, approved: Collection[Package] | None) -> Sequence[Package]:
+        """Of approved changes, leave out those that someone else has made since, or that are no longer safe."""
+        if approved is None:
+            pending = await self.find_pending(only_security=only_security)
+            self._require_finished(pending.unfinished)
+            return pending.changes
+        installed = await self._manager.read_installed(self._shell)
+        self._require_finished(installed.unfinished)
+        removes = any(not package.after for package in approved)
+        old_kernels = await self._manager.list_old_kernels(self._shell) if removes else ()
+        return [
+            package for package in approved if (installed.lacks(package) if package.after else package in old_kernels)
+        ]
+
+    async def _make_changes(self, changes: Sequence[Package]) -> None:
         """Old kernels go first, because that makes room for the new one."""
-        pending = await self.find_pending(only_security=only_security, refresh=approved is None)
-        self._require_finished(pending.unfinished)
-        old_kernels, packages = (
-            [package for package in listed if approved is None or package in approved]
-            for listed in (pending.old_kernels, pending.updates.packages)
-        )
+        old_kernels = [package for package in changes if not package.after]
+        packages = [package for package in changes if package.after]
         if old_kernels:
             self._report(f"removing {', '.join(package.name for package in old_kernels)}")
             await self._change(old_kernels)
@@ -147,8 +159,7 @@ class HostPackages:
         await wait_until_idle(self._shell, self._report)
         installed = await self._manager.read_installed(self._shell)
         self._require_finished(installed.unfinished)
-        unchanged = (package for package in packages if (package.name, package.before) in installed.versions)
-        if missing := [package.name for package in unchanged if not installed.has(package)]:
+        if missing := [package.name for package in packages if package.before and installed.lacks(package)]:
             raise PackageError(
                 "the package manager has reported success, but has not made all changes",
                 why=f"it has left {', '.join(missing)}",
@@ -174,6 +185,7 @@ class HostPackages:
             *(MissingFix(package.name, package.before, "the update did not include it") for package in late),
         )
         await self._write(REMAINING, msgspec.json.encode(Remaining(missing[:_MAX_RECORDED], updates.others)).decode())
+        missing += await self._unused_kernel(await self._manager.read_installed(self._shell))
         if not missing:
             await self._write(PATCHED, (await self._shell.run(["date", "-u", "+%FT%TZ"])).stdout.strip())
         return missing
@@ -183,19 +195,26 @@ class HostPackages:
         installed = await self._manager.read_installed(self._shell)
         remaining = decode(await self._read(REMAINING), Remaining) or Remaining()
         missing = tuple(fix for fix in remaining.missing_fixes if (fix.package, fix.version) in installed.versions)
+        missing += await self._unused_kernel(installed)
         unfinished = () if installed.unfinished and await running_manager(self._shell) else installed.unfinished
         return PatchState(
             await self._read(PATCHED), unfinished, Remaining(missing, remaining.other_updates), await self.reboot_due()
         )
+
+    async def _unused_kernel(self, installed: Installed) -> tuple[MissingFix, ...]:
+        """Return the newest kernel if it was there at the last boot, and the boot loader chose an older one."""
+        if len(kernels := kernels_in(installed)) < 2 or await self.reboot_due():
+            return ()
+        return passed_over(kernels, (await self._shell.run(["uname", "-r"])).stdout.strip())
 
     async def reboot_due(self) -> str:
         """Return why the host must reboot, or an empty string."""
         return await self._read(REBOOT_DUE) or await self._manager.reboot_due(self._shell)
 
     async def why_no_reboot(self) -> str:
-        """Return why a reboot now could leave the host unable to boot, or an empty string."""
-        if running := await running_manager(self._shell):
-            return f"{running} is changing its packages"
+        """Return why a reboot now could leave the host unable to boot or interrupt its work, or an empty string."""
+        if why := await why_busy(self._shell):
+            return why
         unfinished = (await self._manager.read_installed(self._shell)).unfinished
         return f"the installation of {', '.join(unfinished)} is incomplete" if unfinished else ""
 

@@ -7,7 +7,8 @@ from unittest import mock
 import pytest
 
 from cluster.maintenance.packages import apt_output, dnf
-from cluster.maintenance.packages.model import Package, Updates
+from cluster.maintenance.packages.kernels import kernels_in, passed_over
+from cluster.maintenance.packages.model import Installed, Package, Updates
 from cluster.maintenance.packages.space import boot_bytes
 from cluster.maintenance.packages.update import Pending
 from inventory.sources.nspawn import local_cluster
@@ -73,6 +74,28 @@ def test_only_the_packages_of_other_kernels_count_as_old(running, kept, removed)
 )
 def test_only_kernels_and_parts_of_the_initramfs_need_space_in_boot(name, needed):
     assert boot_bytes([Package(name, "", "1")], kernel=10, initramfs=100) == needed
+
+
+@pytest.mark.parametrize(
+    ("running", "newer"),
+    [
+        ("6.1.0-9-amd64", "linux-image-6.1.0-32-amd64"),
+        ("6.1.0-32-amd64", None),
+        ("6.1.0-9-cloud-amd64", None),
+        ("6.12.9+deb13-arm64", "linux-image-6.12.43+deb13+1-arm64"),
+        ("6.8.0-40-generic", "linux-image-unsigned-6.8.0-101-generic"),
+        ("5.14.0-427.el9.x86_64", "kernel-core.x86_64"),
+        ("5.14.0-503.11.1.el9_5.x86_64", None),
+        ("5.15.0-1-of-the-provider", None),
+    ],
+)
+def test_a_newer_kernel_of_the_same_flavor_is_missing_if_the_host_has_booted_another(running, newer):
+    releases = "6.1.0-9-amd64 6.1.0-32-amd64 6.1.0-33-amd64-dbg 6.1.0-9-cloud-amd64 amd64 6.12.9+deb13-arm64 "
+    releases += "6.12.43+deb13+1-arm64 6.8.0-40-generic unsigned-6.8.0-101-generic"
+    rpms = {("kernel-core.x86_64", version) for version in ("5.14.0-427.el9", "5.14.0-503.11.1.el9_5")}
+    installed = Installed(frozenset({(f"linux-image-{release}", "1") for release in releases.split()} | rpms))
+
+    assert [fix.package for fix in passed_over(kernels_in(installed), running)] == [newer] * bool(newer)
 
 
 def test_the_output_of_an_apt_simulation_is_parsed() -> None:
