@@ -21,9 +21,10 @@ from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.pod_disruption import patch_pod_status, pod_condition
 from cluster.controller_manager.pods import condition
-from cluster.machinery.objects import Key, Object, copy_object, is_ready, key_of
+from cluster.machinery.objects import Key, Object, annotations_of, copy_object, is_ready, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
+from cluster.maintenance.cordons import CORDONED_FOR
 from cluster.process.supervision import restart_on_error
 
 log = logging.getLogger(__name__)
@@ -339,4 +340,6 @@ class NodeLifecycleController:
             return
         changed = copy_object(node)
         changed.setdefault("spec", {})["taints"] = wanted
+        if not changed["spec"].get("unschedulable"):  # a later cordon is a person's, which no update may undo
+            annotations_of(changed).pop(CORDONED_FOR, None)
         await self._client.update(resources.NODES, changed)
