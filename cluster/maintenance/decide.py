@@ -82,18 +82,33 @@ def advance(progress: Progress, seen: Observed, new_id: str) -> Progress | Stop:
 
 
 def _between_turns(progress: Progress, seen: Observed, new_id: str) -> Progress:
-    # Workers go first, so that an update which breaks the boot leaves a control plane that can report it.
-    last = {name for name, report in seen.reports.items() if report and report.is_control_plane}
-    left = sorted(seen.reports.keys() - set(progress.done), key=lambda name: (name in last, name))
+    left = _hosts_left(progress, seen.reports)
     if progress.done and not left:
         remaining = {host: fixes for host, fixes in progress.missing_fixes.items() if host in seen.reports}
-        return finish(replace(progress, missing_fixes=remaining))
+        return finish(replace(progress, missing_fixes=remaining, overdue=()))
     if not seen.is_open:
         why = f": {progress.waiting}" if progress.waiting else ""
+        progress = replace(progress, overdue=tuple(left))
         return finish(progress, f"The window closed with {len(left)} of {len(seen.reports)} hosts left{why}.")
     if (obstacle := seen.fault or seen.other_work) or not left:
         return replace(progress, waiting=obstacle)
     return replace(progress, turn=Turn(new_id, left[0]), waiting="")
+
+
+def _hosts_left(progress: Progress, reports: Mapping[str, Report | None]) -> list[str]:
+    """
+    Return the hosts in the order of their turns. Those that the last window did not reach go before the others.
+
+    Otherwise workers go before masters. A worker always begins, so that an update which breaks the boot leaves a
+    control plane that can report it.
+    """
+    masters = {name for name, report in reports.items() if report and report.is_control_plane}
+    places = {name: place for place, name in enumerate(progress.overdue)}
+    left = sorted(
+        reports.keys() - set(progress.done), key=lambda name: (places.get(name, len(places)), name in masters, name)
+    )
+    first = "" if progress.done else next((name for name in left if name not in masters), "")
+    return sorted(left, key=lambda name: name != first)
 
 
 def _installing(progress: Progress, turn: Turn, seen: Observed) -> Progress | Stop:
@@ -170,7 +185,7 @@ def with_missing_fixes(progress: Progress, by_host: Mapping[str, str]) -> Progre
 
 
 def begin(previous: Progress, opened_at: str) -> Progress:
-    return Progress(opened_at, is_active=True, missing_fixes=previous.missing_fixes)
+    return Progress(opened_at, is_active=True, missing_fixes=previous.missing_fixes, overdue=previous.overdue)
 
 
 def halt(progress: Progress) -> Progress:

@@ -73,6 +73,8 @@ class Progress(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """The security fixes that each host lacked after its last update, also if that was in an earlier window."""
     ended_jobs: tuple[str, ...] = ()
     """NAMESPACE/NAME of each Job that a drain has interrupted."""
+    overdue: tuple[str, ...] = ()
+    """The hosts that the last window did not reach, in the order of their turns."""
 
 
 class Report(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
