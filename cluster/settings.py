@@ -78,6 +78,8 @@ CLUSTER_DNS_ADDRESS = "10.96.0.10"
 SERVERS_EXTENSION = "hanse.io/servers"
 """Name of the kubeconfig extension that lists every apiserver of a cluster, for clients that fail over."""
 
+POOL_LABEL = "hanse.io/pool"
+"""Label of a Node, which the inventory sets to the name of its node pool."""
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 """Label of a master's Node, and key of the taint that keeps workloads off it."""
 

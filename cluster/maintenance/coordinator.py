@@ -130,7 +130,7 @@ class Coordinator:
             self._drain = Drain(self._client, host, seconds=DRAIN_SECONDS, job_seconds=job_seconds, evicts=evicts)
         obstacle, drain = await self._drain.step(), self._drain
         return dataclasses.replace(
-            seen, drain_obstacle=obstacle, is_drain_overdue=drain.is_overdue, ended_jobs=tuple(drain.ended_jobs)
+            seen, drain_obstacle=obstacle, is_drain_overdue=drain.is_overdue, losses=drain.losses
         )
 
     async def _cordon_only(self, host: str, nodes: Sequence[Object]) -> None:

@@ -1,11 +1,11 @@
 """The next step of a maintenance window. Pure."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from cluster.maintenance.drain_rules import DRAIN_SECONDS
+from cluster.maintenance.drain_rules import DRAIN_SECONDS, Losses
 from cluster.maintenance.health import READY_SECONDS, REBOOT_SECONDS, STABLE_SECONDS
 from cluster.maintenance.records import Phase, Progress, Report, Turn
 from cluster.maintenance.window import Window
@@ -39,7 +39,7 @@ class Observed:
     """Whether the federation knows that the host is about to be interrupted, and whether it has taken too long."""
     drain_obstacle: str = ""
     is_drain_overdue: bool = False
-    ended_jobs: tuple[str, ...] = ()
+    losses: Losses = field(default_factory=Losses)
 
     @property
     def fault(self) -> str:
@@ -65,7 +65,11 @@ def reboot_limit(window: Window) -> float:
 
 def advance(progress: Progress, seen: Observed, new_id: str) -> Progress | Stop:
     """Return the progress of an active window after one step. `new_id` is for a turn that begins."""
-    progress = replace(progress, ended_jobs=tuple(sorted({*progress.ended_jobs, *seen.ended_jobs}))[:_MAX_LISTED])
+    progress = replace(
+        progress,
+        ended_jobs=tuple(sorted({*progress.ended_jobs, *seen.losses.jobs}))[:_MAX_LISTED],
+        ended_pods=tuple(sorted({*progress.ended_pods, *seen.losses.pods}))[:_MAX_LISTED],
+    )
     if (turn := progress.turn) is None:
         return _between_turns(progress, seen, new_id)
     if turn.phase is Phase.INSTALLING:

@@ -1,6 +1,7 @@
 """Drains a Node, for every command and for the maintenance window."""
 
 from collections.abc import Iterable, Sequence
+from functools import reduce
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
@@ -30,7 +31,7 @@ class Drain:
         """
         Args:
             seconds: How long evictions may be refused. An evicted Pod also gets its grace period.
-            job_seconds: How long the running Jobs may take before that. An evicted Job starts again, or fails.
+            job_seconds: How long the running Jobs, and other Pods that run to completion, may take before that.
             evicts: False for the only node of a cluster, whose drain only waits for Jobs.
         """
         self._client, self._node, self._seconds, self._evicts = client, node, seconds, evicts
@@ -39,8 +40,8 @@ class Drain:
         self._job_pods: set[str] | None = None
         self._pods: set[str] | None = None
         self._grace_periods: dict[str, Wait] = {}
-        self.ended_jobs: list[str] = []
-        """NAMESPACE/NAME of each Job that has lost a Pod, or that loses one when the only node shuts down."""
+        self.losses = rules.Losses()
+        """On the only node, they happen when it shuts down."""
 
     @property
     def is_waiting_for_jobs(self) -> bool:
@@ -61,32 +62,42 @@ class Drain:
         pods = [pod for pod in listed if self._pods is None or _uid(pod) in self._pods]
         if self._limit is None:
             if jobs := self._awaited_jobs(pods):
-                return f"Job {', '.join(jobs)} is still running"
+                return f"{', '.join(jobs)} {'is' if len(jobs) == 1 else 'are'} still running"
             self._limit = Wait(self._seconds)
         if not self._evicts:
-            self.ended_jobs = sorted({rules.job_of(pod) for pod in pods} - {""})
+            self.losses = reduce(rules.Losses.including, pods, self.losses)
             return ""
         self._grace_periods = {_uid(pod): self._grace_period(pod) for pod in pods if is_being_deleted(pod)}
         return await self._evict_next(pods) or (f"Pod {key_of(pods[0])} is still terminating" if pods else "")
 
     def _awaited_jobs(self, pods: Sequence[Object]) -> list[str]:
-        running = {_uid(pod): rules.job_of(pod) for pod in pods if rules.job_of(pod) and not is_being_deleted(pod)}
+        running = {_uid(pod): rules.task_of(pod) for pod in pods if rules.task_of(pod) and not is_being_deleted(pod)}
         if self._job_pods is None:
             self._job_pods = set(running)
         return [] if self._job_limit.is_over else sorted({running[uid] for uid in running.keys() & self._job_pods})
 
     async def _evict_next(self, pods: Sequence[Object]) -> str:
         """Return why a Pod cannot be evicted. No Pod stops that its budget does not protect, unless all can."""
-        running = [pod for pod in pods if not is_being_deleted(pod)]
+        engines = [pod for pod in pods if rules.may_serve_volumes(pod)]
+        # A storage engine's budget refuses its eviction until the node's volumes are detached.
+        users = await self._users_of_attached_volumes(pods) if engines else []
+        running = [pod for pod in pods if not (is_being_deleted(pod) or (users and pod in engines))]
         in_turns, obstacle = await self._check_budgets(running) if running else ([], "")
-        wave = rules.next_to_evict(pods, in_turns)
         if not (self.has_evicted and in_turns):
-            obstacle = await self._first_refusal(running, dry_run=True) or obstacle
+            obstacle = await self._foreseen_refusal(running, pods) or obstacle
         if obstacle:
             return obstacle
-        self._pods = set(map(_uid, pods))
-        refusals = [await self._first_refusal([pod]) for pod in wave] if in_turns else [await self._first_refusal(wave)]
-        return next(filter(None, refusals), "")
+        for pod in rules.next_to_evict(users or pods, in_turns):
+            if refusal := await self._evict(pod, pods):
+                obstacle = obstacle or refusal
+                if not in_turns:
+                    break
+        return obstacle
+
+    async def _users_of_attached_volumes(self, pods: Sequence[Object]) -> list[Object]:
+        volumes = await self._volumes(key for pod in pods for key in claim_keys(pod))
+        attached = {key for key, volume in volumes.items() if "local" not in volume["spec"]}
+        return [pod for pod in pods if claim_keys(pod) & attached]
 
     async def _check_budgets(self, pods: Sequence[Object]) -> tuple[list[Object], str]:
         """Return the Pods that must go one after another, each when a successor is ready, and why some never can."""
@@ -112,18 +123,30 @@ class Drain:
                 volumes[key] = volume
         return volumes
 
-    async def _first_refusal(self, pods: Sequence[Object], *, dry_run: bool = False) -> str:
-        for pod in pods:
-            try:
-                why = await evict(self._client, pod, dry_run=dry_run)
-            except ApiError as error:  # for example, the Pod has two budgets, or a webhook denies its eviction
-                why = str(error)
-            if why:
-                return f"Pod {key_of(pod)} cannot be evicted: {why}"
-            if not dry_run:
-                self._grace_periods[_uid(pod)] = self._grace_period(pod)
-                self.ended_jobs = sorted({*self.ended_jobs, rules.job_of(pod)} - {""})
+    async def _foreseen_refusal(self, running: Sequence[Object], present: Sequence[Object]) -> str:
+        """
+        Try each eviction in a dry run, and return the first refusal.
+
+        That one is then requested in earnest. An operator such as Strimzi refuses too, but moves the Pod itself.
+        """
+        for pod in running:
+            if refusal := await self._refusal(pod, dry_run=True):
+                await self._evict(pod, present)
+                return refusal
         return ""
+
+    async def _evict(self, pod: Object, present: Sequence[Object]) -> str:
+        if not (refusal := await self._refusal(pod)):
+            self._pods, self.losses = set(map(_uid, present)), self.losses.including(pod)
+            self._grace_periods[_uid(pod)] = self._grace_period(pod)
+        return refusal
+
+    async def _refusal(self, pod: Object, *, dry_run: bool = False) -> str:
+        try:
+            why = await evict(self._client, pod, dry_run=dry_run)
+        except ApiError as error:  # for example, the Pod has two budgets, or a webhook denies its eviction
+            why = str(error)
+        return why and f"Pod {key_of(pod)} cannot be evicted: {why}"
 
     def _grace_period(self, pod: Object) -> Wait:
         seconds = min(rules.grace_seconds(pod), _MAX_GRACE_SECONDS) + _CLEANUP_SECONDS

@@ -3,15 +3,19 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from cluster.api.node_terms import node_term
 from cluster.api.storage.matching import volume_reaches_node
+from cluster.backups.kinds import SESSION
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Key, Object, controller_of, is_being_deleted, is_ready, key_of, labels_of, name_of
 from cluster.machinery.pod_claims import claim_keys
 from cluster.machinery.tolerations import first_untolerated
+from cluster.settings import POOL_LABEL
 
 DRAIN_SECONDS = 300.0
 _MIRROR = "kubernetes.io/config.mirror"
 _CORDON = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
+_BUILT_IN_CONTROLLERS = ("ReplicaSet", "ReplicationController", "StatefulSet", "Job")
 
 
 class TightBudget(NamedTuple):
@@ -20,6 +24,22 @@ class TightBudget(NamedTuple):
     key: Key
     allowed: int
     pods: Sequence[Object]
+
+
+class Losses(NamedTuple):
+    """What a drain has ended that does not simply continue on another node, as NAMESPACE/NAME."""
+
+    jobs: tuple[str, ...] = ()
+    """The Jobs that have lost a Pod."""
+    pods: tuple[str, ...] = ()
+    """The other Pods that had not completed their work, or that no controller replaces."""
+
+    def including(self, pod: Object) -> "Losses":
+        if job := job_of(pod):
+            return self._replace(jobs=tuple(sorted({*self.jobs, job})))
+        if task_of(pod) or not controller_of(pod):
+            return self._replace(pods=tuple(sorted({*self.pods, str(key_of(pod))})))
+        return self
 
 
 def is_only_node(nodes: Sequence[Object]) -> bool:
@@ -41,6 +61,28 @@ def job_of(pod: Object) -> str:
     return f"{key_of(pod).namespace}/{owner['name']}" if owner.get("kind") == "Job" else ""
 
 
+def task_of(pod: Object) -> str:
+    """
+    Name the work that the Pod runs to completion, or return an empty string.
+
+    CI runners and workflow engines create such Pods without a Job. Those of a backup do not count, as it is repeated.
+    Nor does a server that its operator restarts itself, which shows in its probes.
+    """
+    if job := job_of(pod):
+        return f"Job {job}"
+    if pod["spec"].get("restartPolicy", "Always") == "Always" or SESSION in labels_of(pod):
+        return ""
+    is_server = all(each.get("livenessProbe") or each.get("readinessProbe") for each in pod["spec"]["containers"])
+    return "" if is_server else f"Pod {key_of(pod)}"
+
+
+def may_serve_volumes(pod: Object) -> bool:
+    """Return whether the Pod looks like a storage engine, as of Longhorn: an operator's Pod with a `hostPath`."""
+    owner = controller_of(pod)
+    uses_host = any("hostPath" in volume for volume in pod["spec"].get("volumes") or ())
+    return uses_host and owner is not None and owner["kind"] not in _BUILT_IN_CONTROLLERS and not claim_keys(pod)
+
+
 def grace_seconds(pod: Object) -> int:
     return int(pod["spec"].get("terminationGracePeriodSeconds", 30))
 
@@ -56,7 +98,7 @@ def tight_budgets(budgets: Iterable[Object], pods: Sequence[Object]) -> Iterator
                 yield TightBudget(key_of(budget), allowed, covered)
 
 
-def has_no_successor(pod: Object, nodes: Iterable[Object], volumes: Mapping[Key, Object]) -> bool:
+def has_no_successor(pod: Object, nodes: Sequence[Object], volumes: Mapping[Key, Object]) -> bool:
     """
     Return whether it is certain that no Pod replaces this one while its node is cordoned.
 
@@ -65,18 +107,32 @@ def has_no_successor(pod: Object, nodes: Iterable[Object], volumes: Mapping[Key,
     spec = pod["spec"]
     if not controller_of(pod):
         return True
-    if first_untolerated(spec.get("tolerations") or (), [_CORDON], [_CORDON["effect"]]) is None:
+    if _tolerates(spec, [_CORDON]):
         return False
-    own = [
-        volumes[key]
-        for key in claim_keys(pod, ephemeral=False)
-        if key in volumes and volumes[key]["spec"].get("nodeAffinity")
-    ]
-    selector = (spec.get("nodeSelector") or {}).items()
-    others = (labels_of(node) for node in nodes if name_of(node) != spec["nodeName"])
-    return bool(own or selector) and not any(
-        selector <= labels.items() and all(volume_reaches_node(volume, labels) for volume in own) for labels in others
+    claims = claim_keys(pod, ephemeral=False) & volumes.keys()
+    own = [volumes[key] for key in claims if volumes[key]["spec"].get("nodeAffinity")]
+    if not own and any(POOL_LABEL in labels_of(node) and _selects(spec, node) for node in nodes):
+        return False  # the autoscaler may add a node for it
+    others = (node for node in nodes if name_of(node) != spec["nodeName"] and _selects(spec, node))
+    return not any(
+        _tolerates(spec, _taints(node)) and all(volume_reaches_node(volume, labels_of(node)) for volume in own)
+        for node in others
     )
+
+
+def _selects(spec: Object, node: Object) -> bool:
+    affinity, labels = (spec.get("affinity") or {}).get("nodeAffinity") or {}, labels_of(node)
+    terms = (affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or {}).get("nodeSelectorTerms")
+    is_affine = not terms or any(node_term(term).matches(name_of(node), labels) for term in terms)
+    return is_affine and (spec.get("nodeSelector") or {}).items() <= labels.items()
+
+
+def _taints(node: Object) -> list[Object]:
+    return [*(node["spec"].get("taints") or ()), *([_CORDON] if node["spec"].get("unschedulable") else ())]
+
+
+def _tolerates(spec: Object, taints: Iterable[Object]) -> bool:
+    return first_untolerated(spec.get("tolerations") or (), taints, ("NoSchedule", "NoExecute")) is None
 
 
 def next_to_evict(pods: Sequence[Object], in_turns: Sequence[Object]) -> list[Object]:

@@ -26,8 +26,8 @@ MAX_AGE = 120.0
 """Seconds by which the time of a report may differ from the reader's, so that a wrong clock starts nothing."""
 MAX_TEXT, MAX_FIXES_TEXT = 400, 2000
 STOPPED_REASON, INCOMPLETE_REASON = "MaintenanceStopped", "MaintenanceIncomplete"
-FIXES_REASON, JOBS_REASON = "SecurityFixesMissing", "JobsInterrupted"
-REASONS = (STOPPED_REASON, INCOMPLETE_REASON, FIXES_REASON, JOBS_REASON)
+FIXES_REASON, JOBS_REASON, PODS_REASON = "SecurityFixesMissing", "JobsInterrupted", "PodsEnded"
+REASONS = (STOPPED_REASON, INCOMPLETE_REASON, FIXES_REASON, JOBS_REASON, PODS_REASON)
 RESUME = f"kubectl -n {NAMESPACE} annotate configmap {NAME} {STOPPED}-"
 
 _Text = Annotated[str, msgspec.Meta(max_length=MAX_TEXT)]
@@ -73,6 +73,8 @@ class Progress(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """The security fixes that each host lacked after its last update, also if that was in an earlier window."""
     ended_jobs: tuple[str, ...] = ()
     """NAMESPACE/NAME of each Job that a drain has interrupted."""
+    ended_pods: tuple[str, ...] = ()
+    """NAMESPACE/NAME of each other Pod whose work it has interrupted, or that no controller replaces."""
     overdue: tuple[str, ...] = ()
     """The hosts that the last window did not reach, in the order of their turns."""
 
@@ -161,4 +163,7 @@ def notices_in(config_map: Object, cluster: str) -> list[Problem]:
         namespace, _, name = job.partition("/")
         message = f"The maintenance window has stopped a Pod of Job {job}, which had not finished in time."
         notices.append(Problem(JOBS_REASON, message, f"kubectl describe job {name} -n {namespace}", subject=job))
+    if progress.ended_pods:
+        message = f"The maintenance window has ended Pods that may not start again: {', '.join(progress.ended_pods)}."
+        notices.append(Problem(PODS_REASON, message, "kubectl get pods --all-namespaces"))
     return notices

@@ -56,7 +56,8 @@ def os_update(
         plan, results = done
         changed = sorted({action.host for action in plan if action.host})
         missing = {host: fixes for host, fixes in sorted(results.missing_fixes.items()) if fixes}
-        ended_jobs = sorted({job for jobs in results.ended_jobs.values() for job in jobs})
+        ended_jobs = sorted({job for losses in results.losses for job in losses.jobs})
+        ended_pods = sorted({pod for losses in results.losses for pod in losses.pods})
         title, hosts = f"{work.home.kind.capitalize()} {name}", ", ".join(changed)
         if missing:
             lines = [f"{title}: updated {hosts}." if changed else f"{title}: no update can be installed."]
@@ -65,9 +66,11 @@ def os_update(
             lines = [f"{title}: the packages of {hosts} are up to date." if changed else nothing]
         lines += [f"{host} lacks security fixes: {', '.join(map(str, fixes))}." for host, fixes in missing.items()]
         lines += [f"Job {job} was interrupted." for job in ended_jobs]
+        lines += [f"Pod {pod} was ended, and may not start again." for pod in ended_pods]
         work.print_result(
             "\n".join(map(printable, lines)),
             changed=changed,
             missing_fixes={host: [asdict(fix) for fix in fixes] for host, fixes in missing.items()},
             ended_jobs=ended_jobs,
+            ended_pods=ended_pods,
         )

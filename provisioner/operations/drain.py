@@ -7,12 +7,17 @@ from collections.abc import Awaitable, Callable
 from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import is_ready, key_of
-from cluster.machinery.status_errors import Conflict, NotFound
+from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.maintenance.drain import Drain
-from cluster.maintenance.drain_rules import is_skipped
+from cluster.maintenance.drain_rules import Losses, is_skipped
+from cluster.waiting import Wait
 from provisioner.errors import ProvisionError
 
 _POLL_INTERVAL = 0.5  # seconds
+
+
+class DrainBlockedError(ProvisionError):
+    """The node's Pods do not let a drain finish."""
 
 
 async def is_cordoned(client: ApiClient, node: str) -> bool:
@@ -49,33 +54,45 @@ async def drain(
     *,
     evicts: bool = True,
     before_each_step: Callable[[], Awaitable[None]] | None = None,
-) -> list[str]:
+) -> Losses:
     """
-    Run a `Drain` to its end, and return the Jobs that it has interrupted. Jobs and evictions each get `max_wait`.
+    Run a `Drain` to its end, and return what it has interrupted. Jobs and evictions each get `max_wait`.
 
     Raises:
-        ProvisionError: The drain cannot finish. The error says what blocks it.
+        DrainBlockedError: The drain cannot finish. The error says what blocks it.
+        ApiError: The API has failed for `max_wait`.
     """
     work, reported = Drain(client, node, seconds=max_wait, job_seconds=max_wait, evicts=evicts), ""
-    try:
+
+    async def step() -> str:
+        outage = Wait(max_wait, _POLL_INTERVAL)
         while True:
-            if before_each_step:
-                await before_each_step()
-            if not (obstacle := await work.step()):
-                return work.ended_jobs
+            try:
+                if before_each_step:
+                    await before_each_step()
+                return await work.step()
+            except ApiError:  # for example, the only API server restarts
+                if not await outage.pause():
+                    raise
+
+    try:
+        while obstacle := await step():
             if work.is_overdue:
                 raise _timeout_error(node, obstacle, max_wait, has_evicted=work.has_evicted)
             if work.is_waiting_for_jobs and obstacle != reported:
                 report(f"waiting for up to {max_wait:g} s, because {(reported := obstacle)}")
             await asyncio.sleep(_POLL_INTERVAL)
+        return work.losses
     finally:
-        for job in work.ended_jobs:
+        for job in work.losses.jobs:
             report(f"warning: Job {job} has not finished in time, and loses its Pod")
+        for pod in work.losses.pods:
+            report(f"warning: Pod {pod} is ended, and may not start again")
 
 
-def _timeout_error(node: str, obstacle: str, max_wait: float, *, has_evicted: bool) -> ProvisionError:
+def _timeout_error(node: str, obstacle: str, max_wait: float, *, has_evicted: bool) -> DrainBlockedError:
     unchanged = f"node {node} cannot be drained, so none of its Pods was evicted"
-    return ProvisionError(
+    return DrainBlockedError(
         f"node {node} still has Pods after {max_wait:g} s" if has_evicted else unchanged,
         why=obstacle,
         next_step="Add replicas or capacity on other nodes, or change the disruption budgets, then run again. Use "

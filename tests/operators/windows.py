@@ -18,6 +18,7 @@ class WindowFault(Enum):
     HOST_CLOCK = "a host's clock is wrong"
     DEAD_REPOSITORY = "a host's repository is dead"
     COMMAND_BEGINS = "a command begins"
+    COMMAND_WITHOUT_HOST = "a command updates the hosts while one has no power"
     COMMAND_RUNS = "a long command holds the free locks"
 
 
@@ -60,6 +61,11 @@ def _cause(team: Team, window: SimulatedWindow, fault: WindowFault) -> None:
         is_locked = any(each.lock_holder for each in window.hosts)
         result = run_checked(team, [*team.chance.choice([["os-update"], ["certs", "rotate"]]), team.cluster])
         assert not (is_locked and result.exit_code == 0), "a command changes a host during its maintenance"
+        return
+    if fault is WindowFault.COMMAND_WITHOUT_HOST:
+        team.site.power_off(host)
+        assert team.run(["os-update", team.cluster]).exit_code, "a command succeeds without a host"
+        team.site.power_on()
         return
     if fault is WindowFault.DEAD_REPOSITORY:
         _skip_one(team, window, host)

@@ -11,13 +11,14 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from functools import partial
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.maintenance.cordons import CORDONED_FOR
 from cluster.maintenance.drain_rules import is_only_node
 from cluster.maintenance.packages.model import PackageError
-from cluster.maintenance.records import fixes_text
+from cluster.maintenance.permission import NAME, NAMESPACE
+from cluster.maintenance.records import fixes_text, progress_in
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
 from inventory.settings_model import MaintenanceWindow
@@ -30,13 +31,13 @@ from provisioner.actions.os_update.checks import ClusterChecks
 from provisioner.actions.os_update.host import HostUpdate, OsState, Results, UpdateOptions, packages_on, skip
 from provisioner.actions.os_update.turn import FederationTurn, is_federation_member
 from provisioner.actions.upgrade.plan import batches
-from provisioner.errors import ProvisionError
+from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.actions import SNAPSHOT, Action, ActionPlan, Approval
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once
 from provisioner.execution.fan_out import for_each, raise_together
 from provisioner.operation_record import RunKind
-from provisioner.phases.connect import HostLocks, connect_hosts
+from provisioner.phases.connect import HostLocks, try_connect_hosts
 from provisioner.phases.maintenance_window import record_command
 from provisioner.run import Run
 
@@ -49,7 +50,7 @@ async def update_os(
 
     Raises:
         ProvisionError: An update, reboot or health check failed. The remaining hosts were not changed, and the same
-            command resumes. Or hosts were skipped before anything was installed on them, and the others are done.
+            command resumes. Or hosts were skipped without harm, and the others are done.
     """
     results, is_cluster = Results(), not run.spec.federation
     async with HostLocks(run) as locks, admin_client(run) as client:
@@ -59,12 +60,13 @@ async def update_os(
         window = run.spec.settings.maintenance_window or MaintenanceWindow(start="", end="")
         turn = FederationTurn(client, window.reboot_seconds, run.progress.line)
         updates = [HostUpdate(run, client, locks, turn, results, host, states[host.name]) for host in run.spec.hosts]
-        checks = ClusterChecks(client, run.progress.line, is_resumed=RunKind.OS_UPDATE in open_runs(run.home))
+        is_resumed, unreachable = RunKind.OS_UPDATE in open_runs(run.home), states.keys() - run.transports.keys()
+        checks = ClusterChecks(client, run.progress.line, is_resumed=is_resumed, unreachable=unreachable)
         builder = plan_os_update(run, updates, checks, dataclasses.replace(options, takes_turn=takes_turn))
         if is_approved := approve(builder.plan):
-            await locks.take(run.spec.hosts)
+            await locks.take([host for host in run.spec.hosts if host.name in run.transports])
             await for_each(run.spec.hosts, lambda host: _record_unchanged(run, host, states[host.name], results))
-            async with _ending(run, turn, results) if is_cluster else contextlib.nullcontext():
+            async with _ending(run, turn, results, updates) if is_cluster else contextlib.nullcontext():
                 description = f"update packages on {pluralize(len(states), 'host')}"
                 await execute(run, builder, description, phase="Update the operating system")
             if run.spec.settings.maintenance_window:
@@ -77,11 +79,17 @@ async def update_os(
 
 async def _find_updates(run: Run, client: ApiClient, results: Results, *, dry: bool) -> Mapping[str, OsState]:
     """Connect to all hosts and return their pending updates. Only the hosts' package indexes are changed."""
-    await connect_hosts(run, run.spec.hosts, booting=False)
+    unreachable = await try_connect_hosts(run, run.spec.hosts)
+    if unreachable and not await _can_do_without(run, client, unreachable):
+        raise_together(unreachable, len(run.spec.hosts))
+    for error in unreachable:
+        skip(run, results, error)
     nodes = [] if run.spec.federation else (await client.list(resources.NODES))["items"]
     cordoned = {name_of(node) for node in nodes if CORDONED_FOR in annotations_of(node)}
 
     async def inspect(host: HostSpec) -> OsState:
+        if host.name in results.skipped:
+            return OsState()
         if host.shares_machine:
             run.progress.line("is skipped: `provision os-update` of its cluster updates the machine", host.name)
             return OsState()
@@ -100,6 +108,17 @@ async def _find_updates(run: Run, client: ApiClient, results: Results, *, dry: b
     return await for_each(run.spec.hosts, inspect)
 
 
+async def _can_do_without(run: Run, client: ApiClient, failures: Sequence[ProvisionError]) -> bool:
+    """Return whether these hosts are only workers, and no earlier update may have made them unreachable."""
+    workers = {host.name for host in run.spec.hosts if host.roles - {Role.INGRESS} == {Role.NODE}}
+    names = {failure.host if isinstance(failure, HostUnreachableError) else "" for failure in failures}
+    if not names <= workers or RunKind.OS_UPDATE in open_runs(run.home):
+        return False
+    window = progress_in(await get_or_none(client, resources.CONFIG_MAPS, NAME, NAMESPACE) or {})
+    nodes = [await get_or_none(client, resources.NODES, name) or {} for name in names]
+    return window.failed_host not in names and not any(CORDONED_FOR in annotations_of(node) for node in nodes)
+
+
 async def _record_unchanged(run: Run, host: HostSpec, state: OsState, results: Results) -> None:
     """Record for the status what a host lacks that has nothing to install."""
     if not (state.pending.has_work or host.shares_machine or host.name in results.skipped):
@@ -108,12 +127,23 @@ async def _record_unchanged(run: Run, host: HostSpec, state: OsState, results: R
 
 
 @contextlib.asynccontextmanager
-async def _ending(run: Run, turn: FederationTurn, results: Results) -> AsyncIterator[None]:
-    """End the turn afterwards, unless an update may have broken a host. It then must not reach another member."""
+async def _ending(
+    run: Run, turn: FederationTurn, results: Results, updates: Sequence[HostUpdate]
+) -> AsyncIterator[None]:
+    """
+    End the turn afterwards, unless an update may have broken a host. It then must not reach another member.
+
+    After a failure or Ctrl-C, first uncordon the Nodes whose reboot has not begun.
+    """
     was_open = await turn.is_open()
     try:
         yield
     except BaseException:
+        for update in updates:
+            try:
+                await update.call_off_reboot()
+            except ApiError as error:
+                run.progress.line(f"warning: cannot uncordon the Node: {error}", update.host.name)
         try:
             if not (was_open or results.interrupted):
                 await turn.end()

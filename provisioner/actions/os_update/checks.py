@@ -1,9 +1,10 @@
 """The checks of `provision os-update` between two hosts. They are those of the maintenance window."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from cluster.api.resources import NODES
 from cluster.client.rest import ApiClient
+from cluster.machinery.objects import name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.maintenance.health import IGNORED, READY_SECONDS, STABLE_SECONDS, Fault, node_faults
 from cluster.maintenance.workloads import read_application_faults
@@ -22,9 +23,16 @@ class ClusterChecks:
     Unlike the window, it does not wait for what was broken before, because a person reads the warning about that.
     """
 
-    def __init__(self, client: ApiClient, report: Callable[[str], None], *, is_resumed: bool) -> None:
-        """After an interrupted run, what is not ready may still be starting, and gets the whole time."""
+    def __init__(
+        self, client: ApiClient, report: Callable[[str], None], *, is_resumed: bool, unreachable: Collection[str] = ()
+    ) -> None:
+        """
+        Args:
+            is_resumed: Whether a run was interrupted. What is not ready may still be starting, and gets the whole time.
+            unreachable: The hosts that count as not ready. If one has just failed, the API shows that only later.
+        """
         self._client, self._report = client, report
+        self._unreachable = unreachable
         self._settle_seconds = READY_SECONDS if is_resumed else SETTLE_SECONDS
         self._missing_before: Mapping[str, int] | None = None
         self._reported = ""
@@ -50,7 +58,9 @@ class ClusterChecks:
     async def _new_faults(self) -> list[Fault]:
         try:
             nodes = (await self._client.list(NODES))["items"]
-            faults = [*node_faults(nodes, {}), *await read_application_faults(self._client)]
+            absent = (Fault(f"Node {name}", "is unreachable") for name in self._unreachable)
+            present = (node for node in nodes if name_of(node) not in self._unreachable)
+            faults = [*absent, *node_faults(present, {}), *await read_application_faults(self._client)]
         except ApiError as error:
             return [Fault("the API", f"does not answer: {error}", missing=0)]
         before = self._missing_before or {}

@@ -10,6 +10,7 @@ from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import annotations_of
 from cluster.maintenance.cordons import CORDONED_FOR, FOR_COMMAND, cordon_for, undo_cordon
 from cluster.maintenance.drain import pods_to_evict
+from cluster.maintenance.drain_rules import Losses
 from cluster.maintenance.packages.commands import BUSY_SECONDS
 from cluster.maintenance.packages.detect import packages_of
 from cluster.maintenance.packages.model import MissingFix, PackageError
@@ -59,7 +60,7 @@ class Results:
 
     missing_fixes: dict[str, tuple[MissingFix, ...]] = field(default_factory=dict)
     """Has each host whose packages were checked."""
-    ended_jobs: dict[str, list[str]] = field(default_factory=dict)
+    losses: list[Losses] = field(default_factory=list)
     skipped: dict[str, ProvisionError] = field(default_factory=dict)
     unchecked: set[str] = field(default_factory=set)
     """The hosts that have changed, and after which the cluster has not been seen ready."""
@@ -94,6 +95,8 @@ class HostUpdate:
     results: Results
     host: HostSpec
     state: OsState
+    _awaits_reboot: bool = field(default=False, init=False)
+    """Whether the Node is cordoned or drained for a reboot that has not begun."""
 
     def actions(self, options: UpdateOptions) -> Iterator[tuple[Action, Step]]:
         run, host, name, state = self.run, self.host, self.host.name, self.state
@@ -154,11 +157,15 @@ class HostUpdate:
         return await step.done() or await self._needs_no_reboot()
 
     async def _require_fit_to_reboot(self) -> None:
-        """Raise ProvisionError if the reboot could end the quorum or the API, or leave the host unable to boot."""
+        """Raise ProvisionError if the reboot could end the quorum or the API. Skip a host that is busy."""
         run, host = self.run, self.host
         async with packages_on(run, host) as packages:
-            if why := await Wait(BUSY_SECONDS).last_obstacle(packages.why_no_reboot):
-                raise ProvisionError("the host cannot reboot", why=why, next_step="Run again.", host=host.name)
+            if why := await packages.why_no_reboot():
+                run.progress.line(f"waiting for up to {BUSY_SECONDS / 60:g} minutes, because {why}", host.name)
+                why = await Wait(BUSY_SECONDS, 2.0).last_obstacle(packages.why_no_reboot)
+        if why:
+            busy = ProvisionError("the host cannot reboot", why=why, next_step="Run again later.", host=host.name)
+            raise skip(run, self.results, busy)
         for peer in (peer for peer in run.spec.hosts if peer.name != host.name):
             if host.has(Role.ETCD) and peer.has(Role.ETCD):
                 await etcd.wait_healthy(run.transport(peer))
@@ -169,6 +176,7 @@ class HostUpdate:
     async def _cordon(self) -> None:
         await self._require_fit_to_reboot()
         self._note_interruption()
+        self._awaits_reboot = True
         await cordon_for(self.client, self.host.name, FOR_COMMAND)
 
     def _note_interruption(self) -> None:
@@ -179,10 +187,10 @@ class HostUpdate:
         return await self._needs_no_reboot() or await drain.is_cordoned(self.client, self.host.name)
 
     async def _drain(self, max_wait: float) -> None:
-        """Evict the Pods. After a failure, uncordon the Node, because those with local volumes can run only there."""
-        name = self.host.name
+        """Evict the Pods. Skip the host if they do not allow that, so that the other hosts still get their updates."""
+        name, self._awaits_reboot = self.host.name, True
         try:
-            self.results.ended_jobs[name] = await drain.drain(
+            losses = await drain.drain(
                 self.client,
                 name,
                 max_wait,
@@ -190,11 +198,18 @@ class HostUpdate:
                 evicts=not self.state.is_only_node,
                 before_each_step=partial(self.turn.confirm, name),
             )
-        except ProvisionError:
+        except drain.DrainBlockedError as error:
+            await self.call_off_reboot()
+            error.host = name
+            raise skip(self.run, self.results, error) from error
+        self.results.losses.append(losses)
+
+    async def call_off_reboot(self) -> None:
+        """Uncordon the Node unless its reboot has begun, because Pods with local volumes can run only there."""
+        if self._awaits_reboot:
             if not await self._is_uncordoned():
                 await self._uncordon()
-            self.results.interrupted.discard(name)
-            raise
+            self.results.interrupted.discard(self.host.name)
 
     async def _is_drained(self, step: Step) -> bool:
         return await self._is_done_or_needless(step) or not await pods_to_evict(self.client, self.host.name)
@@ -202,6 +217,7 @@ class HostUpdate:
     async def _uncordon(self) -> None:
         self.results.unchecked.add(self.host.name)
         await undo_cordon(self.client, self.host.name)
+        self._awaits_reboot = False
 
     async def _is_uncordoned(self) -> bool:
         node = await get_or_none(self.client, resources.NODES, self.host.name)
@@ -213,6 +229,7 @@ class HostUpdate:
         run, host = self.run, self.host
         before = await reboot.boot_id(run.transport(host))
         await self.locks.let_go(host)
+        self._awaits_reboot = False
         await reboot.start(run.transport(host))
         await disconnect(run, [host])
 
@@ -227,3 +244,5 @@ class HostUpdate:
 
         await reboot.wait(host.name, before, read_boot_id)
         await self.locks.take([host])
+        async with packages_on(run, host) as packages:  # it may have booted an old kernel
+            self.results.missing_fixes[host.name] = (await packages.read_state()).remaining.missing_fixes

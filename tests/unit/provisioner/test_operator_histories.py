@@ -471,6 +471,20 @@ def test_os_update_skips_a_host_with_a_dead_repository_and_fails_after_the_other
     assert (result.exit_code, result.events[-1]["host"], window.unpatched()) == (1, "host-1", ["host-1"]), result
 
 
+@pytest.mark.parametrize("is_resumed", [False, True], ids=["before the update", "since its update"])
+def test_os_update_skips_a_worker_that_is_down_unless_an_update_may_be_the_cause(is_resumed, tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [], size=(1, 2))
+        window = site.offer_updates(team.hosts())
+        if is_resumed:
+            assert team.run(["os-update", "sim"], "did host-2/reboot").exit_code == KILLED
+        site.power_off("host-2")
+        result = team.run(["os-update", "sim", "--json"])
+
+    assert (bool(result.exit_code), result.events[-1]["host"]) == (True, "host-2"), result
+    assert window.unpatched() == ["host-3" if is_resumed else "host-2"]
+
+
 def test_a_window_is_rejected_if_the_only_node_would_not_shut_down_gracefully(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=True) as site:
         team = run_history(site, 1, [], size=(1, 0))

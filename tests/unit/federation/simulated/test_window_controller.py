@@ -182,6 +182,8 @@ async def test_missing_fixes_and_ended_jobs_are_notified_and_a_busy_host_does_no
         template = {"metadata": {"annotations": {RUN_SECONDS: "forever"}}, "spec": pod}
         job = {"metadata": {"name": "import"}, "spec": {"backoffLimit": 0, "template": template}}
         await site.api.create(named("jobs.batch"), job, namespace="default")
+        bare = {"metadata": {"name": "bare"}, "spec": pod | {"restartPolicy": "Always"}}
+        await site.api.create(PODS, bare, namespace="default")
         site.reports[site.first] = replace(site.reports[site.first], missing_fixes="openssl (it is held)")
         site.reports[site.second] = replace(site.reports[site.second], reboot_obstacle="apt is running")
 
@@ -195,8 +197,9 @@ async def test_missing_fixes_and_ended_jobs_are_notified_and_a_busy_host_does_no
         messages = {body["kind"]: body["message"] for body in listener.bodies()}
         assert f"on {site.first}: openssl (it is held)" in messages["SecurityFixesMissing"]
         assert "Job default/import" in messages["JobsInterrupted"]
+        assert "default/bare" in messages["PodsEnded"]
         await record_command(site.api, {site.first: ""}, is_complete=True)
-        assert [notice.reason for notice in notices_in(await site.stored(), "c")] == ["JobsInterrupted"]
+        assert [notice.reason for notice in notices_in(await site.stored(), "c")] == ["JobsInterrupted", "PodsEnded"]
 
 
 @pytest.mark.parametrize("end", ["closed", "paused", "removed"])
