@@ -13,6 +13,7 @@ from cluster import settings
 from cluster.kubelet.volumes.local_directories import LocalDirectories
 from cluster.pki.pair_files import PairFiles
 from cluster.process.atomic_file import remove_durably, write_atomically
+from provisioner.actions.etcd.restore import MARK, SWAP_DATA
 from provisioner.bundle import runtime
 from provisioner.phases.distribution.host_commands import UNPACK
 from tests.lossy_disk import cut_power, lossy_disk
@@ -70,6 +71,16 @@ def test_an_unpacked_release_and_its_runtime(disk, tmp_path):
 
     assert {name: (disk / "releases/abc" / name).read_bytes() for name in files} == files
     assert (disk / "releases" / settings.RUNTIMES_IN_RELEASES / "key" / runtime.KEY_FILE).read_bytes() == b"key\n"
+
+
+def test_restored_etcd_data_and_the_data_that_it_has_replaced(disk):
+    write_atomically(disk / "member/db", b"old")
+    write_atomically(disk / "restoring/member/db", b"restored", durable=False)
+
+    subprocess.run(["sh", "-c", SWAP_DATA.replace("hanse-etcd:", "root:"), "sh", disk, "id"], check=True)
+    cut(disk)
+
+    assert [(disk / name).read_text() for name in ("member/db", MARK, "replaced/db")] == ["restored", "id", "old"]
 
 
 @pytest.mark.parametrize("change", ["file", "mode", "link", "removal"])

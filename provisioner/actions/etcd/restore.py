@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from cluster.clock import utc_now
-from cluster.process.atomic_file import write_atomically
+from cluster.process.atomic_file import SHELL_FUNCTIONS, write_atomically
 from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.seal import opened
 from cluster.wording import pluralize
@@ -56,15 +56,16 @@ ON_HOST = "/var/lib/hanse/snapshots/restoring.db"
 DATA = "/var/lib/etcd"
 MARK = "member/.hanse-restored"
 """Marker file under DATA with the ID of the restore that produced the data, so that no run repeats it."""
-_SWAP = r"""
+SWAP_DATA = f"""{SHELL_FUNCTIONS}
 set -eu
 cd "$1"
-rm -rf replaced; [ ! -d member ] || mv member replaced
-mv restoring/member member
+printf %s "$2" > restoring/{MARK}
+chown -R hanse-etcd: restoring/member
+if [ -d member ]; then rm -rf replaced; mv member replaced; fi
+rename_tree_durably restoring/member member
 rm -rf restoring
-printf %s "$2" > member/.hanse-restored
-chown -R hanse-etcd: member
 """
+"""The data has its marker before its name. Otherwise, a repeated run would move it over the data that it replaced."""
 
 
 def bump(snapshot_revision: int, floor: int) -> int:
@@ -274,7 +275,7 @@ class Restoration:
         record_operation(self._run.home, dataclasses.replace(self._operation, has_replaced_data=True))
         await asyncio.to_thread(self._run.home.checkpoint)
         await etcd.run_checked(
-            transport, ["sh", "-c", _SWAP, "sh", DATA, self._id], "move the restored data into place", once=True
+            transport, ["sh", "-c", SWAP_DATA, "sh", DATA, self._id], "move the restored data into place", once=True
         )
 
     async def _is_restored(self, host: HostSpec) -> bool:

@@ -85,7 +85,9 @@ def main() -> None:
         fill(job)
         os.mknod(f"full/member/{MARK}")
         shutil.rmtree(member, ignore_errors=True)
+        subprocess.run(["sync", "-f", "full"], check=True)  # etcd has synced nothing
         os.rename("full/member", member)
+        subprocess.run(["sync", job["data"]], check=True)
     finally:
         shutil.rmtree(work)
 

@@ -93,7 +93,7 @@ def _failure(message: str = "") -> CommandResult:
     return CommandResult(1, "", message)
 
 
-@_handles(_PROGRAMS, "true", "install", "chown", "journalctl", "zstd", "find", "mkdir")
+@_handles(_PROGRAMS, "true", "install", "chown", "journalctl", "zstd", "find", "mkdir", "sync")
 @_handles(_SCRIPTS, "grep -qxFe", '"/healthz"', ":10253/healthz", "mkdir -p -m 700")
 async def _without_effect(call: Call) -> Output:
     """The model has no owners, modes, logs, stuck controllers or automatic snapshots."""
@@ -395,7 +395,7 @@ async def _etcdutl_in_folder(call: Call) -> Output:
     return etcdutl(call.world, call.host, call.arguments[1:])
 
 
-@_handles(_SCRIPTS, "mv restoring/member member")
+@_handles(_SCRIPTS, "restoring/member member")
 async def _swap_data(call: Call) -> Output:
     (folder, restore_id), host = call.arguments, call.host
     member = host.files.pop(f"{folder}/restoring/{MEMBER_FILE}")
