@@ -294,6 +294,7 @@ spec:
                     description: The claims that a user has deleted, and that a backup or a copy may still have.
                   operated: {type: array, items: {type: string}, description: The custom resources that have had Pods.}
                   podOwners: {type: array, items: {type: string}, description: The owners of their Pods.}
+                  wasServing: {type: boolean, description: Whether a workload had a ready Pod when the cluster was last read.}
                   deadNodes:
                     type: array
                     items: {type: object, x-kubernetes-preserve-unknown-fields: true}

@@ -32,7 +32,7 @@ def with_inventory(state: DataState, situation: Situation) -> DataState:
     if (source := situation.source(state)) is not None and not source.error:
         operated |= {each.title for each in situation.workloads if each.is_custom and _pods_of(each, source.pods)}
         state = replace(state, found_claims=source.found, claim_nodes=source.nodes, unused_claims=source.unused)
-        state = replace(state, pod_owners=source.pod_owners)
+        state = replace(state, pod_owners=source.pod_owners, was_serving=any(each.ready for each in source.pods))
         state = replace(state, spawned_claims=source.spawned, spawned_pods=source.spawned_pods)
         state = replace(state, has_only_own_claims=source.has_only_own_claims and bool(situation.declared.operated))
     state = replace(state, operated=tuple(sorted(operated)))

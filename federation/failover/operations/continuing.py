@@ -183,7 +183,7 @@ class Continuation:
             return Problem(Reason.GROUP_WAITS, f"namespace {late[0]} of the group cannot switch yet")
         if is_stopped:
             return None
-        is_group_fenced = any(other.now().has_lost_lease for other in decisions.others)
+        is_group_fenced = any(other.now().shows_group_down for other in decisions.others)
         await self._context.save(is_decided=decider.may_revoke, is_group_fenced=is_group_fenced)
         return decider.gate(switching=True)
 

@@ -167,6 +167,16 @@ class Decider:
         is_revoked = self.situation.has_fencing and self.operation.status.is_decided
         return is_revoked and not (self.situation.evidence.not_fenced or self.situation.evidence.cannot_fence)
 
+    @property
+    def shows_group_down(self) -> bool:
+        """
+        Whether the end of this part's lease has stopped something that served, so the others' may be revoked too.
+
+        Only nodes with Pods renew a lease. That of a part without any ends whenever its cluster is unreachable.
+        """
+        has_pods = self.state.was_serving and any(workload.wanted for workload in self.situation.workloads)
+        return self.has_lost_lease and (has_pods or self.state.cluster in self.situation.reachable)
+
     def is_last_copy(self, copy: StandbyCopy) -> bool:
         """Return whether the copy was taken after all Pods that the federation can reach had stopped."""
         return self.has_last_writes or copy.name == self.operation.status.final_copy

@@ -418,6 +418,8 @@ class DataState(Stored, frozen=True):
     """The custom resources that have had Pods."""
     pod_owners: tuple[str, ...] = ()
     """The owners of their Pods, by which the fence covers those."""
+    was_serving: bool = False
+    """A workload that keeps running had a ready Pod when the cluster was last read."""
     dead_nodes: tuple[DeadNode, ...] = ()
     """The application is down because of these."""
     missing_nodes: tuple[DeadNode, ...] = ()

@@ -224,6 +224,19 @@ def test_lease_is_revoked_only_after_the_choice_is_ready():
     assert not decider(COLD, "east", evidence=Evidence(cannot_fence="a node is outdated")).may_revoke
 
 
+@pytest.mark.parametrize(
+    ("ready", "wanted", "shows_group_down"),
+    [(1, 2, True), (0, 2, False), (2, 0, False)],
+    ids=["ready", "never started", "scaled to zero since the last reading"],
+)
+def test_a_lost_lease_speaks_for_a_group_only_if_pods_would_have_renewed_it(ready, wanted, shows_group_down):
+    reading = Source(origin="east-1", pods=(Pods("StatefulSet db", "StatefulSet db", 2, ready, "", True),))
+    state = next_state(COLD, situation(COLD, source=reading))
+    decided = operation(status=Status(Stage.RESTORING, is_decided=True))
+    part = decider(state, "east", op=decided, has_fencing=True, workloads=[Readiness("StatefulSet db", wanted, 0)])
+    assert (part.has_lost_lease, part.shows_group_down) == (True, shows_group_down)
+
+
 def test_wait_for_the_lease_says_when_it_ends_and_recommends_nothing():
     hold = decider(COLD, "east", evidence=Evidence(not_fenced="it runs", fenced_at=ago(-20))).gate(switching=True)
     shown = status(COLD, "east", operations=[operation(status=Status(holds=(hold,), order=Order(("db",))))])

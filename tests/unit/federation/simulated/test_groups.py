@@ -5,7 +5,7 @@ from unittest import mock
 
 import pytest
 
-from cluster.api.resources import NAMESPACES, PODS, SECRETS
+from cluster.api.resources import DEPLOYMENTS, NAMESPACES, PODS, SECRETS
 from cluster.backups.drills.isolation import namespace_name
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import DRILLS, SCHEDULES
@@ -271,3 +271,46 @@ async def test_a_front_end_with_claims_follows_although_its_last_copy_fails(app,
     assert await results(group) == [("Failover", "Succeeded")]
     assert (group.files(app.west), front["lastRestore"]["lossless"]) == ((1,), False)
     assert [each["cluster"] for each in front["unmergedWrites"]] == ["east"]
+
+
+@protected_scenario(*DATABASE, drills=False)
+async def test_a_namespace_without_pods_gets_no_database_stopped_while_only_the_api_server_is_down(app, before):
+    group = await join(app)
+    await app.api.patch(DEPLOYMENTS, "web", {"spec": {"replicas": 0}}, namespace=FRONT)
+    await asyncio.sleep(15)
+
+    await app.east.change(api=False)
+    await app.keeps_running(app.east, 50)
+    await app.api.patch(DEPLOYMENTS, "web", {"spec": {"replicas": 1}}, namespace=FRONT)  # no Pod can start
+    await app.keeps_running(app.east, 40)
+    await app.east.change(api=True)
+
+    await group.runs_in(app.east, "Protected")
+    assert (await results(group), len(app.east.started)) == ([("Failover", "Canceled")], 1)
+
+
+@protected_scenario(*DATABASE, drills=False)
+async def test_a_namespace_with_only_a_cron_job_says_nothing_about_its_site_and_follows_when_that_is_lost(app, before):
+    kind, report = manifests.cron_job("report", 30)
+    report["spec"]["jobTemplate"]["spec"]["template"]["metadata"] = {}
+    await install_in(app.history, FRONT, [(kind, report)])
+    await (await protector(app.history, [])).protect(Options(namespace=FRONT, group=[NAMESPACE], drills=False), 600)
+    await asyncio.sleep(35)
+
+    await app.east.change(api=False)
+    await app.keeps_running(app.east, 90)
+    await app.east.change(power=False)
+
+    await app.runs_in(app.west, before)
+    assert {each["cluster"] for each in (await Group(app.history).summaries()).values()} == {"west"}
+
+
+@protected_scenario(*DATABASE, nodes=2, drills=False)
+async def test_a_front_end_that_still_renews_follows_a_database_that_was_lost_with_the_api_server(app, before):
+    group = await join(app)
+
+    await app.east.change_node(app.east.node_of(), power=False)
+    await app.east.change(api=False)
+
+    await group.runs_in(app.west, seconds=110)
+    assert not front_pods(app.east)
