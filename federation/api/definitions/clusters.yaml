@@ -325,7 +325,8 @@ spec:
                     term: {type: string, maxLength: 253, description: With fencing the name of the lease in the bucket.}
                     withdrawn: {type: string, maxLength: 32, description: Set while the federation does not confirm the lease.}
                     onlyNodes: {type: boolean, description: Only the nodes that run the Pods may renew the withdrawn lease.}
-                    probed: {type: boolean, description: The application has answered the federation's probes.}
+                    probed: {type: boolean, description: "The application has answered the federation's probes lately, or just before its outage."}
+                    answered: {type: string, format: date-time, description: A time shortly before that answer.}
                     retiring:
                       type: array
                       description: Earlier terms whose leases the federation is ending.

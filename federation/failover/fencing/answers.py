@@ -1,11 +1,12 @@
 """Finds out whether an application still answers in one cluster, at the addresses that DNS gives to its clients."""
 
 import asyncio
+import datetime as dt
 from functools import partial
 
 from cluster.api.gateway_api.kinds import HTTP_ROUTES
 from cluster.client.rest import ApiClient
-from cluster.clock import monotonic
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key, Object, key_of
 from federation.api.refs import Ref
 from federation.api.resources import DNS_RECORD_SETS
@@ -22,10 +23,23 @@ MAX_PROBES = 64
 _GROUPS = {"Service": "", "Ingress": "networking.k8s.io", HTTP_ROUTES.kind: HTTP_ROUTES.group}
 
 
+def _target(probe: Probe) -> Probe:
+    """Return what identifies a probe. Its path changes to that of the workloads on a dead node."""
+    return probe._replace(path="")
+
+
 class Answers:
-    def __init__(self, client: ApiClient, caches: Caches, schedule: Key, cluster: str) -> None:
+    """`answered` is when the application has answered an earlier leader's probes."""
+
+    def __init__(
+        self, client: ApiClient, caches: Caches, schedule: Key, cluster: str, answered: dt.datetime | None
+    ) -> None:
         self._client, self._caches, self._schedule, self._cluster = client, caches, schedule, cluster
         self._probes: list[Probe] = []
+        self._published: dict[Ref, Object] = {}
+        """The spec of each Service, Ingress and HTTPRoute when its probes were last listed."""
+        self._answered: dict[Probe, dt.datetime] = {}
+        self._inherited = answered
         self._stopped: set[str] = set()
         """The workloads that are down because of a dead node."""
         self._silent_since: float | None = None
@@ -34,29 +48,47 @@ class Answers:
         """Why the application may still answer, or an empty string."""
 
     @property
-    def has_probes(self) -> bool:
-        return bool(self._probes)
+    def last_answer(self) -> dt.datetime | None:
+        """When one of the present probes has last succeeded."""
+        return max(filter(None, (self._answered.get(_target(probe)) for probe in self._probes)), default=None)
 
     def forget(self) -> None:
         """Discard the results, which would be outdated when the probes resume."""
         self._silent_since, self.reason = None, self._unknown
 
-    async def check(self) -> bool:
-        """Probe each address once, and return whether one answered. Raises ApiError or OSError."""
-        stopped = {name for node in state_of(self._caches, self._schedule).dead_nodes for name in node.workloads}
-        if stopped != self._stopped:
-            self._probes, self._stopped = [], stopped
-        self._probes, began = (await self._listed())[:MAX_PROBES] or self._probes, monotonic()
-        errors = await asyncio.gather(*(attempt(probe) for probe in self._probes))
-        for probe, error in zip(self._probes, errors, strict=True):
-            if not error or error.startswith("HTTP status 4"):  # for example, it asks for a login
-                self._silent_since = None
-                self.reason = f"the application still answers in {self._cluster}, at {probe.address} port {probe.port}"
-                return True
+    async def check(self, *, is_doubted: bool) -> None:
+        """Probe each address once. Raises ApiError or OSError."""
+        await self._update_probes(is_doubted=is_doubted)
+        began, errors = monotonic(), await asyncio.gather(*(attempt(probe) for probe in self._probes))
+        answering = [
+            probe
+            for probe, error in zip(self._probes, errors, strict=True)
+            if not error or error.startswith("HTTP status 4")  # for example, it asks for a login
+        ]
+        self._answered |= dict.fromkeys(map(_target, answering), utc_now())
+        if answering:
+            first, self._silent_since = answering[0], None
+            self.reason = f"the application still answers in {self._cluster}, at {first.address} port {first.port}"
+            return
         self._silent_since = began if self._silent_since is None else self._silent_since
         if not self._probes or began - self._silent_since >= SILENCE_SECONDS:
             self.reason = ""
-        return False
+
+    async def _update_probes(self, *, is_doubted: bool) -> None:
+        """Keep the last probes if none is listed, because an application that is down may have no DNS records."""
+        stopped = {name for node in state_of(self._caches, self._schedule).dead_nodes for name in node.workloads}
+        if stopped != self._stopped:
+            self._probes, self._stopped = [], stopped
+        if any((self._caches.template(ref) or {}).get("spec") != spec for ref, spec in self._published.items()):
+            self._answered.clear()  # the change may be the reason for a silence
+            if not is_doubted:  # otherwise it may not have reached the cluster
+                self._probes, self._published = [], {}
+        self._probes = (await self._listed())[:MAX_PROBES] or self._probes
+        targets = set(map(_target, self._probes))
+        if self._inherited is not None:
+            self._answered, self._inherited = dict.fromkeys(targets, self._inherited), None
+        elif not is_doubted:
+            self._answered = {target: time for target, time in self._answered.items() if target in targets}
 
     async def _listed(self) -> list[Probe]:
         namespace, templates = self._schedule.namespace, followers(self._caches, self._schedule)
@@ -77,4 +109,5 @@ class Answers:
             if self._stopped and kind != "Service":
                 listed = tuple(filter(None, (probe_of_workloads(each, named, templates, service) for each in listed)))
             probes += listed
+            self._published[Ref(_GROUPS[kind], kind, namespace, key.name)] = named["spec"]
         return [probe for probe in probes if probe.cluster == self._cluster and not is_reserved(probe.address)]

@@ -37,7 +37,9 @@ class Grant(Stored, frozen=True):
     only_nodes: bool = False
     """The withdrawal is for a node that may be dead. The member's stand-in must not renew the lease instead."""
     probed: bool = False
-    """The application has answered a probe, so that its silence means something."""
+    """The application has answered a probe lately, or just before its outage, so that its silence means something."""
+    answered: str = ""
+    """A time shortly before that answer, from which the next leader counts."""
     retiring: tuple[str, ...] = ()
     """Earlier terms, in which a node that was removed or cut off may still have a lease."""
     region: str = ""

@@ -9,7 +9,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
 from cluster.fencing.timers import SHORT, Timers, timers_of
 from cluster.machinery.objects import Key, Object
-from cluster.machinery.timestamps import format_time
+from cluster.machinery.timestamps import format_time, parse_time
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement
 from federation.failover.fencing.answers import Answers
@@ -36,7 +36,8 @@ class ApplicationGuard:
     ) -> None:
         self._caches, self._schedule, self.cluster, self._replacement = caches, schedule, cluster, replacement
         self._state = LeaseState(caches, schedule, cluster)
-        self._answers = Answers(client, caches, schedule, cluster)
+        answered = parse_time(self._state.grant.answered) if self._state.grant.answered else None
+        self._answers = Answers(client, caches, schedule, cluster, answered)
         self._bucket = TermBucket(caches, schedule, self._state.grant.region)
         self._loops = (
             Probing(self._state, self._answers, replacement),
@@ -103,10 +104,9 @@ class ApplicationGuard:
         )
 
     def _why_may_answer(self) -> str:
-        """Without probes that have ever succeeded, only the nodes can show that a silent one still has its Pods."""
+        """Without probes that succeeded until the outage, only the nodes can show that a silent one still has its Pods."""
         state = self._state
-        has_probes = state.grant.probed and self._answers.has_probes
-        if self._answers.reason or has_probes or not state.grant.term or state.phase == UNREACHABLE:
+        if self._answers.reason or state.grant.probed or not state.grant.term or state.phase == UNREACHABLE:
             return self._answers.reason
         is_silent = self._replacement() is Replacement.SUSPECTED or state_of(self._caches, self._schedule).dead_nodes
         if state.is_revoked or (state.member.has_ready_nodes and not is_silent):

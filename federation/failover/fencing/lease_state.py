@@ -10,7 +10,7 @@ from cluster.clock import monotonic, utc_now
 from cluster.fencing.timers import SHORT, SHORT_MARK, STANDARD, Timers, timers_of
 from cluster.machinery.objects import Key, Object
 from federation.failover.choice.gate import Replacement
-from federation.failover.fencing.caches import Caches
+from federation.failover.fencing.caches import Caches, state_of
 from federation.failover.fencing.grants import (
     SERIAL_DIGITS,
     UNREPORTED,
@@ -23,6 +23,7 @@ from federation.failover.fencing.grants import (
 from federation.failover.fencing.silent_nodes import SilentNodes
 from federation.failover.fencing.withdrawal import Sighting, Withdrawal
 from federation.membership.health import READY, UNREACHABLE
+from federation.membership.isolation.holds import outage_start
 from federation.membership.remedies import why_data_stays
 
 HANDOVER_SECONDS = 60.0
@@ -94,6 +95,12 @@ class LeaseState:
     @property
     def maintenance(self) -> str:
         return why_data_stays(self.member.cluster, utc_now())
+
+    @property
+    def outage_times(self) -> list[str]:
+        """When the cluster became Unreachable, and when each node that the application needs was found to be dead."""
+        nodes = state_of(self._caches, self.schedule).dead_nodes
+        return list(filter(None, (outage_start(self.member.cluster), *(node.since for node in nodes))))
 
     def may_be_down(self, replacement: Replacement) -> bool:
         """Return whether anything casts doubt on the application."""

@@ -1,13 +1,15 @@
-"""Decides when the federation probes an application: while it may be down, and until it has answered once."""
+"""Decides when the federation probes an application, and whether its silence shows that it is down."""
 
 import asyncio
+import datetime as dt
 import logging
 from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from cluster.clock import monotonic
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.status_errors import ApiError
+from cluster.machinery.timestamps import format_time, parse_time
 from federation.failover.choice.gate import Replacement
 from federation.failover.fencing.answers import Answers
 from federation.failover.fencing.lease_state import LeaseState
@@ -15,45 +17,61 @@ from federation.failover.fencing.lease_state import LeaseState
 log = logging.getLogger(__name__)
 
 DOUBTED_SECONDS, HEALTHY_SECONDS = 2.0, 15.0
-"""Seconds between the probes of an application that may be down, and of one that has never answered."""
+"""Seconds between the probes of an application that may be down, and of any other one with a lease."""
+ANSWER_COUNTS = dt.timedelta(seconds=90)
+"""A probe's silence is evidence if it has succeeded this shortly before a doubt. Noticing a node can take a minute."""
+_STORED_SECONDS = 30
+"""The stored time of an answer is rounded down to this, so that one write to a Cluster serves all its applications."""
 
 
 class Probing:
-    """Call `run` in a task. `answers` has the results."""
+    """Call `run` in a task. `answers` has the results, and the grant says whether a silence is evidence."""
 
     def __init__(self, state: LeaseState, answers: Answers, replacement: Callable[[], Replacement]) -> None:
         self._state, self._answers, self._replacement = state, answers, replacement
         self._has_work, self._next_probe = asyncio.Event(), 0.0
+        self._doubted_since: dt.datetime | None = None
 
     def wake(self) -> None:
         """Let `run` continue if a probe is due."""
-        if self._state.may_be_down(self._replacement()) or self._is_first_answer_due():
+        if self._state.may_be_down(self._replacement()) or self._is_routine_probe_due():
             self._has_work.set()
 
-    def _is_first_answer_due(self) -> bool:
-        grant = self._state.grant
-        return bool(grant.term) and not grant.probed and monotonic() >= self._next_probe
+    def _is_routine_probe_due(self) -> bool:
+        return bool(self._state.grant.term) and monotonic() >= self._next_probe
 
     async def run(self) -> None:
         """Run until cancelled."""
         while await self._has_work.wait():
             self._has_work.clear()
             is_doubted = self._state.may_be_down(self._replacement())
+            self._doubted_since = (self._doubted_since or self._doubt_began()) if is_doubted else None
             if self._state.has_left:
                 self._answers.forget()
-            elif is_doubted or self._is_first_answer_due():
-                await self._probe()
+            elif is_doubted or self._is_routine_probe_due():
+                await self._probe(is_doubted=is_doubted)
             if is_doubted:
                 self._has_work.set()  # the round after the last doubt forgets the results
                 await asyncio.sleep(DOUBTED_SECONDS)
             else:
                 self._answers.forget()
 
-    async def _probe(self) -> None:
-        self._next_probe = monotonic() + HEALTHY_SECONDS
+    def _doubt_began(self) -> dt.datetime:
+        """Return when this leader or an earlier one has noticed the outage."""
+        return min([utc_now(), *map(parse_time, self._state.outage_times)])
+
+    async def _probe(self, *, is_doubted: bool) -> None:
+        self._next_probe = (monotonic() // HEALTHY_SECONDS + 1) * HEALTHY_SECONDS
         try:
-            if await self._answers.check() and self._state.grant.term:
-                self._state.grant = replace(self._state.grant, probed=True)
+            await self._answers.check(is_doubted=is_doubted)
         except (ApiError, OSError) as error:
             log.warning("cannot probe the application of %s: %s", self._state.schedule, error)
             self._answers.forget()
+        else:
+            self._record_answer(self._answers.last_answer)
+
+    def _record_answer(self, time: dt.datetime | None) -> None:
+        stored = ""
+        if time and self._state.grant.term and time >= (self._doubted_since or utc_now()) - ANSWER_COUNTS:
+            stored = format_time(time - dt.timedelta(seconds=time.second % _STORED_SECONDS))
+        self._state.grant = replace(self._state.grant, probed=bool(stored), answered=stored)

@@ -1,10 +1,12 @@
 """With the defaults of `federate protect`, fencing stops no healthy application, and never leaves two writers."""
 
 import asyncio
+from unittest import mock
 
-from cluster.api.resources import CONFIG_MAPS
+from cluster.api.resources import CONFIG_MAPS, SERVICES
 from cluster.fencing import fences
 from federation.api.resources import CLUSTERS
+from federation.failover.fencing import answers
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import NAMES, starting_application
 from tests.federations.simulated.data_protection import install, protect, protector
@@ -13,6 +15,7 @@ from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.released import manager
 
 DATABASE, WEB = manifests.stateful_set(NAME), manifests.deployment("web")
+PUBLISHED = manifests.service(NAME, 5432)
 
 
 def assert_one_writer(app) -> None:
@@ -188,3 +191,49 @@ async def test_a_stopped_kubelet_and_a_bucket_that_rejects_writes_stop_nothing(a
     app.history.bucket.is_read_only = True
     await app.keeps_running(app.east, 50)
     assert await app.results() == []
+
+
+def firewall():
+    """Let no probe through. The application's clients still reach it."""
+    return mock.patch.object(answers, "attempt", mock.AsyncMock(return_value="timed out"))
+
+
+@protected_scenario(DATABASE, PUBLISHED, drills=False)
+async def test_the_silence_of_a_service_that_is_no_longer_published_stops_nothing(app, before):
+    await app.api.delete(SERVICES, NAME, namespace=NAMESPACE)
+    await asyncio.sleep(2)
+    await app.east.change(api=False)
+    await app.keeps_running(app.east, 80)
+
+
+@protected_scenario(DATABASE, PUBLISHED, drills=False)
+async def test_probes_that_have_failed_since_long_before_an_outage_stop_nothing(app, before):
+    with firewall():
+        await asyncio.sleep(100)
+        await app.east.change(api=False)
+        await app.keeps_running(app.east, 80)
+
+
+@protected_scenario(DATABASE, PUBLISHED, drills=False, loss_seconds=600)
+async def test_an_answer_also_expires_while_the_federation_is_down(app, before):
+    await app.history.stack.stop_manager()
+    await asyncio.sleep(100)
+    with firewall():
+        await app.east.change(api=False)
+        await app.history.stack.start_manager()
+        await app.held_by("NotFenced")
+        await app.keeps_running(app.east, 50)
+
+
+@protected_scenario(DATABASE, PUBLISHED, drills=False)
+async def test_an_answer_just_before_an_outage_counts_for_all_of_it_and_for_the_next_leader(app, before):
+    await asyncio.sleep(70)
+    await app.east.change(link=False)
+    await asyncio.sleep(15)
+    await app.history.stack.stop_manager()
+    await app.keeps_running(app.east, 100)
+
+    await app.history.stack.start_manager()
+
+    await app.runs_in(app.west, before)
+    assert_one_writer(app)
