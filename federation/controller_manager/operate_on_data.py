@@ -46,6 +46,7 @@ async def run_operations(
         member=access.client,
         data=data.state_of,
         toleration=lambda schedule: data.failover_of(schedule).toleration_seconds,
+        evidence=data.evidence,
         directory=directory,
     )
     standbys = WarmStandbys(data, access, confirmations := Confirmations(client, data))

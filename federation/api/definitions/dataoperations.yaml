@@ -189,7 +189,7 @@ spec:
               choice: {type: object, x-kubernetes-preserve-unknown-fields: true, description: The data that the application continues from.}
               switchTime: {type: string, format: date-time, description: "When the target got the current data, which it keeps whatever the result is."}
               notes: {type: array, items: {type: string}, description: What an Undelete has not restored as it was.}
-              isDecided: {type: boolean, description: "Whether the application can start from that, so that the source may be fenced."}
+              isDecided: {type: boolean, description: "Whether the application can start from that, so that the source may be fenced. In a Move, whether its rollback fences the target."}
               isGroupFenced: {type: boolean, description: Whether another namespace of the group has lost its lease.}
               lastContact: {type: string, format: date-time, description: When the application was last known to run in the source.}
               isSourceStopped: {type: boolean, description: Whether the application was seen to stop in the source.}

@@ -38,6 +38,9 @@ def replacement_of(state: DataState, operations: Iterable[Operation], silence: S
 
 def replacement_by(operation: Operation | None, cluster: str) -> Replacement:
     """Return what the operation that has locked the data means for the cluster that has it."""
+    if operation is not None and operation.spec.type == Type.MOVE:  # only its rollback replaces a running application
+        is_given_up = operation.status.is_decided and cluster == operation.spec.target
+        return Replacement.REQUESTED if is_given_up else Replacement.NONE
     if operation is None or cluster == (operation.status.target or operation.spec.target):
         return Replacement.NONE
     is_decided = operation.status.is_decided or operation.status.stage == Stage.SWITCHING

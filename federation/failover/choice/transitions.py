@@ -224,7 +224,7 @@ def _switched(state: DataState, operation: Operation, switch: Switch, situation:
         state = replace(state, backup=switch.backup, backup_time=time or restored.backup_time)
         has_left_writes = not (restored.lossless or restored.has_no_claims)
         return _with_unmerged(state, left if has_left_writes else (), restored.lost_since if before.cluster else "")
-    is_copy = operation.spec.type == Type.MOVE and not move.get("leaveData")
+    is_copy = operation.spec.type == Type.MOVE and not (move.get("leaveData") or switch.leaves_writes)
     if is_copy and not move.get("resumes"):
         return replace(state, replaces=before.replaces)
     # Nothing shows that these claims continue a backup.

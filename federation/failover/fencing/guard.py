@@ -75,6 +75,7 @@ class ApplicationGuard:
         )
         if not state.grant.term:
             return evidence
+        evidence = replace(evidence, lacks_fence=state.grant.term not in state.member.reports)
         evidence = self._with_withdrawal(evidence, state.withdrawal) if state.withdrawal else self._with_lease(evidence)
         if (problem := state.report.problem or self._why_unguarded()) and not (state.has_left or state.is_handing_over):
             return replace(evidence, cannot_fence=f"{self.cluster} cannot fence the application: {problem}")
@@ -104,7 +105,7 @@ class ApplicationGuard:
         )
 
     def _why_may_answer(self) -> str:
-        """Without probes that succeeded until the outage, only the nodes can show that a silent one still has its Pods."""
+        """Without probes that answered until the outage, only the nodes can show that a silent one has its Pods."""
         state = self._state
         if self._answers.reason or state.grant.probed or not state.grant.term or state.phase == UNREACHABLE:
             return self._answers.reason

@@ -74,7 +74,7 @@ class Safeguards:
             return Evidence()
         if schedule not in self._evidence or (guard := self._guards[schedule][0]).cluster != cluster:
             unknown = f"the federation is checking the application in {cluster}"
-            return Evidence(answers=unknown, not_fenced=unknown)
+            return Evidence(answers=unknown, not_fenced=unknown, lacks_fence=self._lease_of(schedule) is not None)
         return guard.evidence()
 
     async def run(self) -> None:

@@ -32,6 +32,7 @@ from federation.failover.members.site import Site
 from federation.failover.members.workloads import Workloads
 from federation.failover.moves import claims, instant_copies, journal, member_objects, planning, privileges
 from federation.failover.moves.federated_objects import FederatedObjects
+from federation.failover.moves.fencing import wait_for_end_of_lease
 from federation.failover.moves.findings import Findings
 from federation.failover.moves.groups import Handover
 from federation.failover.moves.member_objects import MemberObjects, read_moving
@@ -498,6 +499,16 @@ class _Move:
     def _leaves_data(self) -> bool:
         return (self._context.operation.spec.cancel or self._state.settings.rollback) == ROLLBACK_LEAVING_DATA
 
+    async def _has_silent_writer(self, site: Site) -> bool:
+        return bool((await site.workloads()).why_unreadable(self._record.claims.copied))
+
+    @property
+    def _leaves_writes(self) -> bool:
+        """Whether the source continues without something that the target may have written."""
+        operation, record = self._context.operation, self._record
+        is_skipped = (operation.is_canceled or self._leaves_data) and not record.returned
+        return bool(record.claims.groups) and (operation.status.is_decided or is_skipped)
+
     async def _return_data(self) -> None:
         """Stop the target and copy its changes back, unless it has none or the operator has given them up."""
         await self._unmount()
@@ -507,6 +518,10 @@ class _Move:
         if not is_abandoned:
             await self._stop(self._target)
         is_unused = self._is_target_unused and not self._context.operation.is_canceled
+        may_run = is_abandoned or ((is_unused or self._leaves_data) and await self._has_silent_writer(self._target))
+        await self._context.save(is_decided=may_run)  # this revokes the target's lease
+        if may_run:
+            await wait_for_end_of_lease(self._state)
         if not (is_abandoned or is_unused or self._leaves_data):
             await self._carry_saved(self._target, self._source)
         if not self._record.returned and (is_unused or self._leaves_data or not self._record.claims.groups):
@@ -538,7 +553,7 @@ class _Move:
         source, target, report = self._source, self._target, self._state.report
         await self.release()
         await report(f"Rolling back to {source.name}.")
-        await self._federated.hand_back()
+        await self._federated.hand_back(leaves_writes=self._leaves_writes)
         if not self._state.request.keeps_running:
             await self._start_source()
             must_clean = self._record.has_handed_over and not self._leaves_data

@@ -13,6 +13,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import Conflict, NotFound
 from federation.api.resources import DATA_OPERATIONS
+from federation.failover.choice.evidence import Evidence
 from federation.failover.operations.table import Outcome
 from federation.failover.records.operation import Operation, Stage, Status, operation_of
 from federation.failover.records.orders import Switch
@@ -44,6 +45,8 @@ class Environment:
     """Returns the state of a BackupSchedule's data, from the cache."""
     toleration: Callable[[Key], int]
     """Returns the seconds for which a BackupSchedule's policy tolerates an unreachable cluster."""
+    evidence: Callable[[Key], Evidence]
+    """Returns what is known about the application in the cluster that has a BackupSchedule's data."""
     directory: Path | None = None
     """Where a move may keep its repository."""
 
@@ -152,12 +155,12 @@ class Context:
             if checks_origins and state.origin not in self.operation.spec.replaces:
                 raise Refusal(f"spec.replaces does not name the current data of {schedule}, which is {state.origin}")
 
-    async def switch(self, cluster: str) -> None:
+    async def switch(self, cluster: str, *, leaves_writes: bool = False) -> None:
         """Make the cluster's claims the current data of the locked schedules, and wait for that. Can be repeated."""
         order = self.operation.status.order
         switch = order.switch
         if switch is None or switch.cluster != cluster:
-            switch = Switch(switch.number + 1 if switch else 1, cluster)
+            switch = Switch(switch.number + 1 if switch else 1, cluster, leaves_writes=leaves_writes)
             await self.order(switch=switch)
         for schedule in order.schedules:
             while (state := self.data(schedule)) and (owner := state.operation) and owner.uid == self.operation.uid:

@@ -99,7 +99,7 @@ class Status(Stored, frozen=True):
     """When the application was last known to run in the source."""
     choice: Place | None = None
     is_decided: bool = False
-    """The application can start from the choice, so the source's lease may be revoked."""
+    """The application can start from the choice, so the lease of the cluster that it leaves may be revoked."""
     is_group_fenced: bool = False
     """Another part that served has lost its lease, so this one's is revoked even if no probe shows that it is down."""
     is_source_stopped: bool = False

@@ -26,6 +26,8 @@ class Switch(Stored, frozen=True):
     backup: ReportedBackup | None = None
     generation: int = 0
     """The highest one in the repository."""
+    leaves_writes: bool = False
+    """A move goes back without what its target may have written."""
 
 
 class Order(Stored, frozen=True):

@@ -3,15 +3,20 @@
 import asyncio
 from unittest import mock
 
+import pytest
+
 from cluster.api.resources import CONFIG_MAPS, SERVICES
 from cluster.fencing import fences
-from federation.api.resources import CLUSTERS
+from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
+from federation.errors import FederateError
 from federation.failover.fencing import answers
+from federation.host.retained import choose_all
 from tests.federations.simulated import data_applications as manifests
-from tests.federations.simulated.data_history import NAMES, starting_application
+from tests.federations.simulated.data_history import MOVED, NAMES, starting_application
 from tests.federations.simulated.data_protection import install, protect, protector
 from tests.federations.simulated.data_scenarios import Application, protected_scenario
-from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
+from tests.federations.simulated.stack import background
 from tests.released import manager
 
 DATABASE, WEB = manifests.stateful_set(NAME), manifests.deployment("web")
@@ -237,3 +242,84 @@ async def test_an_answer_just_before_an_outage_counts_for_all_of_it_and_for_the_
 
     await app.runs_in(app.west, before)
     assert_one_writer(app)
+
+
+async def move_until_west_writes(app) -> None:
+    """Begin a move, and interrupt its command. The federation continues the move."""
+    async with background(app.history.commands.command("east", "west", objects=MOVED, seconds=60).move()):
+        while not app.west.has_database:  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+
+
+async def roll_back_leaving_data(app) -> None:
+    command = app.history.commands.command("east", "west", objects=MOVED, with_data=False, leave_data=True, seconds=60)
+    await command.roll_back()
+
+
+async def assert_west_keeps_its_writes(app) -> None:
+    await app.until(lambda status: status["unmergedWrites"] and status["unmergedWrites"][0]["until"])
+    [kept] = (await app.protected())["unmergedWrites"]
+    assert (kept["cluster"], kept["claims"]) == ("west", [CLAIM])
+    assert {write.number for write in app.history.writes if write.site == "west"} <= set(app.west.claims()[CLAIM])
+    retained = await app.retained(app.west)
+    assert (len(retained), choose_all(retained)) == (1, [])
+
+
+@protected_scenario(DATABASE, drills=False)
+async def test_a_rollback_ends_the_lease_of_a_target_that_is_cut_off_and_keeps_its_writes(app, before):
+    await move_until_west_writes(app)
+    await app.west.change(link=False)
+    await app.keeps_running(app.west, 45)
+
+    await roll_back_leaving_data(app)
+
+    await seconds_until(lambda: app.east.has_database)
+    await app.keeps_running(app.east, 10)
+    sites = [write.site for write in app.history.writes]
+    assert "west" not in sites[sites.index("east", sites.index("west")) :]
+    await app.west.change(link=True)
+    await assert_west_keeps_its_writes(app)
+
+
+@protected_scenario(DATABASE, drills=False)
+async def test_a_rollback_that_leaves_the_data_of_a_reachable_target_keeps_its_writes(app, before):
+    await move_until_west_writes(app)
+    await app.history.stack.stop_manager()
+    await app.keeps_running(app.west, 5)
+
+    rollback = asyncio.create_task(roll_back_leaving_data(app))
+    await asyncio.sleep(1)
+    await app.history.stack.start_manager()
+    await rollback
+
+    await assert_west_keeps_its_writes(app)
+
+
+@protected_scenario(DATABASE, drills=False)
+async def test_a_rollback_that_cannot_revoke_the_lease_waits_until_fencing_is_turned_off(app, before):
+    await move_until_west_writes(app)
+    await app.west.change(power=False)
+    app.history.bucket.is_read_only = True
+    await asyncio.sleep(45)
+
+    with pytest.raises(FederateError, match=r"cannot revoke the lease of west.*failover\.data\.fencing"):
+        await roll_back_leaving_data(app)
+    assert app.writers() == []
+
+    without_fencing = {"spec": {"failover": {"data": {"fencing": False}}}}
+    await app.api.patch(PROPAGATION_POLICIES, NAMESPACE, without_fencing, namespace=NAMESPACE)
+    await seconds_until(lambda: app.east.has_database)
+
+
+@protected_scenario(DATABASE, nodes=2, drills=False)
+async def test_a_rollback_ends_the_lease_of_a_node_in_the_target_that_is_cut_off(app, before):
+    await move_until_west_writes(app)
+    await app.west.change_node(app.west.node_of(), link=False)
+    await app.history.stack.stop_manager()
+    await app.keeps_running(app.west, 60)
+    await app.history.stack.start_manager()
+
+    await roll_back_leaving_data(app)
+
+    await seconds_until(lambda: app.east.has_database)
+    await app.keeps_running(app.east, 10)

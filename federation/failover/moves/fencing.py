@@ -1,0 +1,55 @@
+"""Fences the target of a move, so that a rollback leaves one writer even if the target cannot be seen to stop."""
+
+from cluster.backups.waiting import wait_until
+from cluster.fencing.timers import STANDARD
+from cluster.machinery.objects import Key
+from cluster.waiting import Wait
+from federation.failover.choice.evidence import Evidence
+from federation.failover.choice.gate import Replacement, why_not_switch
+from federation.failover.moves.state import MoveState
+from federation.failover.operations.context import POLL_SECONDS
+from federation.migration.promote import Refused
+
+_FENCE_SECONDS = 20.0
+"""How long a stopped application waits for its fence. If none comes, the status says that the target cannot fence."""
+
+
+def _evidence(state: MoveState) -> list[Evidence]:
+    """Return what is known about each application whose data the target has. No other one has started there."""
+    environment = state.context.environment
+    schedules = (Key(state.request.namespace, name) for name in state.record.templates.schedules)
+    return [
+        environment.evidence(key)
+        for key in schedules
+        if (data := environment.data(key)) is not None and data.cluster == state.target.name
+    ]
+
+
+async def wait_for_fence(state: MoveState) -> None:
+    """Wait until the target has the fence. If it were cut off before that, no revocation would stop its Pods."""
+
+    async def obstacle() -> str:
+        return "the fence is missing" if any(evidence.lacks_fence for evidence in _evidence(state)) else ""
+
+    await Wait(_FENCE_SECONDS, POLL_SECONDS).last_obstacle(obstacle)
+
+
+async def wait_for_end_of_lease(state: MoveState) -> None:
+    """Wait at the gate of a requested restore. The operation must be decided. Raises Refused or BackupError."""
+    target = state.target.name
+
+    async def obstacle() -> str:
+        for evidence in _evidence(state):
+            if evidence.cannot_revoke:
+                remedy = f"make sure that it has stopped in {target}, and set failover.data.fencing to false"
+                raise Refused(f"{evidence.cannot_revoke}; to continue without the bucket, {remedy}")
+            if why := why_not_switch(evidence, Replacement.REQUESTED):
+                return why
+        return ""
+
+    if has_lease := bool(await obstacle()):
+        await state.report(f"Revoking the lease of {target}, and waiting for its end.")
+        await wait_until(obstacle, max(state.seconds, 3 * STANDARD.wait))
+    why = next((evidence.cannot_fence for evidence in _evidence(state) if evidence.cannot_fence), "")
+    if why or not has_lease:
+        await state.report(f"Warning: the application may still run in {target}{': ' * bool(why)}{why}.")
