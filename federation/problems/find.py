@@ -182,6 +182,9 @@ def _of_outage(summary: Object) -> Iterator[Problem]:
     for warning in (each for each in summary["warnings"] if each["reason"] == Reason.NODE_MISSING):
         message = f"For {name}, {warning['message']}."
         yield Problem(Reason.NODE_MISSING.value, message, subject=name, delay=5 * MINUTE)
+    if emptied := [each for each in summary["warnings"] if each["reason"] == Reason.CLAIM_LOOKS_EMPTIED]:
+        message = f"For {name}, {emptied[0]['message']}."
+        yield Problem(Reason.CLAIM_LOOKS_EMPTIED.value, message, subject=name, delay=MINUTE)
     if summary["down"]:
         message = f"{name} is down in {summary['cluster']}: {summary['down']}."
         command = next((hold["command"] for hold in waits if hold["command"]), "")

@@ -779,7 +779,7 @@ SNAPSHOT_LABEL:
   - .revision int
   - .taken str
 STANDBY_COPY:
-  format: 5
+  format: 6
   fields:
   - .backup str
   - .backup_time str
@@ -810,6 +810,15 @@ STANDBY_COPY:
   - .sent_bytes int
   - .sequence int
   - .source_time str
+  - .suspected.*.files.bytes int
+  - .suspected.*.files.count int
+  - .suspected.*.files.newest int
+  - .suspected.*.files.oldest int
+  - .suspected.*.files.root int
+  - .suspected.*.files.sizes[][0] int
+  - .suspected.*.files.sizes[][1] int
+  - .suspected.*.point str
+  - .suspected.*.since str
   - .time str
   - .until str
   - .volumes.* str

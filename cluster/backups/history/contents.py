@@ -24,7 +24,8 @@ UNKNOWN = ""
 """The identity of the contents in a backup that recorded none."""
 MANY_FILES = 10
 _ANCESTORS = 8
-_SMALL_BYTES = 4096
+_SMALL_BYTES = 64 * 1024
+"""Programs write a few files of this total size anew whenever they start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,11 +179,8 @@ def was_emptied(claim: Object, before: Files, now: Files) -> bool:
         return True
     if before.count >= MANY_FILES:
         return now.oldest > before.newest
-    if now.count >= MANY_FILES or 2 * now.bytes >= before.bytes:
+    if now.count >= MANY_FILES or before.bytes < _SMALL_BYTES or 2 * now.bytes >= before.bytes:
         return False
     # A database that has truncated its log still has its main file.
     sizes = dict(now.sizes)
-    return not any(
-        size and inode in sizes and (2 * sizes[inode] >= size or before.bytes < _SMALL_BYTES)
-        for inode, size in before.sizes
-    )
+    return not any(size and 2 * sizes.get(inode, 0) >= size for inode, size in before.sizes)

@@ -12,7 +12,7 @@ import msgspec
 from cluster import stored_formats
 from cluster.backups.errors import BackupError
 from cluster.backups.expected_pods import MAX_PODS
-from cluster.backups.history.contents import Contents, contents_of
+from cluster.backups.history.contents import Contents, Files, contents_of, copy_of
 from cluster.backups.history.lines import Time
 from cluster.backups.kinds import CLAIMS, EXCLUDE, GROUP, kind_of, title_of
 from cluster.backups.validation import fault_in_summary
@@ -37,6 +37,17 @@ _RUNNING_BACKUPS = 2
 class EarlierCopy(msgspec.Struct, frozen=True):
     name: str
     sequence: int
+
+
+class Suspicion(msgspec.Struct, frozen=True):
+    """A claim that looks emptied. It is copied like any other, until a backup has judged it."""
+
+    point: str
+    """The name of the recovery point from just before."""
+    files: Files
+    """Those that the claim had then."""
+    since: Time
+    """When it first looked emptied, on the source's clock."""
 
 
 class _Metadata(msgspec.Struct):
@@ -110,6 +121,7 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
     """What this update and all earlier ones have sent."""
     origin_time: Time | None = None
     """When the origin began, on the source's clock. Set only while `backup` is of an earlier origin."""
+    suspected: dict[str, Suspicion] = {}
 
     def encode(self) -> bytes:
         content = msgspec.to_builtins(self, enc_hook=format_micro_time)  # for the datetime class of virtual time
@@ -154,7 +166,7 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
 
     def only(self, claims: Collection[str]) -> "StandbyCopy":
         """Return the copy of some claims, without the saved objects."""
-        fields = ("claims", "contents", "volumes", "earlier", "earlier_copies")
+        fields = ("claims", "contents", "volumes", "earlier", "earlier_copies", "suspected")
         own = {field: {key: value for key, value in getattr(self, field).items() if key in claims} for field in fields}
         renamed = tuple(claim for claim in self.renamed if claim in claims)
         return msgspec.structs.replace(self, **own, renamed=renamed, secrets=(), objects=())
@@ -170,7 +182,19 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
             earlier=self.earlier | {claim: part.time_of(claim)},
             earlier_copies=self.earlier_copies | {claim: EarlierCopy(part.copy_of(claim), part.sequence_of(claim))},
             renamed=(*self.renamed, *part.renamed),
+            suspected=self.suspected | part.suspected,
         )
+
+    def before_suspicion(self, part: "StandbyCopy") -> "StandbyCopy":
+        """Return the copy in which a claim that looked emptied has the files of a recovery point in the same volume."""
+        suspected = {claim: each for claim, each in self.suspected.items() if claim not in part.claims}
+        return msgspec.structs.replace(self.with_earlier(part), renamed=self.renamed, suspected=suspected)
+
+    def contents_from(self, claim: str, sequence: int) -> Contents:
+        """Return the contents of a claim that is made from the copy. Its first backup inherits a suspicion."""
+        suspicion = self.suspected.get(claim)
+        files = msgspec.structs.replace(suspicion.files, root=0) if suspicion else None
+        return copy_of(self.contents[claim], sequence, files)
 
     def is_newer_than(self, sequence: int, time: dt.datetime) -> bool:
         """Compare with a good backup of the same history. Clocks decide only about one that ran during the copy."""
@@ -192,6 +216,11 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
             for name, contents in self.contents.items()
             if name in claims
         )
+
+    def unmerged_part(self, claims: Mapping[str, Object], broken: Collection[str] = ()) -> "StandbyCopy":
+        """Return the part to retain. Claims that are older than the others or `broken` do not take those along."""
+        doubtful = {*self.earlier, *broken}
+        return self.only(doubtful) if self.only(self.claims.keys() - doubtful).is_contained_in(claims) else self
 
 
 def decode_copy(content: bytes, location: str) -> StandbyCopy:
@@ -223,21 +252,26 @@ def decode_series(content: bytes, location: str) -> list[StandbyCopy]:
 
 
 def _problems(copy: StandbyCopy) -> Iterator[str]:
-    names = copy.claims.keys()
+    names, suspected_since = copy.claims.keys(), [each.since for each in copy.suspected.values()]
     if not names == copy.contents.keys() == copy.volumes.keys() or len(set(copy.volumes.values())) < len(names):
         yield "each claim needs its contents and a volume of its own"
-    if copy.earlier.keys() != copy.earlier_copies.keys() or not names >= {*copy.earlier, *copy.renamed}:
+    if copy.earlier.keys() != copy.earlier_copies.keys() or not names >= {
+        *copy.earlier,
+        *copy.renamed,
+        *copy.suspected,
+    }:
         yield "it has details of an unknown claim"
     if fault := fault_in_summary(
         names=filter(None, [copy.backup]),
         origins=[copy.origin],
-        times=filter(None, (copy.time, copy.until, copy.backup_time, copy.origin_time)),
+        times=filter(None, (copy.time, copy.until, copy.backup_time, copy.origin_time, *suspected_since)),
         numbers=[copy.sent_bytes],
     ):
         yield fault
     if len(copy.pods) > MAX_PODS:
         yield f"it has more than {MAX_PODS} Pods"
-    for entry in (EarlierCopy(copy.name, copy.sequence), *copy.earlier_copies.values()):
+    points = (EarlierCopy(each.point, 0) for each in copy.suspected.values())
+    for entry in (EarlierCopy(copy.name, copy.sequence), *copy.earlier_copies.values(), *points):
         if not _COPY_NAME.fullmatch(entry.name) or entry.sequence < 0:
             yield "the name or the sequence number of a copy is invalid"
     for name, claim in copy.claims.items():

@@ -20,16 +20,19 @@ def with_point(
     """
     Return the points to keep, oldest first, now that `current` has replaced the copy `previous`.
 
-    That copy becomes a point if the gap would otherwise exceed a minute, or if it undoes a restore.
+    That copy becomes a point if the gap would otherwise exceed a minute, or if it undoes a restore. The point
+    from before a claim looked emptied stays for as long as that suspicion, even if the span is zero.
     """
-    points = list(series)
+    points, needed = list(series), {suspicion.point for suspicion in current.suspected.values()}
     if previous is not None and previous.until is not None and all(point.name != previous.name for point in series):
         is_due = not series or (current.until or current.time) - series[-1].time > _GAP
-        points += [previous] if is_due or previous.origin != current.origin else []
-    points = [point for point in points if current.time - point.time < span]
+        points += [previous] if is_due or previous.origin != current.origin or previous.name in needed else []
+    points = [point for point in points if current.time - point.time < span or point.name in needed]
+    if not span:
+        return [point for point in points if point.name in needed]
     following = [*points[1:], current][: len(points)]
     ends = [point.name for point, later in zip(points, following, strict=True) if point.origin != later.origin]
-    kept = {*ends[-_ENDS:], *(point.name for point in points if current.time - point.time <= _DENSE + _GAP)}
+    kept = {*needed, *ends[-_ENDS:], *(point.name for point in points if current.time - point.time <= _DENSE + _GAP)}
     for step, reach in ((_DENSE, _QUARTERS), (span / _COARSE_POINTS, span)):
         # The first point of a period stays the first, so each one is thinned only once.
         first = {point.time.timestamp() // step.total_seconds(): point for point in reversed(points)}

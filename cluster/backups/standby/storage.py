@@ -18,7 +18,7 @@ from cluster.api.storage.claims import is_bound_to
 from cluster.backups.backup import Report
 from cluster.backups.claims import delete_claim, former_name, retained_copy, set_aside, set_contents, volume_of
 from cluster.backups.errors import BackupError
-from cluster.backups.history.contents import Contents, contents_of, copy_of, is_lost
+from cluster.backups.history.contents import Contents, contents_of, is_lost
 from cluster.backups.instant.copies import InstantCopies
 from cluster.backups.instant.exchanges import Exchanges
 from cluster.backups.kinds import CLAIMS, RETAINED, RETAINED_REASON, RETAINED_SINCE
@@ -296,7 +296,7 @@ class StandbyStorage:
             elif name_of(claim) != name:
                 raise BackupError(f"the copy of claim {name} was set aside as {name_of(claim)}")
             else:
-                await self._complete_marks(claim, copy_of(copy.contents[name], continued))
+                await self._complete_marks(claim, copy.contents_from(name, continued))
             metadata = copy.claims[name]["metadata"]
             labels = {**metadata.get("labels", {}), RETAINED: None}
             annotations = {**metadata.get("annotations", {}), RETAINED_REASON: None, RETAINED_SINCE: None}
@@ -348,7 +348,7 @@ class StandbyStorage:
 
     async def _rename(self, copy: StandbyCopy, name: str, claim: Object, sequence: int, why: str, to: str) -> None:
         await self.copies.activate(name_of(claim), copy.copy_of(name), replace=True)
-        await set_contents(self.client, claim, copy_of(copy.contents[name], sequence))
+        await set_contents(self.client, claim, copy.contents_from(name, sequence))
         claim = await self.client.get(CLAIMS, name_of(claim), namespace=self.namespace)
         await set_aside(self.client, claim, why, _WAIT_SECONDS, to)
 

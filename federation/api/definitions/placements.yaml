@@ -330,6 +330,7 @@ spec:
                       obstacle: {type: string, description: Why the application could not start from the copy now.}
                       until: {type: string, format: date-time, description: The copy has no later write.}
                       copy: {type: string, maxLength: 100, description: Its name in `status.currentCopies` of the Cluster with the data.}
+                      suspected: {type: object, additionalProperties: {type: string}, description: The recovery point from before each claim looked emptied.}
                   points:
                     type: array
                     items: {type: object, x-kubernetes-preserve-unknown-fields: true}

@@ -31,6 +31,7 @@ from federation.failover.applications.workload_reports import ReportedWorkload, 
 from federation.failover.choice.deletions import keep_deleted_command
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.groups import common_candidates, peer_of, peers_of
+from federation.failover.choice.objectives import with_measurements
 from federation.failover.choice.planning import (
     candidates_for,
     local_secrets,
@@ -375,7 +376,7 @@ class ApplicationData:
         state = next_state(before, situation)
         if before is not None and state.origin != before.origin:
             situation = replace(situation, status={})
-        state = with_risks(state, situation)
+        state = with_measurements(before, with_risks(state, situation), situation)
         result = schedule_plan(state, assigned_before, reasons | dict.fromkeys(situation.candidates, "it is a standby"))
         staying = tuple(assignment for assignment in result.assignments if assignment.cluster not in self.fleet.leaving)
         follows_reports = state.replicas or state.stale_claims or (state.measurements and state.measurements.down_since)

@@ -12,7 +12,7 @@ from federation.failover.choice.replicas import is_fully_replicated
 from federation.failover.choice.situation import Situation
 from federation.failover.records.current_copies import FROM_COPY
 from federation.failover.records.operation import Type
-from federation.failover.records.state import DataState, Measurements
+from federation.failover.records.state import DataState, Kind, Measurements
 
 
 class Measured(NamedTuple):
@@ -22,6 +22,7 @@ class Measured(NamedTuple):
 
 
 def with_measurements(before: DataState | None, state: DataState, situation: Situation) -> DataState:
+    """The state must have its places, because the loss is that of the failover's choice."""
     if (objectives := situation.objectives) is None:
         return replace(state, measurements=None)
     measurements = replace(
@@ -43,8 +44,7 @@ def _recovery_point(state: DataState) -> tuple[str, str]:
         return "", "the absence of claims"
     if is_fully_replicated(state):
         return "", "a fresh replica"
-    is_copy = state.standby is not None and state.standby.time == state.recovery_point
-    points = [(state.recovery_point, FROM_COPY if is_copy else "backups")]
+    points = [(state.recovery_point, FROM_COPY if state.recovery_place.source == Kind.COPY else "backups")]
     if set(state.claims) <= set(state.replicated):
         replicas = (replica for replica in state.replicas if replica.is_running)
         points += [(replica.fresh_time, "a replica that is not fresh") for replica in replicas]

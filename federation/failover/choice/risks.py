@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from cluster.backups.history.continuity import Break
-from cluster.backups.kinds import EXCLUDE
+from cluster.backups.kinds import EXCLUDE, MAY_BE_EMPTIED
 from cluster.backups.schedules import RETENTION_COMPLETE, failure_of, why_destructible
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
@@ -241,6 +241,16 @@ def _place_risks(
         yield from (place.obstacle for place in listed if place.obstacle and place.obstacle.reason not in told)
 
 
+def _emptied_warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
+    for claim, name in sorted(state.standby.suspected.items() if state.standby else ()):
+        why = f"claim {claim} looks emptied, and a failover would continue with its present files"
+        why += f"; if the application empties it by design, annotate it with {MAY_BE_EMPTIED}=true"
+        point = next((each for each in state.points if each.name == name), None)
+        command = situation.command("restore", "--at", point.until, "--claim", claim) if point else ""
+        why += f"; otherwise restore its earlier files with `{command}`" if command else ""
+        yield Problem(Reason.CLAIM_LOOKS_EMPTIED, why, command)
+
+
 def _warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
     cluster, spec, source = state.cluster, situation.schedule["spec"], situation.source(state)
     for results in (situation.checks.standbys, situation.checks.repositories):
@@ -253,6 +263,7 @@ def _warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
     if not state.is_busy:
         yield from node_warnings(state, situation)
         yield from readiness_warnings(state, situation)
+        yield from _emptied_warnings(state, situation)
     yield from (*failed_drills(state, in_all=False), *replica_warnings(state))
     yield from filter(None, [situation.checks.images])
     if situation.evidence.warning:

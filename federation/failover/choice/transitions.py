@@ -23,7 +23,6 @@ from federation.failover.choice.deleted_claims import (
 )
 from federation.failover.choice.drills import with_drills
 from federation.failover.choice.groups import may_begin_in, parts_to_fail_over, with_group
-from federation.failover.choice.objectives import with_measurements
 from federation.failover.choice.points import with_points
 from federation.failover.choice.replicas import with_replicas
 from federation.failover.choice.situation import Situation
@@ -54,8 +53,7 @@ def next_state(before: DataState | None, situation: Situation) -> DataState:
     state = without_stale_claims(with_deleted_claims(state, situation), situation)
     state = _with_requests(with_inventory(_with_forgotten_restore(state, situation), situation), situation)
     state = replace(state, message=state.why_paused, standby=next_standby(state, situation))
-    state = with_points(with_drills(with_replicas(state, situation), situation), situation)
-    return with_measurements(before, state, situation)
+    return with_points(with_drills(with_replicas(state, situation), situation), situation)
 
 
 def needs_failover(state: DataState, situation: Situation) -> bool:

@@ -80,6 +80,7 @@ class Reason(StrEnum):
     STANDBY_NOT_CHECKED = "StandbyNotChecked", "The federation has not checked a standby, or got no answer."
     NOT_CHECKED = "NotChecked", "An earlier release wrote the Placement, and the federation has not updated it yet."
     OPERATION_FAILED = "OperationFailed", "The last DataOperation was rejected or has failed."
+    CLAIM_LOOKS_EMPTIED = "ClaimLooksEmptied", "A claim seems to have lost its files, and no backup has judged it yet."
     NODE_MISSING = "NodeMissing", "A node with claims is not ready, and the application runs without it."
     INVALID_ANNOTATION = "InvalidAnnotation", "An annotation of a workload is invalid, and has no effect."
     FENCING_AT_RISK = "FencingAtRisk", "The nodes could not keep or enforce the lease if one more part failed."

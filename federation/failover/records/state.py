@@ -213,6 +213,8 @@ class Standby(Stored, frozen=True):
     """That copy has no later write."""
     copy: str = ""
     """Its name. While nothing is written, the Cluster with the data has a later time for it."""
+    suspected: dict[str, str] = {}  # noqa: RUF012 - unlike a factory's result, it is omitted while it is empty
+    """For each claim that looks emptied: the name of the recovery point with its earlier files."""
 
 
 class Replica(Stored, frozen=True):
@@ -484,12 +486,21 @@ class DataState(Stored, frozen=True):
         return self.moving and f"failover is paused until move {self.moving} ends; {advice}"
 
     @property
+    def recovery_place(self) -> Place:
+        """The copy or the backup that a failover would choose. While none is usable, it is the more recent one."""
+        saved = (place for place in self.places if place.source in (Kind.COPY, Kind.BACKUP))
+        if chosen := next((place for place in saved if place.obstacle is None and place.since), None):
+            return chosen
+        time, spare = self.backup_time or (self.restored.backup_time if self.restored else ""), (*self.spare_claims,)
+        known = [Place(Kind.BACKUP, "", time, earlier=self.backup.earlier if self.backup else {}, spare=spare)]
+        if (standby := self.standby) and standby.time and not standby.obstacle:
+            known.insert(0, Place(Kind.COPY, standby.cluster, standby.time, earlier=standby.earlier, spare=spare))
+        return max(known, key=lambda place: place.since)
+
+    @property
     def recovery_point(self) -> str:
         """The time up to which a failover would have all writes. Empty without a backup, or without claims."""
-        if self.is_stateless:
-            return ""
-        backup = self.backup_time or (self.restored.backup_time if self.restored else "")
-        return max(backup, self.standby.time if self.standby and not self.standby.obstacle else "")
+        return "" if self.is_stateless else self.recovery_place.since
 
     @property
     def stranded_claims(self) -> set[str]:

@@ -43,8 +43,7 @@ async def record_copy(
     settings: WarmStandby | None,
 ) -> list[StandbyCopy]:
     """Complete an update, and return the recovery points. A copy becomes expendable only once it is not the newest."""
-    span = _span(settings)
-    wanted = with_point(series, previous, copy, span) if span else []
+    wanted = with_point(series, previous, copy, _span(settings))
     replaced = replaced_in_points(previous, copy, wanted) if previous is not None else []
     if wanted == list(series) and not replaced:
         await storage.write(copy)

@@ -24,6 +24,8 @@ class SourceClaims:
     intact: dict[str, Object]
     broken: dict[str, str]
     """The claims that the application needs and that cannot be copied now, each with the reason."""
+    stranded: Collection[str] = ()
+    """Those that only lack their node."""
 
     @property
     def identities(self) -> dict[str, str]:
@@ -51,11 +53,13 @@ def sort_claims(
     known |= {name: backup.contents.get(name, "") for name in backup.claims}
     claims = {name: claim.manifest for name, claim in inventory.claims.items()}
     reported, intact, problems = visible_breaks(situation.status, claims) or {}, {}, {}
+    stranded = set()
     for name in sorted({*known, *claims}):
         if why := _break_of(claims.get(name), known.get(name, "")) or reported.get(name):
             problems[name] = describe_breaks({name: why})
         elif (node := inventory.claims[name].node) in inventory.dead_nodes:
             problems[name] = describe_dead(name, node)
+            stranded.add(name)
         else:
             intact[name] = claims[name]
 
@@ -66,7 +70,7 @@ def sort_claims(
         is_wanted = name in claims or name in backup.earlier or any(mounts_any(pod, [name]) for pod in inventory.pods)
         return name in known and (is_wanted or not intact)
 
-    return SourceClaims(intact, {name: why for name, why in problems.items() if is_needed(name)})
+    return SourceClaims(intact, {name: why for name, why in problems.items() if is_needed(name)}, stranded)
 
 
 def _break_of(claim: Object | None, identity: str) -> Break | None:

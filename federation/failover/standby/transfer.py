@@ -1,6 +1,7 @@
 """One update of a warm standby. See federation/decisions/0041-warm-standby.md."""
 
 import contextlib
+import datetime as dt
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass
@@ -12,12 +13,12 @@ from cluster.backups.errors import BackupError
 from cluster.backups.expected_pods import MAX_PODS
 from cluster.backups.history.contents import contents_of, was_emptied
 from cluster.backups.instant.copies import InstantCopies, Taken, common_base
-from cluster.backups.kinds import CLAIMS, MAY_BE_EMPTIED
+from cluster.backups.kinds import CLAIMS
 from cluster.backups.objects import cleaned
 from cluster.backups.saved_objects import SavedObjects
 from cluster.backups.selection import list_all
 from cluster.backups.standby.provision import Wanted, provide
-from cluster.backups.standby.record import StandbyCopy, standby_name
+from cluster.backups.standby.record import StandbyCopy, Suspicion, standby_name
 from cluster.backups.standby.storage import StandbyStorage
 from cluster.backups.waiting import for_each
 from cluster.backups.writers import KEYED_KINDS
@@ -44,6 +45,9 @@ from federation.membership.retention.unmerged import is_unmerged
 
 log = logging.getLogger(__name__)
 
+_CLOCK_ERROR = dt.timedelta(minutes=1)
+"""A node dates a copy, and its cluster's controller manager a backup."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Transfer:
@@ -61,8 +65,6 @@ class Transfer:
     storage: StandbyStorage
     series: list[StandbyCopy]
     """The recovery points. The update changes them."""
-    emptied: dict[str, set[tuple[int, str]]]
-    """For each claim that seems emptied: the number and time of each last backup since then. It outlasts the update."""
     lane: Lane | None = None
     """Where the new copy waits before it is sent."""
     waited: float = 0.0
@@ -87,6 +89,8 @@ class Transfer:
         state, key = self.state, self.situation.key
         if last.origin != state.origin or last.earlier or last.backup != self._backup.name:
             return False
+        if any(self._is_cleared(name, suspicion) for name, suspicion in last.suspected.items()):
+            return False
         source = await self._read(self.source, _parts_of(last))
         manifests = {name: cleaned(claim, key.namespace) for name, claim in source.intact.items()}
         identities = {name: contents.id for name, contents in last.contents.items()}
@@ -103,11 +107,12 @@ class Transfer:
         state, storage, key = self.state, self.storage, self.situation.key
         if last is not None:
             await self._undo_promotion(last)
+            last = await self._without_emptied(last)
         source = await self._compare(last)
         claims = source.intact
         is_kept = last is not None and state.restored is not None and state.restored.replaced_copy == last.name
         if last is not None and last.origin != state.origin and not (is_kept or last.is_contained_in(claims)):
-            await retire(storage, last)
+            await retire(storage, last.unmerged_part(claims))
             last, self.series[:] = None, await reduce_to_points(storage, self.situation.warm_standby)
         parts = await dispose_of_leftovers(storage, last, self.series, source, state, self.situation) | _parts_of(last)
         standby_claims = await storage.own_claims_with(parts)
@@ -131,7 +136,7 @@ class Transfer:
         copy = await self._send(wanted, targets, parts)
         if not await self._has_same_claims(source, parts):
             raise BackupError(f"the claims in {state.cluster} have changed during the copy")
-        for name in (claims.keys() - copy.claims.keys()) | source.broken.keys():
+        for name in source.broken:
             copy = copy.with_earlier(parts[name])
         sent = copy.sent_bytes + (last.sent_bytes if last else 0)
         saved = await self._saved.read(self.source, key.namespace)
@@ -141,7 +146,7 @@ class Transfer:
                 await storage.release(standby_claim, parts[name])
         self.series[:] = await record_copy(self.copies, storage, copy, last, self.series, self.situation.warm_standby)
         await on_complete(copy)
-        await self._prune({name: name_of(targets[name]) for name in claims.keys() - copy.earlier.keys()}, {copy.name})
+        await self._prune({name: name_of(targets[name]) for name in claims}, {copy.name})
         if copy.volumes != (last.volumes if last else {}):
             await dispose_of_leftovers(storage, copy, self.series, source, state, self.situation)
         if why_not_moved:
@@ -167,6 +172,20 @@ class Transfer:
             is_unsettled = any(entry.cluster == self.cluster and not entry.until for entry in state.unmerged)
             if not (is_unsettled or is_unmerged(claim)):
                 await self.storage.demote(last, claim)
+
+    async def _without_emptied(self, last: StandbyCopy) -> StandbyCopy | None:
+        """Go back to the earlier files of each suspected claim that is now broken, so that a restore gets those."""
+        if not last.suspected or last.origin != self.state.origin:
+            return last
+        source = await self._read(self.source, _parts_of(last))
+        for name in sorted(last.suspected.keys() & source.broken.keys() - set(source.stranded)):
+            named = (point.part(name) for point in self.series if point.name == last.suspected[name].point)
+            parts = [part for part in named if part.volumes.get(name) == last.volumes[name]]
+            if not await self.storage.existing(parts):  # the copy must not pass for newer files than the backup's
+                self.series[:] = await reduce_to_points(self.storage, self.situation.warm_standby)
+                return None
+            await self.storage.write(last := last.before_suspicion(parts[0]))
+        return last
 
     async def _provide(self, wanted: Wanted, *, may_move: bool) -> tuple[dict[str, Object], str]:
         """Provide the standby's claims. If they cannot move to other nodes, return the present ones and the reason."""
@@ -214,24 +233,17 @@ class Transfer:
     ) -> StandbyCopy:
         """Return the record of the claims that were sent."""
         state, settings, backup, time = self.state, self.situation.warm_standby, self._backup, utc_now()
-
-        def copier(names: Collection[str]) -> InstantCopier:
-            pairs = {name: name_of(targets[name]) for name in names}
-            rate = settings.bytes_per_second if settings else None
-            return InstantCopier(self.copies, self.storage.copies, pairs, _prefix(state), rate)
-
+        claims, rate = wanted.claims, settings.bytes_per_second if settings else None
+        pairs = {name: name_of(targets[name]) for name in claims}
+        copier = InstantCopier(self.copies, self.storage.copies, pairs, _prefix(state), rate)
         began = monotonic() - self.waited
-        name, taken = await copier(wanted.claims).take()
-        until, emptied = utc_now(), self._record_emptied(wanted, parts, taken)
-        claims = {name: claim for name, claim in wanted.claims.items() if name not in emptied}
-        if not claims:
-            advice = f"If the application replaces them all, set its annotation {MAY_BE_EMPTIED} to true."
-            raise BackupError(f"claim {emptied[0]} no longer has the files that it had", advice)
+        name, taken = await copier.take()
+        until = utc_now()
         async with contextlib.AsyncExitStack() as stack:
             if self.lane is not None:
                 await for_each(claims, self.copies.listing)  # the relay needs them, and the pass is still together
                 await stack.enter_async_context(self.lane.slot(self.storage.namespace, began))
-            sent = await copier(claims).send(name)
+            sent = await copier.send(name)
         log.debug("sent %d bytes to the standby of %s, after a pause of %.3f s", sent, self.situation.key, taken.pause)
         awaits_backup = backup.origin != state.origin and state.backup_seen
         return StandbyCopy(
@@ -253,6 +265,7 @@ class Transfer:
             backup=backup.name,
             sent_bytes=sent,
             origin_time=taken.time - (until - parse_time(state.backup_seen)) if awaits_backup else None,
+            suspected=self._suspicions(wanted, parts, taken),
         )
 
     @property
@@ -261,20 +274,24 @@ class Transfer:
             raise BackupError(describe_missing_backup(self.state))
         return self.state.backup
 
-    def _record_emptied(self, wanted: Wanted, parts: Mapping[str, StandbyCopy], taken: Taken) -> list[str]:
-        """Record and return the emptied claims. Their last copy stays until a later backup has accepted them."""
-        backup, emptied = self._backup, []
-        for name, claim in wanted.claims.items():
-            before = parts[name].contents[name] if name in wanted.standby_claims else None
-            is_same = before is not None and contents_of(claim).id == before.id
-            is_emptied = is_same and before and before.files and was_emptied(claim, before.files, taken.files[name])
-            (seen := self.emptied.setdefault(name, set())).add((backup.sequence, backup.time))
-            later = max(backup.sequence - min(seen)[0], len(seen) - 1)  # a confirmed backup keeps its number
-            if is_emptied and later <= 1:  # the next one may have begun before
-                emptied.append(name)
-            else:
-                self.emptied.pop(name, None)
-        return emptied
+    def _suspicions(self, wanted: Wanted, parts: Mapping[str, StandbyCopy], taken: Taken) -> dict[str, Suspicion]:
+        """Return the claims that look emptied, unless a backup has accepted their new files."""
+        suspicions = {}
+        for name in wanted.claims.keys() & wanted.standby_claims.keys():
+            claim, part = wanted.claims[name], parts[name]
+            if (before := part.contents[name]).id != contents_of(claim).id or before.files is None:
+                continue
+            known = part.suspected.get(name)
+            if known is None or self._is_cleared(name, known):
+                known = Suspicion(part.name, before.files, taken.time)
+            if was_emptied(claim, known.files, taken.files[name]):
+                suspicions[name] = known
+        return suspicions
+
+    def _is_cleared(self, claim: str, suspicion: Suspicion) -> bool:
+        """Return whether a good backup of the claim has begun since it looked emptied."""
+        backup = self._backup
+        return claim not in backup.earlier and parse_time(backup.time) > suspicion.since + _CLOCK_ERROR
 
     async def _prune_failed(
         self, wanted: Wanted, targets: Mapping[str, Object], parts: Mapping[str, StandbyCopy]

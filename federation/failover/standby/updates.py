@@ -62,7 +62,6 @@ class WarmStandbys:
         self._sent: dict[Key, int] = {}
         """The bytes of the last update, if that has succeeded."""
         self._locks: dict[tuple[Key, str], asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._emptied: dict[Key, dict[str, set[tuple[int, str]]]] = defaultdict(dict)
         self._fitness: dict[Key, tuple[str, Fitness, float]] = {}
         """The copy that was examined last, the result, and since when copies have had an obstacle."""
         self._series: dict[Key, tuple[str, list[StandbyCopy]]] = {}
@@ -145,7 +144,6 @@ class WarmStandbys:
             cluster=cluster,
             storage=self.storage(situation.key, cluster, cached=cached),
             series=[],
-            emptied=self._emptied[situation.key],
         )
 
     async def _confirm_if_current(self, transfer: Transfer) -> bool:
@@ -248,6 +246,7 @@ class WarmStandbys:
             earlier={name: format_time(time) for name, time in copy.earlier.items()},
             obstacle=fitness.obstacle[:_MAX_MESSAGE],
             until=until_of(copy),
+            suspected={name: suspicion.point for name, suspicion in copy.suspected.items()},
         )
         return self._report(key, standby)
 
@@ -302,11 +301,10 @@ class WarmStandbys:
         """Remove a standby, and return the points that stay. Copies with writes that `claims` lack are retained."""
         storage = self.storage(key, cluster)
         released = [part for _, part in await storage.leftovers(copy) if part is not None]
-        doubtful = {*broken, *self._emptied.get(key, ())}
         for each in (copy, *released) if copy else released:
-            is_intact = not (each.earlier or doubtful & each.claims.keys()) and each.is_contained_in(claims)
-            if not is_intact or (each is copy and not claims.keys() & each.claims.keys()):
-                await retire(storage, each)
+            is_only_copy = each is copy and not claims.keys() & each.claims.keys()
+            if (unmerged := each if is_only_copy else each.unmerged_part(claims, broken)).claims:
+                await retire(storage, unmerged)
         return await reduce_to_points(storage, settings)
 
     async def _remove_points(self, key: Key, clusters: Collection[str]) -> None:
@@ -358,7 +356,7 @@ class WarmStandbys:
                     key, cluster, copy, {name: claim for name, claim in claims.items() if not is_lost(claim)}
                 )
         await self._remove_points(key, self._with_points.get(key, set()) | {source})
-        for known in (self._with_points, self._sites, self._emptied, self._fitness, self._series, self._compared):
+        for known in (self._with_points, self._sites, self._fitness, self._series, self._compared):
             known.pop(key, None)
         self._sent.pop(key, None)
 

@@ -9,10 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.backups.errors import BackupError
-from cluster.backups.history.contents import Contents, contents_patch, copy_of
+from cluster.backups.history.contents import Contents, Files, contents_patch, copy_of
 from cluster.backups.kinds import RETAINED_REASON, SET_ASIDE_BY
 from cluster.backups.restore import was_set_aside_by
-from cluster.backups.standby.record import StandbyCopy, decode_copy, decode_series, encode_series
+from cluster.backups.standby.record import StandbyCopy, Suspicion, decode_copy, decode_series, encode_series
 from cluster.backups.standby.series import MAX_POINTS, with_point
 from cluster.backups.times import parse_time
 from cluster.machinery.patches import merge_patch
@@ -111,6 +111,34 @@ def test_the_series_is_dense_at_first_and_reaches_back_as_far_as_asked(interval,
     assert span * 0.9 < current.time - series[0].time < span
     assert [each for each in copies if each.origin == "a"][-1] in series
     assert decode_series(encode_series(series), "a Secret") == series
+
+
+@pytest.mark.parametrize("hours", [0, 1])
+def test_the_point_from_before_a_claim_looked_emptied_stays_as_long_as_the_suspicion(hours):
+    span, first, intact = dt.timedelta(hours=hours), taken_at(0), taken_at(5)
+    suspected = {"a": Suspicion(intact.name, Files(1, 100_000), intact.until)}
+    copies = [first, intact, *(replace(taken_at(time), suspected=suspected) for time in (10, 15, 8000))]
+    series = []
+    for previous, current in itertools.pairwise(copies):
+        series = with_point(series, previous, current, span)
+
+    assert (series, decode_copy(current.encode(), "the record")) == ([intact], current)
+    assert intact not in with_point(series, current, taken_at(8005), span)
+
+
+def test_a_suspicion_with_an_invalid_point_is_rejected():
+    with pytest.raises(BackupError, match="cannot read"):
+        decode_copy(replace(OLD, suspected={"a": Suspicion("a; b", Files(), OLD.time)}).encode(), "the record")
+
+
+def test_a_claim_that_was_not_copied_is_retained_without_those_whose_writes_the_application_has():
+    claim = {"metadata": {"name": "a", "uid": "1"}, "spec": {"volumeName": "a"}}
+    moved = merge_patch.apply(claim, contents_patch(claim, copy_of(MIXED.contents["a"])))
+    assert list(OLD.unmerged_part({"a": moved}).claims) == []
+    assert (
+        list(MIXED.unmerged_part({"a": moved}).claims) == list(OLD.unmerged_part({"a": moved}, ["b"]).claims) == ["b"]
+    )
+    assert MIXED.unmerged_part({"a": claim}) == MIXED
 
 
 @pytest.mark.parametrize("content", [b"text", encode_series([replace(OLD, backup="a; b")])])

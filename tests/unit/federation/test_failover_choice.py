@@ -15,6 +15,7 @@ from cluster.problems import Problem
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement, replacement_by
 from federation.failover.choice.heartbeats import Heartbeats
+from federation.failover.choice.objectives import with_measurements
 from federation.failover.choice.places import Findings, places
 from federation.failover.choice.risks import with_risks
 from federation.failover.choice.situation import Checks, Readiness, ReplicaReading, Situation
@@ -87,7 +88,7 @@ def decider(state, *lost, op=None, findings=None, **changes):
 
 
 def placement(state, facts):
-    data = with_risks(next_state(state, facts), facts).as_json()
+    data = with_measurements(state, with_risks(next_state(state, facts), facts), facts).as_json()
     return {"spec": {"data": data, "template": {"kind": "BackupSchedule", "namespace": "shop", "name": "db"}}}
 
 
@@ -370,6 +371,22 @@ def test_a_failover_waits_in_proportion_to_the_loss_beyond_the_accepted_one(age,
     wait = decider(WARM, "east", **facts).before_exceeding_loss(age)
     assert (wait and wait.until) == until
     assert decider(WARM, "east", op=operation(Type.RESTORE), **facts).before_exceeding_loss(age) is None
+
+
+@pytest.mark.parametrize("place", ["copy", "backup"])
+def test_the_status_measures_the_loss_that_the_failover_would_wait_for(place):
+    earlier = {"data-db-1": ago(107)}
+    state = replace(WARM, standby=replace(WARM.standby, time=ago(4), earlier=earlier))
+    if place == "backup":
+        state = replace(COLD, backup=replace(BACKUP, time=ago(4), earlier=earlier), backup_time=ago(4))
+    facts = {"objectives": Objectives(60, None, 0), "members": ["east", "west"]}
+    shown = status(state, **facts)
+    copy = standby_copy(time=parse_time(ago(4)), earlier={"data-db-1": parse_time(ago(107))}, backup=BACKUP.name)
+    findings = Findings(standbys={"west": None}, copies={"west": (copy, "") if place == "copy" else None})
+    begun = operation(status=Status(Stage.RESTORING, last_contact=ago(0)))
+    failover = decider(state, "east", op=begun, findings=findings, **facts)
+    assert shown["objectives"]["loss"]["measuredSeconds"] == failover.age_of(failover.choose()) == 107
+    assert (shown["state"], shown["holds"][0]["reason"]) == ("AtRisk", "LossNotAccepted")
 
 
 def test_a_dead_node_begins_no_failover_while_the_application_answers_and_its_later_writes_count():

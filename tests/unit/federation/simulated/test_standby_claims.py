@@ -22,8 +22,8 @@ from federation.api.resources import PLACEMENTS
 from federation.failover.standby import updates
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import claim, database, deployment, protected, stateful_set
-from tests.federations.simulated.data_history import HOME
-from tests.federations.simulated.data_scenarios import scenario
+from tests.federations.simulated.data_history import HOME, MOVED
+from tests.federations.simulated.data_scenarios import protected_scenario, scenario
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE, numbers_in
 from tests.long_runs import long_run
 
@@ -306,3 +306,126 @@ async def test_a_drill_gets_its_claims_beside_a_usable_copy(app, before):
         app.west.nodes.cordon(nodes[0])
         with pytest.raises(BackupError, match="is cordoned"):
             await clone_copy(client, NAMESPACE, NAME, "drill")
+
+
+TABLE = "first"
+
+
+async def with_table(app, name, size=100_000):
+    """Give the claim a file that the standby has too, and return that file."""
+    (table := app.east.folder(app.east.claim(name)) / TABLE).write_bytes(bytes(size))
+    await updated(app)
+    return table
+
+
+def has_table(site, name):
+    return (site.folder(site.claim(name)) / TABLE).exists()
+
+
+def warnings_of(status):
+    return {warning["reason"]: warning for warning in status["warnings"]}
+
+
+@protected_scenario(stateful_set(NAME), stateful_set("cache"), drills=False)
+async def test_a_few_small_files_that_shrink_delay_no_failover(app, before):
+    (await with_table(app, CACHE, 5000)).unlink()
+    (app.east.folder(app.east.claim(CACHE)) / "log").write_bytes(bytes(294))
+    await asyncio.sleep(70)
+    assert "ClaimLooksEmptied" not in warnings_of(await app.status())
+
+    await app.east.change(power=False)
+
+    await app.until(lambda _: app.west.has_database, 35)
+
+
+@protected_scenario(stateful_set(NAME), stateful_set("cache"), drills=False)
+async def test_a_claim_that_looks_emptied_is_still_copied_and_its_files_come_back_from_a_point(app, before):
+    (await with_table(app, CACHE)).unlink()
+    await asyncio.sleep(10)
+    await app.history.restart()
+    await asyncio.sleep(70)
+
+    status = await app.protected()
+    assert status["prediction"]["since"] == status["standby"]["time"]
+    warning = warnings_of(status)["ClaimLooksEmptied"]
+    assert f"claim {CACHE}" in warning["message"]
+    *_, at, _, name = warning["command"].split()
+    await app.operate("Restore", at=at, claims=[name])
+
+    assert has_table(app.east, CACHE)
+    await app.until(lambda status: status["standby"]["time"] and "ClaimLooksEmptied" not in warnings_of(status))
+
+
+@protected_scenario(stateful_set(NAME), stateful_set("cache"), drills=False)
+async def test_a_move_after_a_suspicion_leaves_no_unmerged_writes_and_keeps_the_points(app, before):
+    (await with_table(app, CACHE)).unlink()
+    began = format_time(utc_now())
+    await asyncio.sleep(130)
+    points = [each["name"] for each in app.history.data["points"] if each["source"] == "Copy" and each["time"] > began]
+
+    await app.history.commands.command("east", "west", objects=MOVED, seconds=60).move()
+    await until(app, lambda now: now.get("cluster") == "east" and now.get("time"))
+    await asyncio.sleep(70)
+
+    assert (await app.status())["unmergedWrites"] == []
+    assert set(points) & {each["name"] for each in app.history.data["points"]} == set(points) != set()
+
+
+async def empty_between_backups(app, name):
+    """Delete the claim's files after a backup that has them, and wait until the standby has copied that."""
+    app.east.writes_every_claim, table = False, await with_table(app, name)
+    for _ in range(2):
+        last = app.history.data["backup"]["time"]
+        await app.until(lambda _, last=last: app.history.data["backup"]["time"] != last)
+    for file in table.parent.iterdir():
+        file.unlink()
+    return (await until(app, lambda now: now.get("suspected")))["suspected"][name]
+
+
+@warm(stateful_set("db", 2), schedule="@every 30s")
+async def test_the_standby_returns_to_the_earlier_files_once_a_backup_finds_the_claim_emptied(app, before):
+    await empty_between_backups(app, SECOND)
+    await app.held_by("ClaimsChanged")
+
+    standby, copy = await until(app, lambda now: now.get("earlier")), record(app.west)
+    assert list(standby["earlier"]) == [SECOND]
+    assert TABLE in app.history.bucket.instant_copies[copy.volumes[SECOND]][copy.copy_of(SECOND)][1]
+    await app.operate("Restore")
+    assert has_table(app.history.sites[(await app.status())["cluster"]], SECOND)
+
+
+@warm(stateful_set("db", 2), schedule="@daily")
+async def test_the_first_backup_after_a_failover_still_finds_the_claim_emptied(app, before):
+    (await with_table(app, SECOND)).unlink()
+    await app.held_by("ClaimLooksEmptied")
+
+    await app.east.change(power=False)
+
+    await app.runs_in(app.west, before)
+    assert SECOND in (await app.held_by("ClaimsChanged"))["message"]
+
+
+@long_run
+@warm(stateful_set("db", 2), schedule="@every 30s")
+async def test_without_that_point_an_emptied_claim_is_restored_from_a_backup(app, before):
+    point = await empty_between_backups(app, SECOND)
+    del app.history.bucket.instant_copies[record(app.west).volumes[SECOND]][point]  # as for lack of space
+    await app.held_by("ClaimsChanged")
+    await app.held_by("StandbyCold")
+
+    await app.operate("Restore")
+
+    assert has_table(app.east, SECOND)
+    await until(app, lambda now: now.get("time") and not now.get("earlier"))
+
+
+@long_run
+@warm(stateful_set("db", 2), schedule="@every 30s")
+async def test_a_suspicion_ends_when_a_later_backup_accepts_the_claim(app, before):
+    app.east.is_idle = True
+    last = app.history.data["backup"]["time"]
+    await app.until(lambda _: app.history.data["backup"]["time"] != last)
+    (await with_table(app, SECOND)).unlink()  # no backup has had that file
+    await app.held_by("ClaimLooksEmptied")
+
+    await app.until(lambda status: status["state"] == "Protected" and "ClaimLooksEmptied" not in warnings_of(status))

@@ -160,7 +160,7 @@ async def test_a_failover_takes_the_newest_of_copy_and_backup(tmp_path, bucket):
 async def test_the_standby_keeps_its_copy_of_an_emptied_volume(tmp_path):
     async with running_application(tmp_path, warm=True, pulls=False) as history:
         east = history.sites["east"]
-        (east.folder(east.claim()) / "large").write_bytes(bytes(5000))
+        (east.folder(east.claim()) / "large").write_bytes(bytes(100_000))
         await asyncio.sleep(40)
         await warm_in(history, "west")
         before = east.volume
