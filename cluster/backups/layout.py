@@ -8,7 +8,7 @@ volumes need a layout in which all Pods fit before the first one is created.
 import random
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import chain
 
 from cluster.api.quota import is_terminal
@@ -78,15 +78,32 @@ def find_layout(
     Each claim in `claim_nodes` must be on one of its nodes, together with all Pods that mount it. Every node can use
     the other claims. A claim is on its `preferred` node if the search finds such a layout first. Raises BackupError.
     """
+    return _find(site, {namespace: pods}, claim_nodes, preferred or {})
+
+
+def why_not_all_fit(site: Site, pods: Mapping[str, Sequence[Object]]) -> str:
+    """Return why the Pods of these namespaces could not all be placed, wherever claims are. Raises BackupError."""
+    return _find(site, pods, {}, {}).obstacle
+
+
+def _find(
+    site: Site,
+    pods: Mapping[str, Sequence[Object]],
+    claim_nodes: Mapping[str, Sequence[str]],
+    preferred: Mapping[str, str],
+) -> Layout:
     try:
-        wanted = [_as_pending(pod, namespace, number) for number, pod in enumerate(pods)]
-        staying, pending = _without_duplicates(site, namespace, wanted)
-        return _Search(_state_of(site, staying, pending), claim_nodes, preferred or {}).run(pending)
+        pending: list[PodInfo] = []
+        for namespace, own in pods.items():
+            wanted = [_as_pending(pod, namespace, number) for number, pod in enumerate(own)]
+            staying, missing = _without_duplicates(site, namespace, wanted)
+            site, pending = replace(site, pods=staying), pending + missing
+        return _Search(_state_of(site, pending), claim_nodes, preferred).run(pending)
     except (AttributeError, LookupError, TypeError, ValueError) as error:  # no API server has checked a stored record
         raise BackupError(f"the recorded Pods of the application are invalid: {error!r}") from error
 
 
-def _state_of(site: Site, staying: Sequence[Object], pending: Sequence[PodInfo]) -> ClusterState:
+def _state_of(site: Site, pending: Sequence[PodInfo]) -> ClusterState:
     state = ClusterState()
     for each in site.namespaces:
         state.set_namespace(name_of(each), labels_of(each))
@@ -94,7 +111,7 @@ def _state_of(site: Site, staying: Sequence[Object], pending: Sequence[PodInfo])
         state.set_node(node)
     # The scheduler preempts Pods of a lower priority.
     priority = min((pod.priority if _preempts(pod) else -(2**31) for pod in pending), default=0)
-    for pod in map(PodInfo.of, staying):
+    for pod in map(PodInfo.of, site.pods):
         if pod.priority >= priority:
             state.assume(pod, pod.node_name)
     return state
@@ -129,7 +146,8 @@ def _as_pending(pod: Object, namespace: str, number: int) -> PodInfo:
     spec = {name: value for name, value in pod["spec"].items() if name != "nodeName"}
     for kind in ("containers", "initContainers"):
         spec[kind] = [_with_default_requests(container) for container in spec.get(kind) or ()]
-    metadata = {"name": name_of(pod), "namespace": namespace, "uid": f"pending-{number}", "labels": labels_of(pod)}
+    uid = f"pending-{namespace}-{number}"
+    metadata = {"name": name_of(pod), "namespace": namespace, "uid": uid, "labels": labels_of(pod)}
     return PodInfo.of({"metadata": metadata, "spec": spec})
 
 

@@ -236,7 +236,9 @@ def _place_risks(
 ) -> Iterator[Problem]:
     if not set(situation.candidates) - {state.cluster}:
         yield Problem(Reason.NO_STANDBY, "no standby is available")
-    elif first_usable(listed) is None:
+    elif chosen := first_usable(listed):
+        yield from filter(None, [situation.checks.room.get(chosen.cluster)])
+    else:
         told = {hold.reason for hold in known}
         yield from (place.obstacle for place in listed if place.obstacle and place.obstacle.reason not in told)
 

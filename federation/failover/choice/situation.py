@@ -142,6 +142,8 @@ class Checks:
     """By cluster, while none has the data."""
     standbys: dict[str, Problem | None] = field(default_factory=dict)
     """What each standby lacks to start the application."""
+    room: dict[str, Problem | None] = field(default_factory=dict)
+    """Why the chosen standby could not also run the other applications of the site. It holds no failover."""
     refusals: dict[str, tuple[Problem, ...]] = field(default_factory=dict)
     """What each standby's API server refuses, or why that is not known."""
     repositories: dict[str, Problem | None] = field(default_factory=dict)

@@ -51,7 +51,7 @@ class Reason(StrEnum):
     STANDBY_CANNOT_START = "StandbyCannotStart", "A standby would refuse a workload, its Pods or a claim."
     STANDBY_REFUSES = "StandbyRefuses", "A standby would refuse another object. A failover still takes place."
     CLAIM_IN_USE = "ClaimInUse", "A Pod in a standby uses a claim that a failover has to replace."
-    CANNOT_SCHEDULE = "CannotSchedule", "A standby's nodes could not run the application's Pods."
+    CANNOT_SCHEDULE = "CannotSchedule", "A standby's nodes could not run the Pods, alone or with the site's others."
     STANDBY_CANNOT_RESTORE = "StandbyCannotRestore", "A standby cannot read the application's backups."
     USES_OTHER_NAMESPACE = "UsesOtherNamespace", "A workload uses a Service that would not fail over with it."
     LOCAL_REPOSITORY = "LocalRepository", "The repository is in a claim, which no other cluster can read."

@@ -15,6 +15,7 @@ from federation.failover.records.reasons import Reason
 from federation.failover.records.state import DataState, DrillReport
 from federation.failover.standby.admission import Admission, unanswered
 from federation.failover.standby.fitness import what_standby_lacks
+from federation.failover.standby.room import check_room
 from federation.failover.upkeep.drills import delete_drill, keep_drill
 from federation.failover.upkeep.job import RETRY, STANDBY_SECONDS, Job, Tools
 from federation.failover.upkeep.source import inspect
@@ -52,6 +53,8 @@ class CheckStandby(Job):
             self.data, self.tools.members, self.cluster, state, situation, cached=self.is_routine
         )
         checks, cluster = self.checks, self.cluster
+        if problem is None or problem.reason != Reason.REPOSITORY_NOT_CHECKED:
+            await check_room(self.data, self.tools.members, state.cluster, cluster, situation, cached=self.is_routine)
         known = checks.refusals.setdefault(cluster, (unanswered(cluster, "it has not answered yet"),))
         checks.standbys[cluster] = refused_start(known) or problem  # the dry runs may take long
         checks.refusals[cluster] = await self._admission.problems(state, situation, cached=self.is_routine)
@@ -61,6 +64,7 @@ class CheckStandby(Job):
     def forget(self, checks: Checks) -> None:
         checks.standbys.pop(self.cluster, None)
         checks.refusals.pop(self.cluster, None)
+        checks.room.pop(self.cluster, None)
 
 
 class CheckRepository(Job):

@@ -10,11 +10,14 @@ from cluster.machinery.objects import copy_object
 from federation.errors import FederateError
 from federation.failover.dry_runs.prerequisites import copy_prerequisites
 from federation.failover.members.access import ADMISSION_KINDS
+from federation.host.protection.options import Options
 from federation.migration.promote import Refused
 from federation.placement.not_propagated import LOCAL
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
+from tests.federations.simulated.data_groups import FRONT, Group, install_in
 from tests.federations.simulated.data_history import MOVED
+from tests.federations.simulated.data_protection import BUCKET, protector
 from tests.federations.simulated.data_scenarios import protected_scenario, scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 
@@ -126,3 +129,29 @@ async def test_workload_in_conflict_is_not_protected_and_is_neither_moved_nor_re
     with pytest.raises(Refused, match="is not applied in east, so it cannot be stopped"):
         await app.history.commands.command("east", "west", objects=MOVED).move()
     await app.keeps_running(app.east, 2)
+
+
+def with_20_cpus(kind, manifest):
+    manifest["spec"]["template"]["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "20"}}
+    return kind, manifest
+
+
+@protected_scenario(with_20_cpus(*manifests.stateful_set(NAME)), nodes=2, drills=False)
+async def test_applications_that_fit_into_their_standby_only_one_at_a_time_are_at_risk_and_still_fail_over(app, first):
+    [spare] = set(app.west.machines) - {app.west.node_of(next(iter(app.west.claims())))}
+    app.west.nodes.cordon(spare)  # a node has 32 CPUs
+    await install_in(app.history, FRONT, [with_20_cpus(*manifests.deployment("web"))])
+    await asyncio.sleep(15)
+
+    with pytest.raises(FederateError, match="west has no room for the 2 applications that would arrive from east"):
+        await (await protector(app.history, [])).protect(Options(namespace=FRONT, bucket=BUCKET, drills=False), 120)
+    assert "Insufficient cpu" in (await hold_with(app, "CannotSchedule"))["message"]
+
+    app.west.nodes.cordon(spare, on=False)
+    await asyncio.sleep(20)
+    assert [each["state"] for each in (await Group(app.history).summaries()).values()] == ["Protected"] * 2
+
+    app.west.nodes.cordon(spare)
+    await hold_with(app, "CannotSchedule")
+    await app.east.change(power=False)
+    await app.until(lambda status: status["cluster"] == "west", 60)
