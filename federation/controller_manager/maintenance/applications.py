@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from cluster.backups.kinds import SCHEDULES
 from cluster.machinery.objects import Key, Object
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.failover.choice.drills import failed_drills
 from federation.failover.moves.record import Request, Settings, request_of, spec_of
 from federation.failover.records.operation import Operation, Type
 from federation.failover.records.state import DataState, Kind, Part
@@ -31,6 +32,12 @@ class Application:
 
     @property
     def targets(self) -> list[str]:
+        """The usable clusters in which no drill has shown that it does not start."""
+        failed = {drill.cluster for state in self.parts.values() for drill in state.drills if drill.error}
+        return [name for name in self._usable if name not in failed]
+
+    @property
+    def _usable(self) -> list[str]:
         """The clusters that a failover could use now, the best first."""
         first, *others = (
             [place.cluster for place in state.places if place.obstacle is None and place.cluster != self.cluster]
@@ -61,17 +68,24 @@ class Application:
         objectives = (state.measurements.recovery_objective for state in states if state.measurements)
         return not self.outlasts_reboots and min(filter(None, objectives), default=downtime) < downtime
 
-    def why_immovable(self, target: str = "") -> str:
-        """Return why it cannot move to the target now, or without one, to any cluster."""
+    def why_immovable(self, target: str = "", *, is_return: bool = False) -> str:
+        """
+        Return why it cannot move to the target now, or without one, to any cluster.
+
+        Neither an outage in the standby nor a failed drill keeps it from returning to where it has run.
+        """
         if self.why_busy:
             return self.why_busy
         outages = [state.outage for state in self.parts.values() if state.outage and not state.outage.is_expected]
-        if outages or self.may_need_standby:
+        if (outages and not is_return) or self.may_need_standby:
             return f"{self.key} is not healthy in {self.cluster}"
-        if any(target in ("", name) for name in self.targets):
+        if any(target in ("", name) for name in (self._usable if is_return else self.targets)):
             return ""
-        holds = [hold.message for state in self.parts.values() for hold in state.holds]
-        return ": ".join([f"{self.key} cannot move to {target or 'a standby'}", *holds[:1]])
+        problems = [hold for state in self.parts.values() for hold in state.holds]
+        problems += [each for state in self.parts.values() for each in failed_drills(state, in_all=False)]
+        return ": ".join(
+            [f"{self.key} cannot move to {target or 'a standby'}", *(each.message for each in problems[:1])]
+        )
 
     @property
     def _objects(self) -> tuple[str]:

@@ -18,6 +18,8 @@ from federation.membership.turns import WINDOW, Phase, Resident, Turn, turn_of
 
 DRAIN_SECONDS = 30
 """How long clients get to leave a member that was removed from DNS."""
+START_SECONDS = 300
+"""How long an application may take to become ready in its standby, as in a Move."""
 ATTEMPTS, RETRY_SECONDS = 3, 60
 """Only a rejected move is repeated. Any other may have stopped the application, and would do so again."""
 
@@ -70,14 +72,18 @@ def must_cancel(operation: Operation, facts: Facts) -> bool:
     """
     Return whether to undo an operation, which no person watches.
 
-    A Move would wait forever for an application that does not become ready in its target. A Restore whose source is
-    lost would continue with loss, without the waits of an automatic failover.
+    A Move would wait forever for an application that does not become ready in its target, and a Restore for a quarter
+    of an hour. The turn then brings it back. A Restore whose source is lost would continue with loss, without the
+    waits of an automatic failover.
     """
     status = operation.status
     if status.result or operation.is_canceled:
         return False
     if operation.spec.type == Type.MOVE:
         is_late = status.stage == Stage.STARTING and any(part.status.attempts for part in operation.parts())
+        return is_late and _is_ready(status.source, facts) and _is_ready(status.target, facts)
+    if status.stage == Stage.STARTING and status.switch_time and status.source == facts.member:
+        is_late = (facts.now - parse_time(status.switch_time)).total_seconds() >= START_SECONDS
         return is_late and _is_ready(status.source, facts) and _is_ready(status.target, facts)
     sources = [each.cluster for each in facts.applications.values() if each.is_moved_by(operation)]
     is_saved = status.stage in (Stage.SWITCHING, Stage.STARTING) or all(
@@ -160,7 +166,7 @@ def _move(turn: Turn, application: Application, target: str, facts: Facts) -> St
     for earlier in _attempts(application, target, facts)[-1:]:
         if 0 <= (facts.now - parse_time(earlier.status.completion_time)).total_seconds() < RETRY_SECONDS:
             return Step(replace(turn, message=f"{earlier.title} has ended: {earlier.status.message}"))
-    why = _why_unhealthy(target, facts) or application.why_immovable(target)
+    why = _why_unhealthy(target, facts) or application.why_immovable(target, is_return=target == facts.member)
     return Step(replace(turn, message=why, is_moving=not why), None if why else (application, target))
 
 

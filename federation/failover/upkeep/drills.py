@@ -17,6 +17,7 @@ from federation.failover.members.requests import drills_groups
 from federation.failover.records.reported import drill_report
 from federation.failover.records.state import DataState, DrillReport
 from federation.failover.standby.objects import objects_after_failover
+from federation.membership.turns import turn_of
 
 STANDBY_DRILL = "federation.hanse.io/drill"
 """Label of the Drills that the federation created."""
@@ -35,6 +36,9 @@ async def keep_drill(
     if state.operation is not None:  # the standby needs its capacity for the application
         await delete_drill(member, key)
         return not_possible(f"DataOperation {state.operation.name} has not finished")
+    if (turn := turn_of(data.clusters.get(Key("", cluster)) or {})) and turn.is_active:  # a reboot would fail the drill
+        await delete_drill(member, key)
+        return not_possible("the cluster is being maintained")
     if state.backup is None or state.backup.origin != state.origin:
         await delete_drill(member, key)
         return not_possible("the current data has no backup yet")

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from cluster.backups.kinds import SCHEDULES
+from cluster.backups.kinds import DRILLS, SCHEDULES
 from federation.errors import FederateError
 from federation.failover.status.preparedness import describe_drill
 from federation.host.deletions import find_deletion, restore
@@ -15,7 +15,9 @@ from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import NAMES, starting_application
 from tests.federations.simulated.data_protection import install, protect
+from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.federations.simulated.windows import Window
 
 
 def on_host_network(kind, manifest):
@@ -110,3 +112,16 @@ async def test_adopting_after_a_restore_of_the_store_keeps_the_drill_and_takes_l
 
         assert "drill" in edited["spec"]
         assert (await stack.api.get(SCHEDULES, NAMESPACE, namespace=NAMESPACE))["spec"] == edited["spec"]
+
+
+@protected_scenario(manifests.stateful_set(NAME))
+async def test_a_member_has_no_drill_during_its_turn_for_maintenance(app, before):
+    for site in (app.west, app.east):  # the standby, and then the site that the application leaves
+        (window := Window(site)).open()
+        assert await window.is_granted(), window.refusal
+        await asyncio.sleep(15)
+
+        assert site.member.objects(DRILLS, NAMESPACE) == []
+        assert (await app.status())["drills"][0]["obstacle"] == "the cluster is being maintained"
+        window.close()
+        await app.until(lambda status: status["cluster"] == "east" and app.west.member.objects(DRILLS, NAMESPACE))
