@@ -109,7 +109,7 @@ def _host_addresses(home: homes.Home, report: Callable[[str], None]) -> dict[str
 @click.option("--drill/--no-drill", "drills", default=None, help="Prove the recovery every week (default: yes).")
 @click.option("--check", default="", metavar="COMMAND", help="Shell command that must succeed in each drill.")
 @click.option(
-    "--check-from", default="", metavar="KIND/NAME", help="Workload whose image and variables the check gets."
+    "--check-from", default="", metavar="KIND/NAME", help="Workload whose present image and variables the check gets."
 )
 @click.option("--check-image", default="", metavar="IMAGE", help="Image for the check.")
 @click.option("--convert", is_flag=True, help="Give the claims instant copies. This restarts their Pods.")
@@ -169,7 +169,6 @@ def protect(
         "--remove takes no settings": remove and (bucket or consistency or any(settings.values())),
         "--check excludes --no-drill": settings["check"] and settings["drills"] is False,
         "--cacert needs --bucket": cacert and not bucket,
-        "--check needs --check-from or --check-image": settings["check"] and not has_image,
         "--check-from and --check-image need --check": has_image and not settings["check"],
     }
     if mistake := next((message for message, applies in mistakes.items() if applies), ""):

@@ -70,7 +70,7 @@ async def plan_group(
     for standby in plans[first].standbys if shared.drills else ():
         if standby in federation.ready and not await drills_groups(federation.members[standby]):
             raise rejected(f"{standby} runs a release that cannot drill a group", "Upgrade it, or add --no-drill.")
-    return [plans[name] for name in names]
+    return [replace(plans[name], receivers=plans[options.namespace].receivers) for name in names]
 
 
 async def leave(client: ApiClient, namespace: str) -> None:

@@ -131,11 +131,15 @@ def schedule_object(
     return schedule
 
 
-def check_container(options: Options, workloads: Sequence[Object]) -> Object | None:
-    """Return the drill's check, if the options have one. Raises WrongInputError."""
+def check_container(options: Options, workloads: Sequence[Object], stored: Object | None) -> Object | None:
+    """Return the drill's check, if the options have one. `stored` is the schedule. Raises WrongInputError."""
     if not options.check:
         return None
     container: Object = {"image": options.check_image}
+    if not (options.check_image or options.check_from):
+        if not stored or not (earlier := (stored["spec"].get("drill") or {}).get("check")):
+            raise rejected("the first --check needs --check-from or --check-image", "Add one of them.")
+        container = {field: value for field, value in earlier.items() if field != "args"}
     if options.check_from:
         titles = {f"{workload['kind'].lower()}/{name_of(workload)}": workload for workload in workloads}
         if (pod := pod_of(titles[key]) if (key := options.check_from.lower()) in titles else None) is None:

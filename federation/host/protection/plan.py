@@ -15,6 +15,7 @@ from cluster.machinery.objects import Object, copy_object, labels_of, name_of
 from cluster.machinery.status_errors import Invalid
 from federation.api.refs import ref_of, ref_of_template
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
+from federation.controllers.status.shadow_replica_sets import SHADOW
 from federation.errors import UnreachableError
 from federation.failover.choice.planning import running_clusters
 from federation.failover.inventory.patterns import is_service_workload, may_have_data
@@ -128,7 +129,7 @@ async def read_stored(client: ApiClient, namespace: str) -> Stored:
         schedule=schedule,
         other_policies=[*others, *await list_all(client, CLUSTER_PROPAGATION_POLICIES)],
         placements=placements,
-        workloads=[obj for kind in WORKLOADS for obj in await list_all(client, kind, namespace)],
+        workloads=[obj for kind in WORKLOADS for obj in await list_all(client, kind, namespace, f"!{SHADOW}")],
     )
 
 
@@ -176,7 +177,7 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
     _require_attainable_limit(policy, planned)
     await _require_accepted(client, policy)
     repository = await plan_repository(client, [member, *reachable.values()], options, stored.schedule)
-    check = objects.check_container(options, workloads)
+    check = objects.check_container(options, workloads, stored.schedule)
     operated, settings = operated_objects([*application.objects, *application.pods]), options
     if operated and options.drills is not False:
         limits.append(

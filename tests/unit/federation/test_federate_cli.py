@@ -265,7 +265,7 @@ def test_incomplete_or_contradictory_gateway_arguments_are_rejected(words, has_s
     [
         ("-o yaml", "--output needs --dry-run"),
         ("--remove --standby west", "--remove takes no settings"),
-        ("--check true", "--check needs --check-from"),
+        ("--check-image shell", "--check-image need --check"),
         ("--max-loss soon", "expected a duration"),
         ("--max-loss 1s", "the minimum is 15s"),
         ("--notify webhook=https://127.0.0.1/token", "cannot read the file"),

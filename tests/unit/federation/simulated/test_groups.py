@@ -314,3 +314,13 @@ async def test_a_front_end_that_still_renews_follows_a_database_that_was_lost_wi
 
     await group.runs_in(app.west, seconds=110)
     assert not front_pods(app.east)
+
+
+@protected_scenario(*DATABASE, drills=False)
+async def test_a_plan_knows_the_receivers_of_the_whole_group_and_names_no_shadow_of_a_deployment(app, before):
+    await join(app, "files")
+    options = Options(namespace=NAMESPACE, receivers={"webhook": "https://127.0.0.1/hook"})
+
+    plan = str(await (await protector(app.history, lines := [])).preview(options)) + str(lines)
+
+    assert [text for text in ("No receiver", "ReplicaSet") if text in plan] == []

@@ -79,6 +79,9 @@ async def test_a_dry_run_and_a_repetition_change_nothing_and_later_objects_are_c
             "@every 30s",
             "registry.test/web:1",
         )
+        await protect(history, bucket=None, check="test -e /", seconds=0)
+        changed = (await api.get(SCHEDULES, NAMESPACE, namespace=NAMESPACE))["spec"]["drill"]["check"]
+        assert changed == schedule["spec"]["drill"]["check"] | {"command": ["sh", "-ec", "test -e /"]}
         edit = {"spec": {"retention": {"daily": 30}, "drill": {"check": None}}}
         await api.patch(SCHEDULES, NAMESPACE, edit, namespace=NAMESPACE)
         assert (await protect(history, bucket=None))[-1] == PROTECTED
@@ -192,6 +195,7 @@ async def test_what_cannot_be_protected_is_rejected_before_any_change(tmp_path):
         await check("east runs the application", standbys=["east"])
         await check("runs in east, and not in west", cluster="west")
         await check("has no workload deployment/api", check="true", check_from="deployment/api")
+        await check("--check needs --check-from or --check-image", check="true")
         await check("receiver webhook is invalid", receivers={"webhook": "no URL"})
         await check("does not propagate", namespace="kube-system")
         await check("not the name of a namespace", namespace="a/b")
