@@ -2,6 +2,9 @@
 Attach files as loop devices. All functions block.
 
 Hosts that are containers have no udev, so missing nodes in /dev are created here. Source: linux/loop.h.
+
+An attached device is only ever opened for reading. A kernel without CONFIG_BLK_DEV_WRITE_MOUNTED refuses to mount a
+device that is open for writing, and to open a mounted one for writing.
 """
 
 import contextlib
@@ -80,7 +83,7 @@ def _attach(file: Path, flags: int) -> tuple[Path, int]:
     wanted = file.stat()
     for _ in range(_TRIES):
         if (device := device_of(file)) is not None:
-            opened = os.open(device, os.O_RDWR | os.O_CLOEXEC)
+            opened = os.open(device, os.O_RDONLY | os.O_CLOEXEC)
             if _backing_file(opened) == (wanted.st_dev, wanted.st_ino):
                 return device, opened
             os.close(opened)  # it was detached while being opened
@@ -89,18 +92,15 @@ def _attach(file: Path, flags: int) -> tuple[Path, int]:
             os.mknod(_CONTROL, stat.S_IFCHR | 0o600, _CONTROL_NUMBER)
         with _open_descriptor(_CONTROL) as control:
             device = _node(fcntl.ioctl(control, _FREE))
-        opened = os.open(device, os.O_RDWR | os.O_CLOEXEC)
         try:
-            with _open_descriptor(file) as backing:
+            with _open_descriptor(device, os.O_RDWR) as opened, _open_descriptor(file, os.O_RDWR) as backing:
                 name = os.fsencode(file)[-63:]
                 info = _INFO.pack(0, 0, 0, 0, 0, 0, 0, 0, flags, name, b"", b"", 0, 0)
                 fcntl.ioctl(opened, _CONFIGURE, _CONFIGURATION.pack(backing, 0, info))
+                return device, os.open(device, os.O_RDONLY | os.O_CLOEXEC)
         except OSError as error:
-            os.close(opened)
             if error.errno != errno.EBUSY:
                 raise
-            continue
-        return device, opened
     raise OSError(errno.EBUSY, f"cannot get a free loop device for {file}")
 
 
@@ -131,8 +131,8 @@ def _backing_file(opened: int) -> tuple[int, int] | None:
 
 
 @contextlib.contextmanager
-def _open_descriptor(path: Path) -> Iterator[int]:
-    descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
+def _open_descriptor(path: Path, mode: int = os.O_RDONLY) -> Iterator[int]:
+    descriptor = os.open(path, mode | os.O_CLOEXEC)
     try:
         yield descriptor
     finally:
