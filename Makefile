@@ -16,8 +16,10 @@ APT_PACKAGES := python3-venv iproute2 nftables libnftables1 openssh-client opens
 TEST_PACKAGES := containerd runc containernetworking-plugins busybox-static catatonit bind9 knot chromium tshark \
 	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients qemu-system-x86 qemu-utils dnsmasq-base iptables pebble restic \
 	tinyproxy-bin btrfs-progs sudo zsh tcsh fish
-# What the long tests need to boot a virtual machine, to delay and encrypt traffic between sites and to copy databases.
-SOAK_PACKAGES := qemu-user vde-switch vde-wirefilter wireguard-go wireguard-tools mariadb-server postgresql sqlite3
+# What the long tests need to emulate arm64, to delay and encrypt traffic between sites, to copy databases and to build the
+# guests' kernel.
+SOAK_PACKAGES := qemu-user vde-switch vde-wirefilter wireguard-go wireguard-tools mariadb-server postgresql sqlite3 \
+	gcc libc6-dev flex bison bc kmod xz-utils
 # pytest, with cleanup of leftover processes.
 RUN_TESTS := $(BIN)/python -m tests.run
 BY_FILE := --dist=loadfile --no-loadscope-reorder

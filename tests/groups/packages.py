@@ -6,9 +6,9 @@ has no entry, or if a group is in none.
 """
 
 _API = "quick-apiserver apiserver properties invalid-manifests long-lists fuzzing"
-_COPIES = "instant-copies instant-backups volume-space full-claims"
+_COPIES = "instant-copies instant-backups volume-space full-claims power-cuts-of-data"
 _FEDERATION = "quick-federation federation simulated-federations"
-_LEASES = "simulated-leases simulated-data fencing lease-guard short-timers operator-fencing"
+_LEASES = "simulated-leases simulated-data fencing lease-guard guest-lease-guard short-timers operator-fencing"
 _NODE = "quick-node node-comparison node-services"
 _OPERATIONS = "quick-provisioner quick-histories operator-histories"
 _WINDOWS = "maintenance maintenance-window maintenance-window-small packages operator-histories"
@@ -31,16 +31,16 @@ _GROUPS = {
     "cluster/host_maintenance/": _WINDOWS,
     "cluster/ingress/": "node-services load shop",
     "cluster/kube_proxy/": f"{_NODE} repair-in-namespaces host-repair wireguard",
-    "cluster/kubelet/": f"{_NODE} streams applications host-faults",
-    "cluster/kubelet/lease_guard/": "lease-guard short-timers fencing",
-    "cluster/kubelet/volumes/": f"{_COPIES} node-comparison node-disks moving-volumes postgresql nfs other-tools",
+    "cluster/kubelet/": f"{_NODE} streams applications host-faults guest-cluster",
+    "cluster/kubelet/lease_guard/": "lease-guard guest-lease-guard short-timers fencing",
+    "cluster/kubelet/volumes/": f"{_COPIES} node-comparison node-disks moving-volumes postgresql nfs guest-cluster",
     "cluster/log_shipper/": "services load",
     "cluster/machinery/": _API,
     "cluster/maintenance/": f"{_WINDOWS} simulated-windows maintenance-turns maintained-sites",
     "cluster/net/": "quick-apiserver streams proxy",
     "cluster/node_autoscaler/": "quick-histories properties autoscaling",
     "cluster/notifications/": "quick-histories services",
-    "cluster/pki/": "certificates runbooks",
+    "cluster/pki/": "certificates runbooks power-cuts-of-hosts",
     "cluster/process/": "quick-apiserver quick-node services",
     "cluster/scheduler/": "properties node-comparison scale",
     "cluster/shares/": "fair-shares",
@@ -83,13 +83,15 @@ _GROUPS = {
     "federation/problems/": "quick-histories quick-federation",
     "federation/tunnel/": "quick-federation streams federated-members",
     "inventory/": "quick-provisioner properties operator-histories existing-hosts configured-hosts",
-    "playbooks/": "configured-hosts existing-hosts runbooks released-upgrade unusual-hosts other-tools",
+    "playbooks/": (
+        "configured-hosts existing-hosts runbooks released-upgrade unusual-hosts other-tools power-cuts-of-hosts"
+    ),
     "provisioner/actions/": f"{_OPERATIONS} operator-histories-on-hosts maintenance runbooks guides kill-points",
     "provisioner/actions/autoscaler/": "autoscaling",
     "provisioner/actions/etcd/": "maintenance single-master offsite",
     "provisioner/actions/nodes/": "maintenance masters renumbering",
     "provisioner/actions/os_update/": f"{_WINDOWS} maintained-sites",
-    "provisioner/actions/upgrade/": "rolling-upgrade released-upgrade upgrade-in-use etcd-versions",
+    "provisioner/actions/upgrade/": "rolling-upgrade released-upgrade upgrade-in-use etcd-versions power-cuts-of-hosts",
     "provisioner/bundle/": "building release-transfer released-upgrade installation release",
     "provisioner/cli/": f"{_OPERATIONS} guides",
     "provisioner/cloud_disks/": "providers cloud-pools",

@@ -26,6 +26,10 @@ def _machines(minutes: int, *names: str) -> Group:
     return Group(minutes, patterns, ("--timeout=1200",), LONG, on_hosts=True)
 
 
+def _guests(minutes: int, *names: str) -> Group:
+    return Group(minutes, tuple(f"guests/test_{name}.py" for name in names), on_hosts=True)
+
+
 def _integration(minutes: int, *patterns: str, workers: int = 4) -> Group:
     options = ("--timeout=600", f"-n{workers}", *_BY_FILE)
     return Group(minutes, tuple(f"integration/{name}" for name in patterns), options, LONG)
@@ -324,20 +328,24 @@ POOL = {
     "postgresql-move": _soak(5, "postgresql_move", on_hosts=True),
     "libvirt": _soak(30, "libvirt_cluster"),
     "unusual-hosts": _soak(15, "host_policies", "slow_hosts"),
-    "other-tools": _soak(5, "project_quotas", "red_hat_tools"),
-    "virtual-machine": _soak(30, "virtual_machine"),
-    "nfs": _soak(15, "nfs", on_hosts=True),
+    "other-tools": _soak(3, "red_hat_tools"),
     "installation": replace(_soak(10, "fresh_debian"), has_own_root=True),
     "release": _soak(5, "release"),
+    # Hosts with their own kernel. The first of these groups that runs also builds that kernel.
+    "guest-cluster": _guests(25, "cluster", "guest"),
+    "guest-lease-guard": replace(_soak(20, "lease_guard", on_hosts=True), environment={"HANSE_TEST_GUESTS": "1"}),
+    "nfs": _guests(5, "nfs"),
+    "power-cuts-of-hosts": _guests(45, "power_cuts_of_hosts"),
+    "power-cuts-of-data": _guests(45, "power_cuts_of_data"),
 }
 
-TOO_SLOW = ("libvirt", "virtual-machine")
+TOO_SLOW = ("libvirt",)
 """Groups that emulate their machines. They run only by name, and a release does not depend on them."""
 
 _SIMULATED = tuple(name for name, group in POOL.items() if group.is_simulated)
 _BEFORE_RELEASE = (
     *("site-loss", "data-mishaps", "fencing", "instant-copies", "upgrade-with-data", "upgrade-of-protection"),
-    *("released-upgrade", "upgrade-in-use", "installation", "release"),
+    *("released-upgrade", "upgrade-in-use", "installation", "release", "power-cuts-of-data"),
 )
 """What a release needs besides all quick groups and all simulated groups."""
 
@@ -360,7 +368,8 @@ SETS = {
     "teams": ("configured-hosts", "guides"),
     "upgrades": ("released-upgrade", "rolling-upgrade", "guides"),
     "federated-hosts": ("federated-members", "federation-hosts", "shop"),
-    "other-systems": ("other-tools", "virtual-machine"),
+    "other-systems": ("other-tools", "guest-cluster"),
+    "virtual-machine": ("guest-cluster",),
     **{f"placement-histories-{quarter}": ("placement-histories",) for quarter in ("second", "third", "fourth")},
 }
 """Other names that `make soak PART=...` accepts."""

@@ -94,13 +94,17 @@ class Site(KubectlUser):
         return self.hosts.sh(number, f"tr '\\0' ' ' < /proc/$(systemctl show -P MainPID {unit})/cmdline")
 
 
-@contextlib.contextmanager
 def plain_site(operator, name, count, folder, image=MINIMAL_DEBIAN_13):
+    return site_of(operator, name, [image] * count, folder)
+
+
+@contextlib.contextmanager
+def site_of(operator, name, images, folder):
     def destroy():
         operator.provision("destroy", name, "--purge", "--forget-unreachable")
 
     destroy()
-    with booted_hosts(ClusterHome(operator.home, f"{name}-hosts"), name, [image] * count) as hosts:
+    with booted_hosts(ClusterHome(operator.home, f"{name}-hosts"), name, images) as hosts:
         try:
             yield Site(name, operator, hosts, folder)
         finally:

@@ -138,6 +138,8 @@ class Site(Kubectl):
 
     name: str
     address: str
+    key: pathlib.Path | None = None
+    """The SSH key, unless the cluster has its own."""
 
     @property
     def network(self) -> str:
@@ -146,7 +148,7 @@ class Site(Kubectl):
 
     def shell(self, script: str) -> str:
         home = self.kubeconfig.parent
-        argv = ["ssh", "-i", str(home / "ssh" / "id_ed25519"), f"-oUserKnownHostsFile={home / 'known_hosts'}"]
+        argv = ["ssh", "-i", str(self.key or home / "ssh/id_ed25519"), f"-oUserKnownHostsFile={home / 'known_hosts'}"]
         done = run([*argv, f"root@{self.address}", "sh", "-es"], stdin=script, timeout=120)
         assert done.code == 0, done.err
         return done.out

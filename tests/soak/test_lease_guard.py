@@ -17,6 +17,8 @@ from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(1200)
 NAMESPACE = "app-0"
+DISTURBANCES = ("daemon-reload", "daemon-reexec", "start containerd", "restart containerd", "stop containerd")
+"""With cgroup v2, systemd and the runtime manage the cgroups that the guard has frozen."""
 FIND_LOG = """
 for log in /proc/[0-9]*/root/data/log; do
   if [ -s "$log" ]; then find /var/lib/hanse/volumes/ -samefile "$log" -print -quit 2>/dev/null || true; break; fi
@@ -84,13 +86,17 @@ def test_without_its_kubelet_and_runtime_the_application_keeps_running(applicati
     assert applications.containers(sites.west) == []
 
 
-def test_a_lapse_pauses_it_until_the_bucket_returns(applications, east):
+def test_a_lapse_pauses_it_through_reloads_and_restarts_until_the_bucket_returns(applications, east):
     sites, process = applications.sites, east.process()
     address, _, port = sites.repository.split("/")[2].partition(":")
 
     sites.federate("stop", NAME)
     with blocked(address, int(port)):
         wait_until(east.is_idle, "the application is paused", timeout=90)
+        last_write = east.times()[-1]
+        for command in DISTURBANCES:
+            east.host.shell(f"systemctl {command}; sleep 2")
+            assert east.times()[-1] == last_write, f"`systemctl {command}` has resumed the Pod"
     returned = time.time()
     wait_until(lambda: east.times()[-1] >= returned, "it writes again", timeout=60)
 

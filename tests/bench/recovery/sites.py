@@ -1,4 +1,4 @@
-"""Two clusters of one local machine each, their federation on this machine, and a bucket."""
+"""Two small clusters of local machines or of guests, their federation on this machine, and a bucket."""
 
 import concurrent.futures
 import contextlib
@@ -14,9 +14,12 @@ import time
 from collections.abc import Callable, Iterator
 
 from federation.failover.records.current_copies import with_current_copy
+from provisioner.state import ClusterHome
 from tests.bench.local_cluster import HOME
 from tests.fakes.oci_images import layer_archive
+from tests.guests.machines import GUEST
 from tests.machines.conftest import BIN, Kubectl, Operator, address_of, run
+from tests.machines.plain_hosts import ON_GUESTS, Hosts, booted_hosts
 from tests.package_layers import Debian, layer_file
 from tests.ports import free_ports
 from tests.s3_server import BUCKET, ENVIRONMENT, seaweedfs
@@ -79,6 +82,8 @@ class Sites:
     east: Site
     west: Site
     repository: str
+    guests: dict[str, Hosts]
+    """The hosts of each cluster, if they are guests."""
 
     @property
     def federation(self) -> Kubectl:
@@ -96,6 +101,9 @@ class Sites:
         return next((spec["data"].get("standby", {}).get("time", "") for spec in specs if "data" in spec), "")
 
     def power(self, verb: str, site: Site, number: int = 1) -> None:
+        if hosts := self.guests.get(site.name):
+            {"kill": hosts.cut_power, "start": hosts.power_on}[verb](number - 1)
+            return
         done = self.operator.provision("machines", verb, site.name, f"{site.name}-{number}")
         assert done.code == 0, done.out + done.err
 
@@ -151,25 +159,35 @@ def running_sites(east_nodes: int = 1) -> Iterator[Sites]:
         for name, layer, file in ((IMAGE, LAYER, "postgresql.tar"), (RSYNC_IMAGE, _RSYNC, "rsync.tar")):
             content = layer_file(home / "cache", layer).read_bytes()
             (folder / file).write_bytes(layer_archive(name, content, path=f"{PROGRAMS}:/usr/bin:/bin"))
-        (folder / "inventory.yaml").write_text(f"image_archives: [{folder}/postgresql.tar, {folder}/rsync.tar]\n")
+        images = f"image_archives: [{folder}/postgresql.tar, {folder}/rsync.tar]\n"
+        sizes = {EAST: east_nodes, WEST: 1}
+        guests = {
+            name: stack.enter_context(booted_hosts(ClusterHome(home, f"{name}-hosts"), name, [GUEST] * size))
+            for name, size in sizes.items()
+            if ON_GUESTS
+        }
 
         def create(name: str) -> Site:
-            nodes = f"--nodes={east_nodes if name == EAST else 1}"
-            done = operator.provision("cluster", name, nodes, f"--inventory={folder / 'inventory.yaml'}")
+            (inventory := folder / f"{name}.yaml").write_text(images)
+            if hosts := guests.get(name):
+                hosts.write_inventory(inventory, more=images)
+            option = "--accept-new-host-keys" if hosts else f"--nodes={sizes[name]}"
+            done = operator.provision("cluster", name, option, f"--inventory={inventory}")
             assert done.code == 0, done.out + done.err
             cluster = Kubectl(home / "clusters" / name / "kubeconfig")
             cluster.kubectl("apply", "-f", "-", stdin=_CLASS)
-            return Site(cluster.kubeconfig, name, address_of(cluster.get("nodes")["items"][0]))
+            address = address_of(cluster.get("nodes")["items"][0])
+            return Site(cluster.kubeconfig, name, address, hosts.home.ssh_key if hosts else None)
 
         for name in (EAST, WEST):
-            stack.callback(operator.provision, "destroy", name, "--purge")
+            stack.callback(operator.provision, "destroy", name, "--purge", "--forget-unreachable")
         stack.callback(run, [str(BIN / "federate"), "destroy", NAME, "--yes"], env=operator.env)
         (folder / "bucket").mkdir()
         address = stack.enter_context(new_address())
         with concurrent.futures.ThreadPoolExecutor() as pool:
             clusters = pool.map(create, (EAST, WEST))
             endpoint = stack.enter_context(seaweedfs(folder / "bucket", address))
-            sites = Sites(operator, *clusters, f"s3:{endpoint}/{BUCKET}")
+            sites = Sites(operator, *clusters, f"s3:{endpoint}/{BUCKET}", guests)
         api_port, dns_port = free_ports(2)
         sites.federate(
             "init", NAME, "--dns-zone=fed.example.com", f"--secure-port={api_port}", f"--dns-port={dns_port}"

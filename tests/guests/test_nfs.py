@@ -1,7 +1,7 @@
 """
 Pods share a volume of Debian's nfs-ganesha. The tests share the cluster and run in file order.
 
-The Pods run on an emulated virtual machine, because the kernel of this machine may have no NFS client.
+The Pods run on a guest, because the kernel of this machine may have no NFS client.
 """
 
 import dataclasses
@@ -14,12 +14,13 @@ from pathlib import Path
 
 import pytest
 
+from provisioner.machines.base_image import BaseImage, ensure_base_image
+from tests.guests.sites import MASTER, guest_site
 from tests.machines.conftest import operator as operator, run
-from tests.soak import virtual_machine
-from tests.soak.hybrid_site import EMULATED, NAME, running_site
 from tests.waiting import eventually
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = pytest.mark.timeout(3600)  # the first test may build the kernel
+GANESHA = BaseImage("trixie", ("nfs-ganesha", "nfs-ganesha-vfs"))
 CONFIGURATION = """
 NFS_CORE_PARAM {
   Bind_addr = %s; Protocols = 4; Enable_NLM = false; Enable_RQUOTA = false; Enable_UDP = false;
@@ -49,19 +50,17 @@ class Server:
 
 
 @pytest.fixture(scope="module")
-def site(operator):
-    with running_site(operator, (*virtual_machine.PACKAGES, "nfs-common")) as site:
-        for command, inventory in ((["cluster"], site.master_only), (["nodes", "add"], site.both)):
-            done = site.provision(*command, NAME, f"--inventory={inventory}", "--accept-new-host-keys")
-            assert done.code == 0, done.out + done.err
+def site(operator, tmp_path_factory):
+    with guest_site(operator, "nfs", 1, tmp_path_factory.mktemp("nfs")) as site:
+        site.provision({"hosts": [MASTER]})
         yield site
 
 
 @pytest.fixture(scope="module")
 def server(site):
     """It listens only on the bridge of the test hosts."""
-    root = virtual_machine.ensure_root(site.operator.home / "cache", ("nfs-ganesha", "nfs-ganesha-vfs"))
-    folder, address = site.operator.home / "nfs", str(ipaddress.ip_interface(f"{site.vm.address}/24").network[1])
+    root = ensure_base_image(site.operator.home / "cache", print, GANESHA)
+    folder, address = site.folder / "nfs", str(ipaddress.ip_interface(f"{site.address(0)}/24").network[1])
     (folder / "files").mkdir(parents=True)
     (folder / "ganesha.conf").write_text(CONFIGURATION % address)
     with subprocess.Popen(["unshare", "--mount", "sh", "-ec", SERVE, root.resolve(), folder]) as process:
@@ -120,5 +119,5 @@ def test_another_pod_starts_while_the_server_hangs(site, server):
 def test_deleting_the_pods_unmounts_the_volume_and_keeps_its_files(site, server):
     site.kubectl("delete", "pods", "--all")
 
-    eventually(lambda: ":/shared" not in site.vm.shell("cat /proc/mounts"), "nothing is mounted", EMULATED)
+    eventually(lambda: ":/shared" not in site.hosts.sh(0, "cat /proc/mounts"), "nothing is mounted")
     assert {path.name for path in server.files.rglob("*")} == {"names", "tenant", "file"}

@@ -1,38 +1,20 @@
 """
-The init process of a user-mode Linux guest. It creates `local` volumes on a disk with project quotas, writes past their
-limits, and prints the results as JSON.
+A program for a host. It creates `local` volumes, writes past their limits, and prints the results as JSON.
 
-Arguments: the directory of the kernel's quota modules, and the file system type of the first disk.
+Its argument is the mount point of a disk with project quotas.
 """
 
 import asyncio
-import ctypes
 import json
-import os
 import subprocess
 import sys
-import traceback
 from pathlib import Path
 
 from cluster.kubelet.volumes.local_directories import LocalDirectories
 from cluster.kubelet.volumes.project_quotas import limit_of
 
 MIB = 1 << 20
-POWER_OFF = 0x4321FEDC
-FINIT_MODULE = 313
-DISK = Path("/mnt/disk")
-
-libc = ctypes.CDLL(None, use_errno=True)
-
-
-def prepare(modules: Path, kind: str) -> None:
-    subprocess.run(["mount", "-t", "proc", "proc", "/proc"], check=True)
-    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/mnt"], check=True)
-    for name in ("quota_tree", "quota_v2"):
-        with (modules / f"{name}.ko").open("rb") as module:
-            assert libc.syscall(FINIT_MODULE, module.fileno(), b"", 0) == 0, os.strerror(ctypes.get_errno())
-    DISK.mkdir()
-    subprocess.run(["mount", "-t", kind, "-o", "prjquota", "/dev/ubda", str(DISK)], check=True)
+DISK = Path(sys.argv[1])
 
 
 def fill(volume: Path) -> tuple[int, int]:
@@ -68,11 +50,4 @@ async def play() -> dict[str, object]:
 
 
 if __name__ == "__main__":
-    try:
-        prepare(Path(sys.argv[1]), sys.argv[2])
-        print("FOUND", json.dumps(asyncio.run(play())), flush=True)
-    except BaseException:
-        traceback.print_exc()
-    finally:
-        os.sync()
-        libc.reboot(POWER_OFF)
+    print(json.dumps(asyncio.run(play())))
