@@ -25,7 +25,7 @@ UNKNOWN = ""
 MANY_FILES = 10
 _ANCESTORS = 8
 _SMALL_BYTES = 64 * 1024
-"""Programs write a few files of this total size anew whenever they start."""
+"""Some programs rewrite a few files of up to this total size at each start."""
 
 
 @dataclass(frozen=True, slots=True)
