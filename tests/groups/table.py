@@ -335,8 +335,8 @@ POOL = {
     "guest-cluster": _guests(25, "cluster", "guest"),
     "guest-lease-guard": replace(_soak(20, "lease_guard", on_hosts=True), environment={"HANSE_TEST_GUESTS": "1"}),
     "nfs": _guests(5, "nfs"),
-    "power-cuts-of-hosts": _guests(45, "power_cuts_of_hosts"),
-    "power-cuts-of-data": _guests(45, "power_cuts_of_data"),
+    **_divided("power-cuts-of-hosts", _guests(25, "power_cuts_of_hosts"), upgrade=25),
+    **_divided("power-cuts-of-data", _guests(25, "power_cuts_of_data"), conversion=25),
 }
 
 TOO_SLOW = ("libvirt",)

@@ -25,6 +25,12 @@ def site(operator, tmp_path_factory):
         yield site
 
 
+@pytest.fixture(scope="module")
+def cluster(site):
+    """Create the cluster, unless the test of the creation has left one."""
+    site.provision({"hosts": [MASTER]})
+
+
 def store_secret(site):
     """Write to etcd, and return the name. Reading it again also needs the key that encrypts Secrets."""
     site.kubectl("create", "secret", "generic", name := f"s{uuid.uuid4().hex}", f"--from-literal=name={name}")
@@ -56,6 +62,7 @@ def test_creation(site):
         assert_it_has_returned(site)
 
 
+@pytest.mark.usefixtures("cluster")
 def test_upgrade(site, tmp_path):
     """The host keeps two releases, so each of three has to be installed again when it has its turn."""
     releases = [
@@ -70,6 +77,7 @@ def test_upgrade(site, tmp_path):
         assert assert_it_has_returned(site, secret)["release"] == release
 
 
+@pytest.mark.usefixtures("cluster")
 def test_renewal_of_certificates(site):
     cuts = PowerCuts(site, "renewal", [0], 7)
     for _ in cuts.rounds():
