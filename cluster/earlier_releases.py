@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Literal, TypeVar
 
-Release = Literal["0.1.0", "0.2.0", "0.3.0", "0.4.0"]
+Release = Literal["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"]
 Marked = TypeVar("Marked")
 
 

@@ -13,6 +13,9 @@ class OperationIndex:
     def __init__(self, operations: Informer | None) -> None:
         self._informer = operations
         self._unfinished: dict[str, dict[str, Operation]] = {}
+        self._newest: dict[str, tuple[int, list[Operation]]] = {}
+        """The resourceVersion and the parts of each operation, by its UID."""
+        self._enqueue: Callable[[Ref], None] = lambda _: None
 
     def __len__(self) -> int:
         """Return the number of namespaces that have an unfinished operation."""
@@ -20,22 +23,47 @@ class OperationIndex:
 
     async def start(self, enqueue: Callable[[Ref], None]) -> None:
         """Wait for the informer, and then enqueue every object that an operation names or has named."""
-
-        def changed(old: Object | None, new: Object | None) -> None:
-            before, after = (operation_of(stored).parts() if stored else [] for stored in (old, new))
-            for part in before:
-                self._unfinished.get(part.namespace, {}).pop(part.uid, None)
-                if not self._unfinished.get(part.namespace):
-                    self._unfinished.pop(part.namespace, None)
-            for part in after:
-                if part.status.result is None:
-                    self._unfinished.setdefault(part.namespace, {}).setdefault(part.uid, part)
-            for ref in {ref for part in (*before, *after) for ref in _named(part)}:
-                enqueue(ref)
-
+        self._enqueue = enqueue
         if self._informer is not None:
             await self._informer.wait_synced()
-            self._informer.add_handler(lambda new: changed(None, new), changed, lambda old: changed(old, None))
+            self._informer.add_handler(self._replace, self._on_update, self._remove)
+
+    def take_newer(self, stored: Object) -> None:
+        """Take the response to a write, so that the next decision need not wait for the watch."""
+        known = self._newest.get(stored["metadata"]["uid"])
+        if known is not None and known[0] < _version(stored):
+            self._replace(stored)
+
+    def _on_update(self, old: Object, new: Object) -> None:
+        """An event can be older than a response. One that ends an operation counts again, for `ended_on`."""
+        if is_replaced := old["metadata"]["uid"] != new["metadata"]["uid"] or _version(new) < _version(old):
+            self._remove(old)  # the store may have been restored
+        if is_replaced or "result" in (new.get("status") or {}):
+            self._replace(new)
+        else:
+            self.take_newer(new)
+
+    def _remove(self, stored: Object) -> None:
+        for part in self._newest.pop(stored["metadata"]["uid"], (0, []))[1]:
+            self._unfinished.get(part.namespace, {}).pop(part.uid, None)
+            if not self._unfinished.get(part.namespace):
+                self._unfinished.pop(part.namespace, None)
+            for ref in _named(part):
+                self._enqueue(ref)
+
+    def _replace(self, stored: Object) -> None:
+        self._remove(stored)
+        parts = operation_of(stored).parts()
+        self._newest[stored["metadata"]["uid"]] = _version(stored), parts
+        for part in parts:
+            if part.status.result is None:
+                self._unfinished.setdefault(part.namespace, {}).setdefault(part.uid, part)
+            for ref in _named(part):
+                self._enqueue(ref)
+
+    def stored_in(self, namespace: str) -> list[Object]:
+        """Return the finished and unfinished objects of a namespace."""
+        return self._informer.list(namespace) if self._informer is not None else []
 
     def on(self, schedule: Ref) -> list[Operation]:
         """Return the operations that name the BackupSchedule, the oldest first."""
@@ -44,7 +72,7 @@ class OperationIndex:
 
     def ended_on(self, schedule: Ref) -> list[Operation]:
         """Return the operations on the BackupSchedule that have ended, the last one last."""
-        stored = self._informer.list(schedule.namespace) if self._informer is not None else ()
+        stored = self.stored_in(schedule.namespace)
         own = (operation_of(entry) for entry in stored if entry["spec"].get("schedule") == schedule.name)
         ended = (
             operation
@@ -55,6 +83,10 @@ class OperationIndex:
 
     def in_namespace(self, namespace: str) -> list[Operation]:
         return list(self._unfinished.get(namespace, {}).values())
+
+
+def _version(stored: Object) -> int:
+    return int(stored["metadata"]["resourceVersion"])
 
 
 def _named(operation: Operation) -> list[Ref]:

@@ -45,7 +45,7 @@ class PlacementStore:
         self._decided: dict[Key, Object] = {}
         """The last written specs, kept until their watch event arrives."""
         self._parsed: dict[Key, tuple[Object, Record]] = {}
-        """The Placements of applications with data, which several loops read every second."""
+        """The Placements of the objects of applications with data, which several loops read every second."""
         self._validated: dict[Key, tuple[object, dict[str, Report]]] = {}
         """The last reports on their BackupSchedules. Each lists up to a hundred backups, and rarely changes."""
         for informer in (placements, cluster_placements):

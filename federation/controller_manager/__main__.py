@@ -133,9 +133,11 @@ async def run_controllers(
         propagation = run_propagation(
             client,
             members,
-            lambda sources: DependentCollector(client, sources.templates).run(),
-            lambda sources: QuotaShareController(client, sources).run(),
-            lambda sources: ProblemReporter(client, sources, members.secrets, options.federation_name, hosts).run(),
+            lambda sources, _: DependentCollector(client, sources.templates).run(),
+            lambda sources, _: QuotaShareController(client, sources).run(),
+            lambda sources, data: ProblemReporter(
+                client, sources, data, members.secrets, options.federation_name, hosts
+            ).run(),
             operate=lambda data, operations: run_operations(
                 client,
                 members,

@@ -1,4 +1,4 @@
-"""Assembles the controller of DataOperations with the steps of each type."""
+"""Assembles the controllers of ProtectedApplications and of DataOperations, with the steps of each type."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -9,6 +9,7 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from federation.controllers.watch_members import ClusterStatusController
 from federation.failover.applications.data import ApplicationData
+from federation.failover.controller.applications import ApplicationController
 from federation.failover.deletions import steps as undeleting
 from federation.failover.deletions.controller import DeletionController
 from federation.failover.members.access import Members
@@ -17,7 +18,6 @@ from federation.failover.operations import previews
 from federation.failover.operations.context import Environment, OpenSteps
 from federation.failover.operations.continuing import promotion_slots
 from federation.failover.operations.controller import OperationController
-from federation.failover.operations.requests import RequestController
 from federation.failover.operations.steps import open_steps
 from federation.failover.records.operation import Type
 from federation.failover.standby.confirmations import Confirmations
@@ -45,6 +45,8 @@ async def run_operations(
         federation=client,
         member=access.client,
         data=data.state_of,
+        written=data.operations.take_newer,
+        decide=data.queue.decide,
         toleration=lambda schedule: data.failover_of(schedule).toleration_seconds,
         evidence=data.evidence,
         directory=directory,
@@ -63,7 +65,7 @@ async def run_operations(
     try:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(OperationController(environment, operations, steps).run(), name="data operations")
-            tasks.create_task(RequestController(client, data, operations).run(), name="data requests")
+            tasks.create_task(ApplicationController(client, data).run(), name="decisions on applications")
             tasks.create_task(Upkeep(Tools(data, access, standbys)).run(), name="data checks")
             tasks.create_task(renew_liveness_lease(client, data), name="liveness of data checks")
             tasks.create_task(HeartbeatWatch(data, access).run(), name="heartbeats of nodes")

@@ -13,6 +13,7 @@ from federation.api.resources import (
     DATA_OPERATIONS,
     KIND_RULES,
     PROPAGATION_POLICIES,
+    PROTECTED_APPLICATIONS,
     SCALING_SCHEDULES,
 )
 from federation.caches.kind_rule_index import KindRuleIndex
@@ -34,7 +35,7 @@ from federation.failover.choice.gate import Replacement, replacement_of
 from federation.failover.fencing.caches import schedule_ref
 from federation.failover.fencing.safeguards import Safeguards
 
-TemplateController = Callable[[Sources], Coroutine[None, None, None]]
+TemplateController = Callable[[Sources, ApplicationData], Coroutine[None, None, None]]
 DataController = Callable[[ApplicationData, Informer], Coroutine[None, None, None]]
 
 
@@ -57,10 +58,18 @@ async def run_propagation(
         sources = Sources(templates, clusters=members.clusters, **read)
         reporter = StatusReporter(client, sources.placements, sources.cluster_placements)
         operations = Informer(reading, DATA_OPERATIONS, last_backoff=MAX_BACKOFF)
+        applications = Informer(reading, PROTECTED_APPLICATIONS, last_backoff=MAX_BACKOFF)
         placer = PlacementController(
             client,
             PlacerSources(
-                templates, sources.placements, sources.cluster_placements, members.clusters, policies, rules, operations
+                templates,
+                sources.placements,
+                sources.cluster_placements,
+                members.clusters,
+                policies,
+                rules,
+                operations,
+                applications,
             ),
             isolated=lambda: members.isolated,
         )
@@ -87,6 +96,7 @@ async def run_propagation(
             tasks.create_task(placer.run(), name="placer")
             tasks.create_task(safeguards.run(), name="safeguards of data")
             tasks.create_task(operations.run(), name="data operations")
+            tasks.create_task(applications.run(), name="protected applications")
             tasks.create_task(operate(placer.data, operations), name="operate on data")
             tasks.create_task(KindRuleStatuses(client, kind_rules, rules).run(), name="kind rules")
             tasks.create_task(schedules.run(), name="scaling schedules")
@@ -97,7 +107,7 @@ async def run_propagation(
             tasks.create_task(expiring.run(), name="finished jobs")
             tasks.create_task(propagate.run(), name="propagate")
             for run in more:
-                tasks.create_task(run(sources))
+                tasks.create_task(run(sources, placer.data))
 
 
 def _safeguards(client: ApiClient, sources: Sources, placer: PlacementController) -> Safeguards:
@@ -113,8 +123,9 @@ def _safeguards(client: ApiClient, sources: Sources, placer: PlacementController
     return Safeguards(
         client,
         sources,
+        state_of=lambda schedule: placer.data.stored_part(schedule).state,
         lease_of=lease_of,
         replacement=replacement,
-        changed=lambda schedule: placer.queue.add(schedule_ref(schedule)),
+        changed=placer.data.queue.keys.add,
         started=placer.data.started,
     )

@@ -25,6 +25,8 @@ from federation.api.kinds import SYSTEM_NAMESPACE, definitions
 from federation.dns.key_files import KeyFileError
 from federation.dns.public_addresses import warnings_in
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
+from federation.failover.applications.reading import read_states
+from federation.failover.records.state import DataState
 from federation.failover.status.groups import data_summaries
 from federation.failover.status.liveness import LEASE_NAME, silent_controller
 from federation.host.admin_kubeconfig import renewed_kubeconfig
@@ -254,7 +256,7 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
                 *(_list(api, kind) for kind in ("Cluster", "Placement", "ClusterPlacement", "DNSRecordSet")),
                 _certificates(api),
             )
-            deletions = await read_deletions(api)
+            deletions, data = await read_deletions(api), await read_states(api, placements)
             silent = silent_controller(await get_or_none(api, LEASES, LEASE_NAME, SYSTEM_NAMESPACE), utc_now())
     except (ApiError, TimeoutError) as error:
         raise unreachable_error(home, description, error, state.problems) from error
@@ -269,12 +271,14 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
         name.lower(): counted[name] for name in ("Applied", "Pending", "Conflict", "Failed", "Deleting")
     }
     report["rollouts"] = [hold for placement in (*placements, *wide) for hold in holds_of(placement)]
-    report["data"] = data_summaries(placements, clusters, utc_now(), silent)
-    report["dataWarnings"] = await _data_warnings(home, state, clusters, placements)
+    report["data"] = data_summaries(data, clusters, utc_now(), silent)
+    report["dataWarnings"] = await _data_warnings(home, state, clusters, data.values())
     report["deletions"] = [summary_of(deletion) for deletion in deletions if deletion.is_kept]
     report["dns"] = _dns(records)
     report["dnsWarnings"] = warnings_in(records)
-    observed = Observed(clusters, [*placements, *wide], records, certificates, deletions, silent_controller=silent)
+    observed = Observed(
+        clusters, [*placements, *wide], records, certificates, deletions, data, silent_controller=silent
+    )
     report["problems"] = [
         reported_fields(problem) | {"ofControlPlane": problem in state.problems}
         for problem in most_urgent_first([*state.problems, *find_problems(observed, utc_now())])
@@ -283,12 +287,12 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
 
 
 async def _data_warnings(
-    home: Home, state: ControlPlaneState, clusters: Sequence[Object], placements: Sequence[Object]
+    home: Home, state: ControlPlaneState, clusters: Sequence[Object], states: Iterable[DataState]
 ) -> list[str]:
     """Return what no application's state includes: what a failover could be lost with, and shared keys."""
     repositories: dict[str, set[str]] = {}
-    for data in (placement["spec"]["data"] for placement in placements if "data" in placement["spec"]):
-        repositories.setdefault(data.get("cluster", ""), set()).add(data.get("repository", ""))
+    for data in states:
+        repositories.setdefault(data.cluster, set()).add(data.repository)
     if not repositories:
         return []
     async with client(home) as api:

@@ -57,7 +57,14 @@ def _objects() -> list[tuple[resources.Resource, Object]]:
     own = {"labels": {LOCAL: "true"}}
     rbac = "rbac.authorization.k8s.io"
     reads = ["get", "list", "watch"]
-    shown = ["placements", "clusterplacements", "dnsrecordsets", "dnspolicies", "clusterdnspolicies"]
+    shown = [
+        "placements",
+        "clusterplacements",
+        "dnsrecordsets",
+        "dnspolicies",
+        "clusterdnspolicies",
+        "protectedapplications",
+    ]
     return [
         (
             resources.SERVICE_ACCOUNTS,

@@ -6,12 +6,12 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from cluster.backups.kinds import SCHEDULES
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.status_errors import ApiError, BadRequest, Forbidden, Invalid, NotFound
-from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PLACEMENTS, placement_name
+from federation.api.resources import CLUSTERS, DATA_OPERATIONS
 from federation.errors import FederateError, UnreachableError, WrongInputError
+from federation.failover.applications.reading import read_data_state
 from federation.failover.choice.points import all_points, point_at, why_no_point
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.operation import Operation, Result, Stage, Type, operation_of
@@ -63,26 +63,22 @@ async def operate(
 async def read_state(federation: ApiClient, schedule: Key) -> DataState:
     """Raises FederateError."""
     try:
-        name = placement_name(SCHEDULES.group, SCHEDULES.kind, schedule.name)
-        placement = await federation.get(PLACEMENTS, name, namespace=schedule.namespace)
+        state = await read_data_state(federation, schedule)
         with contextlib.suppress(Forbidden):  # the copy then seems older than it is
-            placement = with_current_copy(placement, (await federation.list(CLUSTERS))["items"])
-        data = placement["spec"].get("data")
-    except NotFound:
-        data = None
+            state = state and with_current_copy(state, (await federation.list(CLUSTERS))["items"])
     except Forbidden as error:
         raise WrongInputError("nothing was changed", why=str(error), next_step="Correct the options.") from error
     except ApiError as error:
         raise UnreachableError(
             "cannot read the application", why=str(error), next_step="Run the command again."
         ) from error
-    if not data:
+    if state is None or not state.origin:
         raise WrongInputError(
             "nothing was changed",
             why=f"no policy names a BackupSchedule {schedule.name} of namespace {schedule.namespace} in failover.data",
             next_step="List the applications with `federate status`.",
         )
-    return msgspec.convert(data, DataState)
+    return state
 
 
 def chosen_point(state: DataState, at: str, backup: str) -> Point | None:

@@ -2,21 +2,23 @@
 
 import asyncio
 import contextlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.backups.restore import was_set_aside_by
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
 from federation.errors import FederateError, UnreachableError, WrongInputError
+from federation.failover.applications.reading import read_states
 from federation.failover.inventory.patterns import matches
 from federation.failover.members.restores import unmerged_restores
 from federation.failover.moves.record import record_of
 from federation.failover.records.operation import Operation, Type, operation_of
+from federation.failover.records.state import DataState
 from federation.host.fleet import Fleet
 from federation.host.kinds import find_kind, served
 from federation.membership.retention.kept_objects import KEPT_FOR
@@ -65,6 +67,7 @@ async def list_retained(fleet: Fleet, namespace: str = "") -> tuple[list[Retaine
     errors = dict(fleet.errors)
     try:
         placements = (await fleet.federation.list(PLACEMENTS, namespace=namespace)).get("items") or ()
+        states = await read_states(fleet.federation, placements)
     except ApiError as error:
         raise UnreachableError(
             "cannot read the Placements", why=str(error), next_step="Check `federate status`."
@@ -86,7 +89,7 @@ async def list_retained(fleet: Fleet, namespace: str = "") -> tuple[list[Retaine
         raise UnreachableError(
             "cannot read the DataOperations", why=str(error), next_step="Check `federate status`."
         ) from error
-    return [retained for objects in per_member for retained in _with_unmerged(objects, placements)], errors
+    return [retained for objects in per_member for retained in _with_unmerged(objects, placements, states)], errors
 
 
 async def _unfinished(federation: ApiClient) -> list[Operation]:
@@ -144,10 +147,10 @@ async def _read(cluster: str, member: ApiClient, namespace: str) -> list[Retaine
     ]
 
 
-def _with_unmerged(objects: Sequence[Retained], placements: Sequence[Object]) -> list[Retained]:
-    """Say why objects must stay. A member that has just returned has no marks yet, so the Placements count too."""
-    specs = [placement["spec"] for placement in placements if "data" in placement["spec"]]
-
+def _with_unmerged(
+    objects: Sequence[Retained], placements: Sequence[Object], states: Mapping[Key, DataState]
+) -> list[Retained]:
+    """Say why objects must stay. A member that has just returned has no marks yet, so the states count too."""
     unmarked = {
         (tombstone["cluster"], placement["spec"]["template"]["namespace"])
         for placement in placements
@@ -156,15 +159,12 @@ def _with_unmerged(objects: Sequence[Retained], placements: Sequence[Object]) ->
     }
 
     def why(claim: Retained) -> str:
-        for spec in (spec for spec in specs if spec["template"]["namespace"] == claim.namespace):
-            data, schedule = spec["data"], f"BackupSchedule {spec['template']['name']}"
-            if not data.get("claims") or matches(claim.metadata["name"], data["claims"]):
-                if data.get("cluster", claim.cluster) == claim.cluster and "claims" in data:
-                    return f"it may have the current data of {schedule}"
-                if any(
-                    entry["cluster"] == claim.cluster and "until" not in entry for entry in data.get("unmerged") or ()
-                ):
-                    return f"it may have writes that the application of {schedule} lacks"
+        for key, state in states.items():
+            if key.namespace == claim.namespace and (not state.claims or matches(claim.metadata["name"], state.claims)):
+                if state.cluster in ("", claim.cluster) and state.claims:
+                    return f"it may have the current data of BackupSchedule {key.name}"
+                if any(entry.cluster == claim.cluster and not entry.until for entry in state.unmerged):
+                    return f"it may have writes that the application of BackupSchedule {key.name} lacks"
         return "it may have writes that a failover has left behind" * ((claim.cluster, claim.namespace) in unmarked)
 
     def marked(obj: Retained) -> Retained:

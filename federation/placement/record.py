@@ -8,7 +8,8 @@ import orjson
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
-from federation.failover.records.state import DataState, Following
+from federation.failover.records.placed_data import PlacedData
+from federation.failover.records.state import Following
 from federation.placement.kind_rules import NO_PATHS, KindPaths, Switch, path_of, text_of
 from federation.placement.plans import Assignment, Displaced
 from federation.placement.rollout.state import Rollout
@@ -176,7 +177,7 @@ class Record(Stored, frozen=True):
     left_volumes: tuple[LeftVolumes, ...] = ()
     rollout: Rollout | None = None
     move: Move | None = None
-    data: DataState | None = None
+    data: PlacedData | None = None
     follows: Following | None = None
 
     @property

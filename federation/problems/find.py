@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cluster.acme.conditions import condition_in
 from cluster.api.acme.kinds import ISSUING, READY as CERTIFICATE_READY, UP_TO_DATE, certificates_in
-from cluster.machinery.objects import Object, name_of
+from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem, Severity, most_urgent_first
 from federation.api.kinds import GROUP
@@ -16,6 +16,7 @@ from federation.dns.routes import display_name
 from federation.failover.deletions.record import Deletion
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.reasons import Reason
+from federation.failover.records.state import DataState
 from federation.failover.status.preparedness import describe_drill, describe_objective
 from federation.failover.status.summary import AT_RISK, BLOCKED, RECOVERING, data_summary
 from federation.failover.status.text import describe_hold
@@ -52,6 +53,8 @@ class Observed(NamedTuple):
     record_sets: Sequence[Object]
     certificates: Sequence[Object]
     deletions: Sequence[Deletion] = ()
+    states: Mapping[Key, DataState] = MappingProxyType({})
+    """Of the data of each BackupSchedule that a policy names."""
     silent_hosts: Mapping[str, dt.datetime] = MappingProxyType({})
     """Since when each of these hosts of the federation has not responded."""
     name: str = ""
@@ -65,15 +68,14 @@ def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
     lost = {name_of(cluster) for cluster in observed.clusters if _phase(cluster) == UNREACHABLE}
     problems = [_lost_host(host, observed.name) for host in observed.silent_hosts]
     problems += (*_of_clusters(observed.clusters), *of_maintenance(observed.clusters, now))
-    if (silent := observed.silent_controller) and any("data" in each["spec"] for each in observed.placements):
+    if (silent := observed.silent_controller) and observed.states:
         problems.append(Problem(silent.reason, f"{silent.message[0].upper()}{silent.message[1:]}.", severity=CRITICAL))
     with_standby = set()
-    for placement in observed.placements:
-        if "data" in placement["spec"]:
-            summary = data_summary(with_current_copy(placement, observed.clusters), now)
-            problems += (*_of_data(summary, lost, now), *_of_preparedness(summary))
-            if {place["cluster"] for place in summary["places"]} - {summary["cluster"], *lost}:
-                with_standby.add(_key(summary))
+    for key, state in observed.states.items():
+        summary = data_summary(key, with_current_copy(state, observed.clusters), now)
+        problems += (*_of_data(summary, lost, now), *_of_preparedness(summary))
+        if {place["cluster"] for place in summary["places"]} - {summary["cluster"], *lost}:
+            with_standby.add(_key(summary))
     for deletion in observed.deletions:
         problems += _of_deletion(deletion, now)
     problems += _of_placements(observed.placements, lost)

@@ -19,6 +19,7 @@ from cluster.process.supervision import restart_on_error
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import DNS_RECORD_SETS
 from federation.controllers.member_sync.sources import Sources
+from federation.failover.applications.data import ApplicationData
 from federation.failover.deletions.record import deletions_in
 from federation.failover.status.groups import data_summaries
 from federation.failover.status.summary import PROTECTED
@@ -83,9 +84,16 @@ class ProblemReporter:
     """`hosts` has the etcd URL of each other host. The caller runs `sources` and `secrets`."""
 
     def __init__(
-        self, client: ApiClient, sources: Sources, secrets: Informer, name: str, hosts: Mapping[str, URL]
+        self,
+        client: ApiClient,
+        sources: Sources,
+        data: ApplicationData,
+        secrets: Informer,
+        name: str,
+        hosts: Mapping[str, URL],
     ) -> None:
         self._client, self._sources, self._secrets, self._name, self._hosts = client, sources, secrets, name, hosts
+        self._data = data
         # The watches would take connections from the shared pool.
         self._reading = ApiClient(client.config, user_agent="hanse-federation-problems", connections=0)
         self._record_sets = Informer(self._reading, DNS_RECORD_SETS, keep=_conditions_only)
@@ -101,6 +109,7 @@ class ProblemReporter:
                 tasks.create_task(informer.run(), name=f"problems of {informer.resource.plural}")
             for informer in (*own, self._secrets, sources.clusters, sources.placements, sources.cluster_placements):
                 await informer.wait_synced()
+            await self._data.started.wait()
             tasks.create_task(restart_on_error("metrics of problems", self._export, METRICS_SECONDS))
             await Notifier(self._client, self._secrets, SYSTEM_NAMESPACE, f"federation/{self._name}", self._find).run()
 
@@ -108,7 +117,8 @@ class ProblemReporter:
         sources = self._sources
         placements = [*sources.placements.list(), *sources.cluster_placements.list()]
         own = self._record_sets.list(), self._certificates.list()
-        return Observed(sources.clusters.list(), placements, *own, deletions_in(self._secrets.list()))
+        states = {key: self._data.stored_part(key).state for key in self._data.schedules()}
+        return Observed(sources.clusters.list(), placements, *own, deletions_in(self._secrets.list()), states)
 
     async def _find(self) -> Findings:
         silent, now = await silent_hosts(self._hosts), utc_now()
@@ -129,7 +139,7 @@ class ProblemReporter:
         observed, now = self._observed(), utc_now()
         counts = Counter((problem.reason, problem.severity.value) for problem in find_problems(observed, now))
         values: dict[tuple[Gauge, tuple[str, ...]], float] = {(PROBLEMS, labels): n for labels, n in counts.items()}
-        for summary in data_summaries(observed.placements, observed.clusters, now):
+        for summary in data_summaries(observed.states, observed.clusters, now):
             key = (summary["namespace"], summary["name"])
             values[DATA_PROTECTED, (*key, summary["cluster"])] = float(summary["state"] == PROTECTED)
             if summary["backupTime"]:

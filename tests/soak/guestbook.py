@@ -17,7 +17,6 @@ from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from cluster.machinery.timestamps import parse_time
-from federation.failover.records.current_copies import with_current_copy
 from tests.docs.guides import ROOT, Terminal, guide
 from tests.fakes.notification_receiver import Listener
 from tests.fakes.oci_images import layer_archive
@@ -26,6 +25,7 @@ from tests.package_layers import Layer, layer_file
 from tests.pebble import Pebble
 from tests.ports import free_ports
 from tests.soak.postgresql import IMAGE, LAYER, PROGRAMS
+from tests.soak.states import data_in
 from tests.tutorial_services import new_address, tutorial_services
 from tests.waiting import eventually
 
@@ -206,11 +206,8 @@ class Guestbook:
         return summaries[-1]
 
     def data(self) -> Any:
-        """Return `spec.data` of the schedule's Placement."""
-        placements = self.federation.get("placements", IN_NAMESPACE)["items"]
-        clusters = self.federation.get("clusters")["items"]
-        specs = (with_current_copy(placement, clusters)["spec"] for placement in placements)
-        return next((spec["data"] for spec in specs if "data" in spec), {})
+        """Return the state of the application's data."""
+        return data_in(self.federation, "guestbook")
 
     def member(self, site: Site) -> Any:
         return self.federation.get("cluster", site.name)["status"]

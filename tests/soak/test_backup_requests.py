@@ -8,7 +8,6 @@ import pytest
 from cluster.backups.kinds import SCHEDULES
 from cluster.clock import utc_now
 from cluster.machinery.timestamps import parse_time
-from federation.api.resources import PLACEMENTS, placement_name
 from federation.failover.records.current_copies import current_copies
 from tests.fakes import virtual_time
 from tests.federations.simulated import data_applications as manifests
@@ -86,10 +85,7 @@ async def test_a_confirmed_backup_does_not_displace_a_current_copy(app, before):
 async def test_a_reader_finds_the_confirmation_of_a_copy_that_was_just_replaced(app, before):
     app.east.is_idle = True
     await asyncio.sleep(60)
-    placement = await app.api.get(
-        PLACEMENTS, placement_name(SCHEDULES.group, SCHEDULES.kind, app.history.schedule), namespace=NAMESPACE
-    )
-    old = placement["spec"]["data"]["standby"]["copy"]
+    old = app.history.data["standby"]["copy"]
     app.east.is_idle = False
     await asyncio.sleep(2)
     app.east.is_idle = True

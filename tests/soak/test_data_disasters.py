@@ -16,7 +16,7 @@ from federation.failover.fencing.application import fence_for
 from federation.failover.fencing.lease_state import LeaseState
 from federation.failover.fencing.member_link import MemberLink
 from federation.failover.operations.losses import loss_of
-from federation.failover.records.state import DataState
+from federation.failover.records.placed_data import PlacedData
 from tests.federations.simulated.data_disasters import run_disaster
 from tests.federations.simulated.data_shapes import Shape
 from tests.seeds import seeds
@@ -32,7 +32,7 @@ SAFEGUARDS = {
         Shape(schedule=DAILY),
         ["scale", "lose_site"],
     ),
-    "federation.failover.choice.transitions.has_lost_node": (
+    "federation.failover.choice.availability.has_lost_node": (
         lambda *_: False,
         "has not become ready",
         Shape(copy_seconds=30),
@@ -75,7 +75,7 @@ SAFEGUARDS = {
         ["wait 20", "replace_claim east data-cache-0 restore", "lose_site"],
     ),
     "federation.failover.fencing.member_link.fence_for": (
-        lambda grant, schedule, followers, _: fence_for(grant, schedule, followers, DataState()),
+        lambda grant, schedule, followers, _: fence_for(grant, schedule, followers, PlacedData()),
         "despite fencing",
         Shape(has_operator=True, fencing=True),
         ["isolate_site bucket"],

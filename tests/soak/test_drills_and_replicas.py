@@ -22,7 +22,6 @@ from cluster.backups.drills.isolation import namespace_name
 from cluster.clock import utc_now
 from cluster.machinery.timestamps import format_time
 from cluster.snapshots.s3 import new_client
-from federation.failover.records.current_copies import with_current_copy
 from tests.docs.guides import ROOT, Terminal
 from tests.fakes.oci_images import layer_archive
 from tests.machines.conftest import BIN, WEB, Kubectl, Operator, address_of, operator as operator, run
@@ -31,6 +30,7 @@ from tests.ports import free_port
 from tests.s3_server import ACCESS, BUCKET
 from tests.soak.guestbook import Site, wait_until
 from tests.soak.postgresql import PATRONI_LAYER, PROGRAMS
+from tests.soak.states import data_in
 from tests.tutorial_services import tutorial_services
 
 pytestmark = pytest.mark.timeout(1200)
@@ -87,10 +87,7 @@ class Sites:
         return json.loads(done.out.splitlines()[-1])
 
     def data(self, namespace):
-        placements = self.federation.get("placements", "-n", namespace)["items"]
-        clusters = self.federation.get("clusters")["items"]
-        specs = (with_current_copy(placement, clusters)["spec"] for placement in placements)
-        return next((spec["data"] for spec in specs if "data" in spec), {})
+        return data_in(self.federation, namespace)
 
     def prepare(self, api, namespace):
         api.kubectl("create", "namespace", namespace)

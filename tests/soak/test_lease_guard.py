@@ -13,6 +13,7 @@ from tests.bench.recovery.applications import Applications
 from tests.bench.recovery.sites import NAME, note, running_sites
 from tests.machines.conftest import address_of
 from tests.soak.guestbook import Site, blocked, wait_until
+from tests.soak.states import data_in
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(1200)
@@ -64,8 +65,7 @@ def east(applications):
 
 
 def holds(applications) -> str:
-    placements = applications.sites.federation.get("placements", f"--namespace={NAMESPACE}")["items"]
-    return str([placement["spec"]["data"].get("holds") for placement in placements if "data" in placement["spec"]])
+    return str(data_in(applications.sites.federation, NAMESPACE).get("holds"))
 
 
 def test_without_its_kubelet_and_runtime_the_application_keeps_running(applications, east):

@@ -9,12 +9,11 @@ import pytest
 from cluster.api.resources import SECRETS
 from cluster.backups.kinds import SCHEDULES
 from cluster.client.rest import ApiClient
-from cluster.clock import utc_now
 from cluster.machinery.objects import name_of
 from cluster.notifications import receivers
 from cluster.process.environment import collect_garbage_rarely
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.api.resources import CLUSTER_REMEDIES, PLACEMENTS
+from federation.api.resources import CLUSTER_REMEDIES
 from federation.failover.moves import steps
 from federation.host.protection.options import Options
 from federation.membership.leave import leave
@@ -22,7 +21,6 @@ from federation.membership.remedies import is_announced, is_drained
 from federation.membership.turns import Phase, turn_of
 from federation.migration.promote import Refused
 from federation.problems import reporter
-from federation.problems.find import Observed, find_problems
 from provisioner.actions.os_update.turn import FederationTurn
 from provisioner.errors import ProvisionError
 from tests.fakes.notification_receiver import serving
@@ -31,7 +29,7 @@ from tests.federations.simulated.data_generator import run_window_history
 from tests.federations.simulated.data_groups import FRONT, Group, front_end, install_in
 from tests.federations.simulated.data_history import MOVED as OBJECTS
 from tests.federations.simulated.data_protection import protector
-from tests.federations.simulated.data_scenarios import protected_scenario
+from tests.federations.simulated.data_scenarios import observed_problems, protected_scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.staged_application import put
 from tests.federations.simulated.windows import Window
@@ -58,8 +56,7 @@ async def granted(site, downtime=300):
 
 
 async def problems(app):
-    placements = (await app.api.list(PLACEMENTS))["items"]
-    found = find_problems(Observed(list(app.history.clusters()), placements, (), ()), utc_now())
+    found = await observed_problems(app.api, app.history.clusters())
     return {problem.reason: problem for problem in found}
 
 

@@ -7,13 +7,11 @@ import pytest
 from cluster.api.resources import NAMESPACES, SECRETS
 from cluster.backups.drills.isolation import namespace_name
 from cluster.backups.kinds import DRILLS, SCHEDULES
-from cluster.clock import utc_now
 from cluster.machinery.objects import copy_object
-from federation.api.resources import OVERRIDE_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
-from federation.problems.find import Observed, find_problems
+from federation.api.resources import OVERRIDE_POLICIES, PROPAGATION_POLICIES
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_history import POLICY
-from tests.federations.simulated.data_scenarios import scenario
+from tests.federations.simulated.data_scenarios import observed_problems, scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
 from tests.federations.simulated.staged_application import put
 from tests.federations.templates import stateful_set
@@ -54,8 +52,7 @@ def role(site, name=NAME):
 
 
 async def problems(app):
-    placements = (await app.api.list(PLACEMENTS))["items"]
-    return {(each.reason, each.occurrence) for each in find_problems(Observed([], placements, [], []), utc_now())}
+    return {(each.reason, each.occurrence) for each in await observed_problems(app.api)}
 
 
 @scenario(fencing=True)

@@ -190,7 +190,7 @@ spec:
               switchTime: {type: string, format: date-time, description: "When the target got the current data, which it keeps whatever the result is."}
               notes: {type: array, items: {type: string}, description: What an Undelete has not restored as it was.}
               isDecided: {type: boolean, description: "Whether the application can start from that, so that the source may be fenced. In a Move, whether its rollback fences the target."}
-              isGroupFenced: {type: boolean, description: Whether another namespace of the group has lost its lease.}
+              isGroupFenced: {type: boolean, description: 'Whether another namespace of the group is down, so that this one is fenced although it still serves.'}
               lastContact: {type: string, format: date-time, description: When the application was last known to run in the source.}
               isSourceStopped: {type: boolean, description: Whether the application was seen to stop in the source.}
               deadNodes:
@@ -213,11 +213,11 @@ spec:
               restored:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
-                description: The restored backup and the loss, with the fields of `spec.data.restored` in a Placement.
+                description: The restored backup and the loss, as in the facts of a ProtectedApplication.
               order:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
-                description: What the operation asks of the placement controller now.
+                description: What the operation asks of its application's controller now.
               move: {type: object, x-kubernetes-preserve-unknown-fields: true, description: The plan and the progress of a Move.}
               skipped: {type: array, items: {type: string}, description: The stages in which this namespace of a group has nothing to do.}
               group:

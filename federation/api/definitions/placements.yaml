@@ -266,8 +266,14 @@ spec:
                         ordinalStart: {type: integer, minimum: 0}
               data:
                 type: object
-                description: For the BackupSchedule of a policy's failover.data, where the application's data is.
+                description: >-
+                  For the BackupSchedule of a policy's failover.data, what the members need to know about the application's
+                  data. Its ProtectedApplication has the whole state. Only Hanse 0.5.0 and earlier wrote the fields that
+                  members do not need, such as `holds`, `places` and `standby`.
                 properties:
+                  since: {type: string, description: When a policy began to name the BackupSchedule.}
+                  application: {type: string, description: NAMESPACE/NAME of the ProtectedApplication.}
+                  returns: {type: array, items: {type: string}, description: CLUSTER/TIME for each former cluster that has joined again.}
                   cluster: {type: string, maxLength: 253, description: The cluster that has the current data.}
                   origin: {type: string, maxLength: 253, description: Marks the backups of the current data.}
                   serial: {type: integer, description: Counts the origins and the requests.}

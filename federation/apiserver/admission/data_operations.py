@@ -58,7 +58,7 @@ class DataOperations(Plugin):
             if new and old and any(annotation_of(new, key) != annotation_of(old, key) for key in keys):
                 await self._require(request, request.namespace, TO_REPLACE_DATA)
         elif request.subresource:
-            # The status orders the placement controller, and lets a move write in the members.
+            # The status orders the application's controller, and lets a move write in the members.
             await self._require(request, "", [("update", DATA_OPERATIONS, "status")])
         elif request.operation == DELETE:
             if old is not None and "result" not in (old.get("status") or {}):

@@ -19,7 +19,13 @@ from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists
 from cluster.machinery.timestamps import format_micro_time
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PLACEMENTS, PROPAGATION_POLICIES, placement_name
+from federation.api.resources import (
+    CLUSTER_PROPAGATION_POLICIES,
+    PLACEMENTS,
+    PROPAGATION_POLICIES,
+    PROTECTED_APPLICATIONS,
+    placement_name,
+)
 from federation.failover.choice.deletions import DEFAULT_SECONDS, FIELD
 from federation.failover.deletions.objects import destroyed_claims, is_kept, is_shared_part, role_of
 from federation.failover.deletions.record import (
@@ -31,6 +37,7 @@ from federation.failover.deletions.record import (
     entry_of,
     entry_secret,
 )
+from federation.failover.records.application import state_of
 from federation.placement.policies import policy_for, propagation_policy_of
 
 MAX_ENTRIES, MAX_BYTES = 1000, 64 * 2**20
@@ -147,15 +154,13 @@ class KeptDeletions(Plugin):
     def _application(self, schedule: Object, seconds: int, known: Application | None) -> Application:
         name, secret = name_of(schedule), schedule["spec"]["repository"].get("secretName", "")
         home = placement_name(SCHEDULES.group, SCHEDULES.kind, name)
-        placement = self.reader.get(PLACEMENTS, schedule["metadata"]["namespace"], home) or {"spec": {}}
-        data = placement["spec"].get("data") or {}
-        if not data.get("cluster"):  # it was created again, and waits for its data
+        placement = self.reader.get(PLACEMENTS, schedule["metadata"]["namespace"], home)
+        state = state_of(placement, lambda key: self.reader.get(PROTECTED_APPLICATIONS, *key))
+        if state is None or not state.cluster:  # it was created again, and waits for its data
             return replace(known or Application(name, 0), keep_seconds=seconds, secret=secret)
-        claims = sorted(set(data.get("claimNodes") or ()).difference(data.get("unusedClaims") or ()))
-        standby = (data.get("standby") or {}).get("cluster", "")
-        cluster, origin, generation = data["cluster"], data["origin"], data.get("generation", 0)
-        spawned = tuple(data.get("spawnedClaims") or ())
-        return Application(name, seconds, secret, cluster, origin, standby, tuple(claims), generation, spawned)
+        claims = tuple(sorted(set(state.claim_nodes).difference(state.unused_claims)))
+        where = state.cluster, state.origin, state.standby.cluster if state.standby else ""
+        return Application(name, seconds, secret, *where, claims, state.generation, state.spawned_claims)
 
     def _missing(self, earlier: Sequence[Entry]) -> tuple[str, ...]:
         kinds = {kind.kind: kind for kind in (SECRETS, SCHEDULES, PROPAGATION_POLICIES, CLUSTER_PROPAGATION_POLICIES)}

@@ -321,13 +321,19 @@ class MemberViews:
 
     def _events_of(self, kind: str, key: Key) -> Sequence[Object]:
         from federation.apiserver.views.placement_events import certificate_events
+        from federation.failover.records.application import state_of
         from federation.placement.status.events import events
 
-        derived = [event for placement in self._placements(kind, key) for event in events(placement)]
+        placements = self._placements(kind, key)
+        derived = [event for each in placements for event in events(each, state_of(each, self._application))]
         served = self._registry.find(GROUP, "v1beta1", "managedcertificates")
         if served is not None and key.namespace:
             derived += certificate_events(self._registry.list(served.resource, key.namespace), kind, key)
         return derived
+
+    def _application(self, key: Key) -> Object | None:
+        served = self._registry.find(GROUP, "v1beta1", "protectedapplications")
+        return self._registry.get(served.resource, *key) if served is not None else None
 
     def _placements(self, kind: str, key: Key) -> Sequence[Object]:
         """Return the Placements of objects with this kind, in any API group."""

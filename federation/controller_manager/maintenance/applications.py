@@ -47,7 +47,7 @@ class Application:
 
     @property
     def why_busy(self) -> str:
-        names = [owner.name for state in self.parts.values() if (owner := state.operation or state.request)]
+        names = [owner.name for state in self.parts.values() if (owner := state.operation)]
         return f"DataOperation {names[0]} of {self.key} has not finished" if names else ""
 
     @property

@@ -22,7 +22,7 @@ from federation.controller_manager.maintenance.decisions import Facts, must_canc
 from federation.controller_manager.maintenance.old_claims import has_moved_all_writes, replace_old_claims
 from federation.controller_manager.maintenance.windows import answer_window, read_window
 from federation.failover.applications.data import ApplicationData
-from federation.failover.inventory.source import needs_one_node
+from federation.failover.inventory.source import needed_nodes
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, Members, describe_failure
 from federation.failover.moves.record import ROLLBACK
 from federation.failover.records.operation import Operation, Result, operation_of
@@ -177,7 +177,7 @@ class MaintenanceController:
         if state is None or situation is None:
             return False
         inventory = await self._data.inventory(key, self._members.client(state.cluster, cached=True), state, situation)
-        return needs_one_node(inventory, situation.declared)
+        return bool(needed_nodes(inventory, situation.declared))
 
 
 def _requests(cluster: Object, window: Object | None) -> dict[str, int]:

@@ -33,8 +33,6 @@ log = logging.getLogger(__name__)
 PRIORITY_SECONDS = 5.0
 """Seconds for which an object that a user changed has priority, including resulting Placement changes."""
 SYNCS_PER_ITERATION = 32
-_COPY_FIELDS, _COPY_DELAY = ("standby", "places", "points", "measurements"), 20.0
-"""Each copy to a warm standby changes these fields of `spec.data`. A sync then only updates `observedGeneration`."""
 
 
 class Listener(Protocol):
@@ -75,7 +73,6 @@ class Sources:
         """Namespaced objects with tombstones in a ClusterPlacement. There are few, and the lookup is frequent."""
         self._edited: dict[Ref, float] = {}
         """Times of recent user changes, oldest first."""
-        self._delayed: set[Ref] = set()
         self._turns = asyncio.Semaphore(SYNCS_PER_ITERATION)
         templates.listen(self._template_changed)
         for informer in (placements, cluster_placements):
@@ -185,23 +182,11 @@ class Sources:
         self._notify(ref, clusters_of(placement), urgent=not informer.catching_up)
 
     def _placement_changed(self, old: Object, new: Object) -> None:
-        is_same = old["metadata"]["uid"] == new["metadata"]["uid"]
-        if is_same and json_equal(old["spec"], new["spec"]):
+        if old["metadata"]["uid"] == new["metadata"]["uid"] and json_equal(old["spec"], new["spec"]):
             return
         ref = ref_of_template(new)
-        if not (is_same and _differ_only_in_copies(old["spec"], new["spec"])):
-            # A joining member changes thousands of Placements. A user's edit must not queue behind them.
-            self._notify(ref, clusters_of(old) | clusters_of(new), urgent=self.is_recently_edited(ref))
-            return
-        self._note_list()
-        if ref not in self._delayed:
-            self._delayed.add(ref)
-            asyncio.get_running_loop().call_later(_COPY_DELAY, self._notify_delayed, ref)
-
-    def _notify_delayed(self, ref: Ref) -> None:
-        self._delayed.discard(ref)
-        for placement in self.placements_of(ref):
-            self._notify(ref, clusters_of(placement), urgent=False)
+        # A joining member changes thousands of Placements. A user's edit must not queue behind them.
+        self._notify(ref, clusters_of(old) | clusters_of(new), urgent=self.is_recently_edited(ref))
 
     def _placement_gone(self, placement: Object) -> None:
         ref = ref_of_template(placement)
@@ -226,13 +211,6 @@ class Sources:
         listener = self._listeners.get(cluster["metadata"]["name"])
         if listener is not None:
             listener.member_changed()
-
-
-def _differ_only_in_copies(old: Object, new: Object) -> bool:
-    def without_copies(spec: Object) -> Object:
-        return spec | {"data": spec["data"] | dict.fromkeys(_COPY_FIELDS)}
-
-    return "data" in old and "data" in new and json_equal(without_copies(old), without_copies(new))
 
 
 def informers(client: ApiClient) -> dict[str, Informer]:

@@ -52,6 +52,8 @@ from federation.controllers.placement.triggers import Triggers
 from federation.controllers.placement.unready_pods import UnreadyPods
 from federation.controllers.priority_queue import PriorityQueue
 from federation.failover.applications.data import ApplicationData
+from federation.failover.applications.placing import DataPlacing
+from federation.failover.applications.store import ApplicationStore
 from federation.placement.kind_rules import read_as
 from federation.placement.members import UNREACHABLE
 from federation.placement.plan import uses_capacity
@@ -82,6 +84,7 @@ class PlacerSources:
     policies: PolicyInformers
     rules: KindRuleIndex
     operations: Informer | None = None
+    applications: Informer | None = None
 
 
 class PlacementController:
@@ -123,10 +126,11 @@ class PlacementController:
             policies=self.policies,
             rules=sources.rules,
             operations=OperationIndex(sources.operations),
+            applications=ApplicationStore(client, sources.applications),
             now=now,
         )
         self._planning = Planning(
-            data=self.data,
+            data=DataPlacing(self.data),
             roles=self.roles,
             fleet=self.fleet,
             index=self.index,
@@ -153,7 +157,7 @@ class PlacementController:
         )
         held = HeldDependencies(client, sources.templates, self.store, self.dependencies)
         self.tombstones = Tombstones(client, sources.templates, self.store, self.fleet, held, now)
-        self.recovery = RecoveryRequests(client, self.store, self.queue.add, now)
+        self.recovery = RecoveryRequests(client, self.store, self.queue.add, self.data.queue, now)
         self.triggers = Triggers(
             sources.templates,
             self.store,
@@ -184,10 +188,9 @@ class PlacementController:
         for informer in (self._sources.clusters, *self._sources.policies.all()):
             await informer.wait_synced()
         await self._sources.rules.wait_synced()
-        await self.data.operations.start(self.queue.add)
+        await self.data.start()
         self._restore_state()
         self.triggers.start(self.fleet, self.index)
-        self.data.start()
         self.roles.start(self.queue.add)
         self._sources.rules.listen(self.triggers.kind_changed)
         self.fleet.on_limits(self.queue.add_slow)
@@ -283,6 +286,8 @@ class PlacementController:
         if stored is None and not self.index.is_current:
             return POLICY_WATCH_RETRY
         known = before = record_of(stored) if stored is not None else None
+        if known is not None and await self.recovery.correct_data(ref, stored, known):
+            return 0.0  # the Placement may have changed meanwhile
         if known is not None and (before := self.recovery.before(ref, stored, known, template)) is None:
             return TEMPLATE_RETRY
         if moved is not None:

@@ -6,7 +6,7 @@ Only the placement controller calls this. It supplies the TemplateInfo and write
 
 import datetime as dt
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 from msgspec import structs
 
@@ -32,8 +32,7 @@ from federation.controllers.placement.reservations import Reservations
 from federation.controllers.placement.roles.finder import RoleFinder
 from federation.controllers.placement.rollouts.held_dependencies import clusters_that_need, recovered_template
 from federation.controllers.placement.unready_pods import UnreadyPods
-from federation.failover.applications.data import ApplicationData, is_data_schedule
-from federation.failover.applications.progress_plans import ProgressPlans
+from federation.failover.applications.placing import DataPlacing, is_data_schedule
 from federation.failover.choice.planning import follower_plan, follower_policy, with_unmerged_tombstones
 from federation.failover.records.state import Following
 from federation.placement import finished_jobs
@@ -52,6 +51,8 @@ from federation.placement.workloads import AUTOSCALER, JOB, group_kind, is_divid
 
 NEW_MEMBER_SECONDS, PRUNED_SECONDS = 0.5, 5.0
 """Seconds between checks of whether a new member is Ready, and of whether a deleted dependency is still needed."""
+FIRST_DECISION_SECONDS = 5.0
+"""Seconds between checks of whether a BackupSchedule has its first state. Storing that state also enqueues it."""
 UNPLACED_RETRY_SECONDS = 60.0
 """Seconds between retries for unplaced replicas, since reserved capacity may have been released."""
 
@@ -60,7 +61,7 @@ UNPLACED_RETRY_SECONDS = 60.0
 class Planning:
     """Plans objects one at a time, so that concurrent reconciles see each other's decisions."""
 
-    data: ApplicationData
+    data: DataPlacing
     fleet: Fleet
     index: PolicyIndex
     policies: EffectivePolicies
@@ -74,14 +75,15 @@ class Planning:
     template: Callable[[Ref], Object | None]
     now: Callable[[], dt.datetime]
     clock: Callable[[], float]
-    _progress: ProgressPlans = field(default_factory=ProgressPlans)
 
     def waits(self, info: TemplateInfo) -> float | None:
         """Return the seconds to postpone a plan. A new object waits for its role and its members' capacity."""
         if (seconds := self.roles.waits(info)) is not None:
             return seconds
+        if is_data_schedule(info) and self.data.awaits_first_decision(info):
+            return FIRST_DECISION_SECONDS
         if info.before is not None and info.before.clusters:
-            return self._progress.delay(self.data, info.ref, info.before.data) if info.before.data else None
+            return None
         if not is_divided(info.template) and group_kind(info.template) != AUTOSCALER and not is_data_schedule(info):
             return None
         policy = with_annotations(info.policy, info.template)
@@ -92,11 +94,11 @@ class Planning:
     def decide(self, info: TemplateInfo) -> Decision:
         """Return the next Placement, and the seconds until it may change even without an event."""
         if is_data_schedule(info):
-            result, data, again = self.data.plan_schedule(info)
+            result, data, state = self.data.plan_schedule(info)
             result = without_disallowed(result, info.policy, self.fleet.members)
-            decision = self._transition(replace(info, policy=follower_policy(info.policy)), result, again)
+            decision = self._transition(replace(info, policy=follower_policy(info.policy)), result, None)
             record = self._with_returns(info, structs.replace(decision.record, data=data))
-            return replace(decision, record=with_unmerged_tombstones(record))
+            return replace(decision, record=with_unmerged_tombstones(record, state))
         follows = self.data.following(info)
         if follows is None:
             return self._transition(info, *self._plan(info))

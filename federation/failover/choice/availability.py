@@ -181,6 +181,11 @@ def has_lost_node(state: DataState, situation: Situation) -> bool:
     return is_overdue and state.cluster not in situation.suspended
 
 
+def needs_failover(state: DataState, situation: Situation) -> bool:
+    is_lost = state.cluster in situation.lost or has_lost_node(state, situation)
+    return bool(state.cluster) and (is_lost or situation.has_lost_claims(state))
+
+
 def describe_node(node: DeadNode, cluster: str) -> str:
     what = f"claim {', '.join(node.claims)}" if node.claims else f"the Pod of {', '.join(node.workloads)}"
     return f"node {node.name} in {cluster}, which has {what}, is not ready since {node.since}"

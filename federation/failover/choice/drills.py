@@ -1,4 +1,4 @@
-"""Keeps the results of the standbys' drills in the Placement, so that they outlast a member and a leader. Pure."""
+"""Keeps the results of the standbys' drills in the state, so that they outlast a member and a leader. Pure."""
 
 from collections.abc import Iterator
 

@@ -4,45 +4,90 @@ Decides which namespaces form a group, and what the group means for each of them
 See federation/decisions/0053-groups-of-namespaces.md.
 """
 
+import dataclasses
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from cluster.machinery.objects import Key
 from cluster.problems import Problem
-from federation.failover.choice.situation import Peer, Situation
+from federation.failover.choice.availability import needs_failover
+from federation.failover.choice.deleted_claims import has_only_deleted_data
+from federation.failover.choice.places import places
+from federation.failover.choice.situation import Known, Peer, Situation
 from federation.failover.records.operation import Operation
 from federation.failover.records.reasons import Reason
-from federation.failover.records.state import DataState, Group, Part, Place
+from federation.failover.records.state import DataState, Group, Place
 
 
-def peer_of(key: Key, state: DataState | None) -> Peer | None:
-    """Return what the other parts of a group read from this one. Only a change of that plans them again."""
-    if state is None or state.group is None:
-        return None
-    return Peer(key, state.cluster, state.origin, state.is_stateless, state.group)
+def linked(own: Key, named: Collection[str], part_in: Callable[[str], tuple[Key, Collection[str]] | None]) -> list[Key]:
+    """
+    Return the BackupSchedules of a group, in order. Two namespaces are linked only if each names the other.
 
-
-def peers_of(own: Key, named: Collection[str], part_in: Callable[[str], Peer | None]) -> list[Peer]:
-    """Return the other parts of a group. Two namespaces are linked only if each names the other."""
-    found: dict[str, Peer] = {}
-    pending = [(own.namespace, named)]
-    if (first := part_in(own.namespace)) is not None and first.key < own:
-        return []  # a group has one application of each namespace
+    `part_in` returns the first BackupSchedule of a namespace whose policy names a group, and the names.
+    """
+    found, pending = {own.namespace: own}, [(own.namespace, named)]
+    if (first := part_in(own.namespace)) is not None and first[0] < own:
+        return [own]  # a group has one application of each namespace
     while pending:
         namespace, names = pending.pop()
-        for name in set(names) - {own.namespace, *found}:
-            if (peer := part_in(name)) is not None and namespace in peer.group.namespaces:
-                found[name] = peer
-                pending.append((name, peer.group.namespaces))
-    return [found[name] for name in sorted(found)]
+        for name in set(names) - found.keys():
+            if (part := part_in(name)) is not None and namespace in part[1]:
+                found[name] = part[0]
+                pending.append((name, part[1]))
+    return sorted(found.values())
 
 
-def common_candidates(own: Key, cluster: str, candidates: Sequence[str], peers: Sequence[Peer]) -> list[str]:
-    """Return the clusters that can take all parts, in the same order for each. A new part begins beside the others."""
-    lists = [names for _, names in sorted([(own, candidates), *((peer.key, peer.group.clusters) for peer in peers)])]
+def joined(parts: Sequence[Known]) -> Sequence[Known]:
+    """Return the parts of an application with the same candidates, and with what each needs to know of the others."""
+    if len(parts) == 1:
+        return parts
+    parts = [Known(part.state, _with_common_candidates(part, parts)) for part in parts]
+    peers = list(map(_as_peer, parts))
+
+    def with_peers(situation: Situation) -> Situation:
+        others = [peer for peer in peers if peer.key != situation.key]
+        group = situation.group and replace(situation.group, others=dict(peer.key for peer in others))
+        return dataclasses.replace(situation, peers=others, group=group)
+
+    return [Known(state, with_peers(situation)) for state, situation in parts]
+
+
+def _with_common_candidates(own: Known, parts: Sequence[Known]) -> Situation:
+    """Keep the clusters that can take all parts, in the first part's order. A new part begins beside the others."""
+    lists, used = [each.situation.candidates for each in parts], {each.state.cluster for each in parts}
     common = [name for name in lists[0] if all(name in names for names in lists)]
-    return sorted(common, key=lambda name: not cluster and all(peer.cluster != name for peer in peers))
+    common.sort(key=lambda name: not own.state.cluster and name not in used)
+    lacking = dict.fromkeys(set(own.situation.candidates) - {*common}, "another namespace of the group cannot use it")
+    return dataclasses.replace(own.situation, candidates=common, passed_over={**own.situation.passed_over, **lacking})
+
+
+def _as_peer(part: Known) -> Peer:
+    (state, situation), source = part, part.situation.source(part.state)
+    return Peer(
+        situation.key,
+        state.cluster,
+        is_stateless=state.is_stateless,
+        warm=_cluster_with_copy(state),
+        usable=_usable(places(state, situation, situation.standbys(state))),
+        has_drill="drill" in situation.schedule["spec"],
+        is_left_out=is_left_out(state, situation),
+        answers_without_master=source is not None and source.is_published and source.outlasts_master,
+    )
+
+
+def _cluster_with_copy(state: DataState) -> str:
+    return state.standby.cluster if state.standby and state.standby.time else ""
+
+
+def _usable(listed: Sequence[Place]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(place.cluster for place in listed if place.obstacle is None))
+
+
+def is_left_out(state: DataState, situation: Situation) -> bool:
+    """Return whether a failover would bring back deleted claims. A part that can hand over its claims does not."""
+    can_hand_over = situation.is_whole(state) and not needs_failover(state, situation)
+    return has_only_deleted_data(state, situation) and not can_hand_over
 
 
 def common_cluster(options: Sequence[Sequence[str]]) -> str:
@@ -57,53 +102,25 @@ def may_begin_in(cluster: str, situation: Situation) -> bool:
     return not _absent(situation) and {peer.cluster for peer in situation.peers} <= {"", cluster}
 
 
-def with_group(state: DataState, situation: Situation, *, is_down: bool, delays_failover: bool) -> DataState:
-    if situation.group is None:
-        return replace(state, group=None)
-    group = replace(
-        situation.group,
-        usable=state.group.usable if state.group else (),
-        warm=state.standby.cluster if state.standby and state.standby.time else "",
-        has_drill="drill" in situation.schedule["spec"],
-        is_down=is_down,
-        delays_failover=delays_failover,
-    )
-    return replace(state, group=group)
-
-
-def stake_of(key: Key, is_stateless: bool, group: Group | None) -> tuple[bool, bool, Key]:
+def stake_of(key: Key, state: DataState) -> tuple[bool, bool, Key]:
     """Return the rank of a part in choosing the group's target. One with a copy loses the most by a wrong choice."""
-    return is_stateless, not (group and group.warm), key
+    return state.is_stateless, not _cluster_with_copy(state), key
 
 
-def parts_to_fail_over(state: DataState, situation: Situation, *, is_down: bool) -> tuple[Part, ...] | None:
-    """Return the other parts of the failover that this one has to request, or None. Only the first part asks."""
-    peers = [peer for peer in situation.peers if peer.cluster]
-    if not state.cluster or any(peer.key < situation.key or peer.group.delays_failover for peer in peers):
-        return None
-    is_needed = is_down or any(peer.group.is_down for peer in peers)
-    return tuple(Part(*peer.key, (peer.origin,)) for peer in peers) if is_needed else None
-
-
-def with_common_places(
-    state: DataState, situation: Situation, listed: Sequence[Place]
-) -> tuple[DataState, list[Place]]:
-    """Record where this part could continue, and rule out the places in other clusters than the whole group's."""
-    if state.group is None:
-        return state, list(listed)
-    usable = tuple(dict.fromkeys(place.cluster for place in listed if place.obstacle is None))
-    parts = [(stake_of(situation.key, state.is_stateless, state.group), usable)]
-    placed = (peer for peer in situation.peers if peer.cluster)
-    parts += [
-        (stake_of(each.key, each.is_stateless, each.group), (*each.group.usable, each.cluster)) for each in placed
-    ]
+def common_places(state: DataState, situation: Situation, listed: Sequence[Place]) -> list[Place]:
+    """Rule out the places in other clusters than the one in which the whole group would continue."""
+    if situation.group is None:
+        return list(listed)
+    placed = (peer for peer in situation.peers if peer.cluster and not peer.is_left_out)
+    parts = [(stake_of(situation.key, state), _usable(listed))]
+    parts += [((each.is_stateless, not each.warm, each.key), (*each.usable, each.cluster)) for each in placed]
     target = common_cluster([[name for name in names if name != state.cluster] for _, names in sorted(parts)])
 
     def restricted(place: Place) -> Place:
         lacking = [key.namespace for (*_, key), names in parts if place.cluster not in names]
         return place if place.obstacle or place.cluster == target else outside_group(place, target, lacking)
 
-    return replace(state, group=replace(state.group, usable=usable)), list(map(restricted, listed))
+    return list(map(restricted, listed))
 
 
 def outside_group(place: Place, target: str, lacking: Sequence[str] = ()) -> Place:

@@ -15,10 +15,10 @@ def shared_pause(applications: int) -> float:
 
 def has_carried_out(state: DataState, operation: Operation) -> bool:
     """
-    Return whether the operation is a failover that waits for no change of the Placement.
+    Return whether the operation is a failover that waits for no change of the state.
 
-    A new plan would then only show its progress. Restores from a backup, groups and replicas exchange more than the
-    lock and the switch with the placement controller, so they never count.
+    A new decision would then only show its progress. Restores from a backup, groups and replicas exchange more than the
+    lock and the switch with the application's controller, so they never count.
     """
     owner, status, order = state.operation, operation.status, operation.status.order
     if operation.spec.type != Type.FAILOVER or owner is None or owner.uid != operation.uid or owner.is_void:
@@ -29,5 +29,5 @@ def has_carried_out(state: DataState, operation: Operation) -> bool:
         return False
     if order.switch is not None:
         return order.switch.number <= owner.switches
-    # Only a plan before the switch records when the outage began.
+    # Only a decision before the switch records when the outage began.
     return state.measurements is None or status.last_contact in ("", state.measurements.down_since)

@@ -43,7 +43,7 @@ _UNPROVEN = (
 
 @dataclass(slots=True, kw_only=True)
 class Findings:
-    """What an operation has learned beyond the Placement."""
+    """What an operation has learned beyond the state."""
 
     standbys: dict[str, Problem | None] = field(default_factory=dict)
     """What each cluster lacks now."""
@@ -63,6 +63,8 @@ class Findings:
     last_healthy: dict[str, dt.datetime] = field(default_factory=dict)
     """When the operation has last seen each cluster healthy."""
     has_read_repository: bool = False
+    is_predicted: bool = False
+    """The operation is only imagined, so it has read nothing, and the state has all that is known."""
 
 
 def places(

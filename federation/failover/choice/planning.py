@@ -66,9 +66,8 @@ def schedule_plan(state: DataState, assigned_before: tuple[Assignment, ...], rea
     )
 
 
-def with_unmerged_tombstones(record: Record) -> Record:
+def with_unmerged_tombstones(record: Record, state: DataState) -> Record:
     """Ask each cluster that a schedule leaves to mark its claims. Unlike the state, that outlasts any deletion."""
-    state = record.data or DataState()
     since = {each.cluster: each.since for each in state.unmerged if not each.until and each.cluster != state.cluster}
     tombstones = (
         structs.replace(each, unmerged_since=since[each.cluster]) if each.cluster in since else each

@@ -17,15 +17,16 @@ from cluster.problems import Problem
 from federation.failover.choice.availability import describe_node, node_hold, node_warnings, readiness_warnings
 from federation.failover.choice.deleted_claims import deleted_data_hold
 from federation.failover.choice.drills import failed_drills
-from federation.failover.choice.groups import group_holds, with_common_places
+from federation.failover.choice.groups import common_places, group_holds
 from federation.failover.choice.places import first_usable, places
 from federation.failover.choice.refusals import refusal_holds, unapplied_holds
 from federation.failover.choice.replicas import replica_warnings
 from federation.failover.choice.situation import Situation
 from federation.failover.inventory.patterns import missing_claims
+from federation.failover.inventory.source import Source
 from federation.failover.records.operation import Type
 from federation.failover.records.reasons import Reason, importance
-from federation.failover.records.state import DataState, Place
+from federation.failover.records.state import DataState, DeadNode, Place
 
 _MAX_MESSAGE, _MAX_PLACES = 2048, 12
 
@@ -43,8 +44,7 @@ def with_risks(state: DataState, situation: Situation) -> DataState:
     elif not state.cluster:
         holds = [_why_nowhere(state, situation)]
     else:
-        listed = places(state, situation, situation.standbys(state))
-        state, listed = with_common_places(state, situation, listed)
+        listed = common_places(state, situation, places(state, situation, situation.standbys(state)))
         holds = [*_source_risks(state, situation, listed), *_backup_risks(state, situation)]
         holds += (*_place_risks(state, situation, listed, holds), *failed_drills(state, in_all=True))
         holds += situation.checks.services
@@ -151,7 +151,7 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
         continuous = {}
     if source is None and cluster not in situation.silent:
         yield Problem(Reason.CLAIMS_NOT_READ, f"the federation has not yet read the claims in {cluster}")
-    if source is not None and (master := source.only_master) and cluster not in situation.silent:
+    if source is not None and (master := _blocking_master(source, situation)) and cluster not in situation.silent:
         why = (
             f"claim {', '.join(master.claims)} is on {master.name}, the only master of {cluster}; "
             "if that node is lost, the Pods on other nodes keep a failover from starting"
@@ -179,6 +179,19 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
             f"in {cluster}, {problem[:1].lower()}{problem[1:]}; restore their last files, or accept them with `{use}`",
             restore,
         )
+
+
+def _blocking_master(source: Source, situation: Situation) -> DeadNode | None:
+    """
+    Return the cluster's only master if this part needs it, and Pods on other nodes would show life after its loss.
+
+    That loss looks like an outage of the API. Another part of the group counts only if it answers probes, because its
+    lease is revoked when this part's has ended.
+    """
+    is_own = source.outlasts_master and (situation.has_fencing or source.is_published)
+    if not (is_own or any(peer.answers_without_master for peer in situation.peers)):
+        return None
+    return next((node for node in source.needed_nodes if node.name == source.only_master), None)
 
 
 def _node_risk(state: DataState, situation: Situation, listed: Sequence[Place]) -> Problem:

@@ -1,4 +1,4 @@
-"""The facts about one application that the placement controller and the operations on its data decide by. Pure."""
+"""The facts about one application that its controller and the operations on its data decide by. Pure."""
 
 import datetime as dt
 from collections.abc import Collection, Mapping, Sequence
@@ -55,13 +55,20 @@ class Unapplied(NamedTuple):
 
 
 class Peer(NamedTuple):
-    """Another part of the same group, as its Placement has it."""
+    """What the rules about one namespace of a group need to know about another one. It is not stored."""
 
     key: Key
     cluster: str
-    origin: str
-    is_stateless: bool
-    group: Group
+    is_stateless: bool = False
+    warm: str = ""
+    """The standby that has its copy."""
+    usable: tuple[str, ...] = ()
+    """The standbys that have a usable place for it, the best first."""
+    has_drill: bool = False
+    is_left_out: bool = False
+    """A failover would give it only the data that a user has deleted, so the others fail over without it."""
+    answers_without_master: bool = False
+    """It is published, and has Pods on other nodes than its cluster's only master."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -180,6 +187,8 @@ class Situation:
     selected: Collection[str]
     """The clusters that the policy selects, in any condition."""
     healthy: Collection[str]
+    passed_over: Mapping[str, str] = field(default_factory=dict)
+    """Why each other member is no candidate."""
     deleted_claims: Collection[str] = ()
     """Patterns of the claims whose deletion can be undone."""
     deleted_generation: int = 0
@@ -321,6 +330,13 @@ class Situation:
 
     def command(self, verb: str, *options: str) -> str:
         return " ".join(("federate data", verb, self.key.name, "-n", self.key.namespace, *options))
+
+
+class Known(NamedTuple):
+    """One namespace of an application."""
+
+    state: DataState
+    situation: Situation
 
 
 def status_for(state: DataState, status: Object) -> Object:

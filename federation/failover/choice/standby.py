@@ -1,4 +1,4 @@
-"""Chooses the warm standby, and decides what the Placement says about it. Pure."""
+"""Chooses the warm standby, and decides what the state says about it. Pure."""
 
 from msgspec.structs import replace
 
@@ -13,7 +13,7 @@ def warm_cluster(state: DataState, situation: Situation) -> str:
     if situation.warm_standby is None or not state.cluster:
         return ""
     usable = [name for name in situation.candidates if name != state.cluster and name in situation.with_nodes]
-    earlier = (peer.group.warm for peer in situation.peers if peer.key < situation.key)
+    earlier = (peer.warm for peer in situation.peers if peer.key < situation.key)
     if shared := next((name for name in earlier if name in usable), ""):  # a group fails over to one cluster
         return shared
     if state.standby is not None and state.standby.time and state.standby.cluster in usable:

@@ -13,16 +13,15 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time, parse_time
-from federation.failover.choice.availability import has_lost_node, waits_for_node, with_inventory
+from federation.failover.choice.availability import with_inventory
 from federation.failover.choice.deleted_claims import (
-    has_only_deleted_data,
     was_spawned,
     with_deleted_claims,
     with_returned_claims,
     without_acceptance,
 )
 from federation.failover.choice.drills import with_drills
-from federation.failover.choice.groups import may_begin_in, parts_to_fail_over, with_group
+from federation.failover.choice.groups import may_begin_in
 from federation.failover.choice.points import with_points
 from federation.failover.choice.replicas import with_replicas
 from federation.failover.choice.situation import Situation
@@ -30,35 +29,29 @@ from federation.failover.choice.standby import next_standby
 from federation.failover.choice.start_order import without_stale_claims
 from federation.failover.records.operation import Operation, Result, Type
 from federation.failover.records.orders import Order, Switch
-from federation.failover.records.requests import requested, with_requests, with_restore_as_request, without_requests
-from federation.failover.records.state import DataState, Line, LockOwner, ReportedBackup, Restored, Unmerged
+from federation.failover.records.requests import without_requests
+from federation.failover.records.state import DataState, Line, LockOwner, Proof, ReportedBackup, Restored, Unmerged
 
 _MAX_UNMERGED = 64
 _ORIGIN = re.compile(r"(?P<cluster>.{1,31})-[0-9]+-[0-9]{14}")
 
 
-def next_state(before: DataState | None, situation: Situation) -> DataState:
-    state = before or without_requests(_begun(DataState(), "", situation.now), situation.schedule)
-    state = _begun(state, "", situation.now) if not state.origin else state
-    state = replace(state, is_new=True) if before is None or not before.origin else state
-    state = with_restore_as_request(state, situation.schedule)
+def next_state(before: DataState, situation: Situation) -> DataState:
+    """Return the state with what has happened since. The first state of a BackupSchedule is DataState()."""
+    state = before if before != DataState() else without_requests(before, situation.schedule)
+    state = state if state.origin else replace(_begun(state, "", situation.now), is_new=True)
     if state.is_new:  # the repository still has the backups of a deleted application
         state = replace(state, generation=max(state.generation, situation.deleted_generation))
         state = replace(state, spawned_claims=situation.spawned_at_deletion)
     state = replace(without_acceptance(state), claims=situation.claims, max_age_seconds=situation.max_age_seconds)
-    state = replace(state, is_stateless=situation.is_stateless)
+    state = replace(state, is_stateless=situation.is_stateless, group=situation.group)
     state = _with_order(_with_kept_claims(_with_backup(state, situation), situation), situation)
     if not state.cluster and state.is_new and not situation.operations:
         state = _first_cluster(state, situation)
     state = without_stale_claims(with_deleted_claims(state, situation), situation)
-    state = _with_requests(with_inventory(_with_forgotten_restore(state, situation), situation), situation)
-    state = replace(state, message=state.why_paused, standby=next_standby(state, situation))
+    state = with_inventory(_with_forgotten_restore(state, situation), situation)
+    state = replace(state, rejected=_why_rejected(situation), standby=next_standby(state, situation))
     return with_points(with_drills(with_replicas(state, situation), situation), situation)
-
-
-def needs_failover(state: DataState, situation: Situation) -> bool:
-    is_lost = state.cluster in situation.lost or has_lost_node(state, situation)
-    return bool(state.cluster) and (is_lost or situation.has_lost_claims(state))
 
 
 def recovered(
@@ -72,7 +65,7 @@ def recovered(
     owner = state.operation
     if owner is not None and owner.type != Type.MOVE:  # a move compares its record with the members
         owner = replace(owner, is_void=True)
-    state = replace(state, operation=owner, request=None, restore=None, stopped=False, final_backup="")
+    state = replace(state, operation=owner, restore=None, stopped=False, final_backup="")
     is_trusted = bool(state.cluster) and state.cluster not in surveyed
     running = {**running, **({state.cluster: state.generation} if is_trusted else {})}
     highest = max((generation or 0 for generation in running.values()), default=0)
@@ -90,7 +83,9 @@ def recovered(
 def _with_new_line(state: DataState, cluster: str, generation: int, now: dt.datetime) -> DataState:
     """Begin an origin after ones that the store does not know. What it knows of backups may be outdated."""
     state = _begun(replace(state, generation=max(state.generation, generation)), cluster, now)
-    return replace(state, is_new=False, takes_over=True, restored=None, backup=None, backup_time="")
+    return replace(
+        state, is_new=False, takes_over=True, proof=Proof.NO_WRITER, restored=None, backup=None, backup_time=""
+    )
 
 
 def _cluster_of(origin: str) -> str:
@@ -197,11 +192,12 @@ def _with_order(state: DataState, situation: Situation) -> DataState:
 
 
 def _switched(state: DataState, operation: Operation, switch: Switch, situation: Situation) -> DataState:
+    """Return the state with a new origin in the switch's cluster. No other function gives up a running application."""
     before, restored, move = state, switch.restored, operation.spec.move or {}
     restored = restored and with_returned_claims(restored, before, switch.backup.contents if switch.backup else {})
     lines = [found.line for found in situation.checks.first.values() if found.line and not before.cluster]
     generation = max(state.generation, switch.generation, *(line.generation for line in lines))
-    state = replace(state, generation=generation, is_new=False, is_incomplete=False)
+    state = replace(state, generation=generation, is_new=False, is_incomplete=False, proof=switch.proof)
     choice = operation.status.choice
     stale = {*restored.lost_claims, *(choice.earlier if choice else ())} if restored and not operation.goes_back else ()
     state = replace(_begun(state, switch.cluster, situation.now), restored=restored, stale_claims=tuple(sorted(stale)))
@@ -220,9 +216,10 @@ def _switched(state: DataState, operation: Operation, switch: Switch, situation:
     if restored is not None:
         time = min(restored.lost_since, restored.backup_time) if restored.copy_time else restored.lost_since
         state = replace(state, backup=switch.backup, backup_time=time or restored.backup_time)
-        has_left_writes = not (restored.lossless or restored.has_no_claims)
+        has_left_writes = not restored.has_no_claims and (switch.proof.may_leave_writes or not restored.lossless)
         return _with_unmerged(state, left if has_left_writes else (), restored.lost_since if before.cluster else "")
-    is_copy = operation.spec.type == Type.MOVE and not (move.get("leaveData") or switch.leaves_writes)
+    has_left_writes = switch.leaves_writes or (switch.proof.may_leave_writes and not before.is_stateless)
+    is_copy = operation.spec.type == Type.MOVE and not (move.get("leaveData") or has_left_writes)
     if is_copy and not move.get("resumes"):
         return replace(state, replaces=before.replaces)
     # Nothing shows that these claims continue a backup.
@@ -271,19 +268,8 @@ def _with_membership(entry: Unmerged, situation: Situation) -> Unmerged:
     return replace(entry, has_left=has_left)
 
 
-def _with_requests(state: DataState, situation: Situation) -> DataState:
-    names = {operation.key.name for operation in (*situation.operations, *situation.ended)}
-    if state.request is not None and state.request.name in names:
-        state = replace(state, request=None)
-    state = with_requests(state, situation.schedule)
-    is_down = needs_failover(state, situation) and not waits_for_node(state, situation)
-    must_wait = bool(state.request or state.why_paused or situation.operations or situation.evidence.is_alive)
-    # A part that can hand over its claims brings no deleted ones back.
-    must_wait = must_wait or (has_only_deleted_data(state, situation) and (is_down or not situation.is_whole(state)))
-    state = with_group(state, situation, is_down=is_down, delays_failover=must_wait)
-    if not must_wait and (group := parts_to_fail_over(state, situation, is_down=is_down)) is not None:
-        state = requested(state, situation.schedule, Type.FAILOVER, group=group)
+def _why_rejected(situation: Situation) -> str:
     last = situation.ended[-1] if situation.ended and not situation.operations else None
     if last is None or last.status.switch_time or last.status.result not in (Result.REJECTED, Result.FAILED):
-        return replace(state, rejected="")
-    return replace(state, rejected=f"{last.title} had no effect: {last.status.message}")
+        return ""
+    return f"{last.title} had no effect: {last.status.message}"

@@ -7,14 +7,16 @@ from functools import partial
 from cluster.api.gateway_api.kinds import HTTP_ROUTES
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Object, key_of
+from cluster.machinery.timestamps import parse_time
 from federation.api.refs import Ref
 from federation.api.resources import DNS_RECORD_SETS
 from federation.dns.probes.attempt import attempt
 from federation.dns.probes.targets import APPLICATION_PROBES, Probe, is_reserved, probes_of
 from federation.dns.routes import route_of
 from federation.failover.fencing.application import probe_of_workloads, serves
-from federation.failover.fencing.caches import Caches, followers, state_of
+from federation.failover.fencing.caches import Caches, followers
+from federation.failover.fencing.lease_state import LeaseState
 from federation.failover.inventory.patterns import owner_of
 
 SILENCE_SECONDS = 10.0
@@ -29,21 +31,19 @@ def _target(probe: Probe) -> Probe:
 
 
 class Answers:
-    """`answered` is when the application has answered an earlier leader's probes."""
-
-    def __init__(
-        self, client: ApiClient, caches: Caches, schedule: Key, cluster: str, answered: dt.datetime | None
-    ) -> None:
-        self._client, self._caches, self._schedule, self._cluster = client, caches, schedule, cluster
+    def __init__(self, client: ApiClient, caches: Caches, state: LeaseState) -> None:
+        self._client, self._caches, self._data = client, caches, state.data
+        self._schedule, self._cluster = state.schedule, state.cluster
         self._probes: list[Probe] = []
         self._published: dict[Ref, Object] = {}
         """The spec of each Service, Ingress and HTTPRoute when its probes were last listed."""
         self._answered: dict[Probe, dt.datetime] = {}
-        self._inherited = answered
+        self._inherited = parse_time(state.grant.answered) if state.grant.answered else None
+        """When the application has answered an earlier leader's probes."""
         self._stopped: set[str] = set()
         """The workloads that are down because of a dead node."""
         self._silent_since: float | None = None
-        self._unknown = f"the federation is checking whether the application still answers in {cluster}"
+        self._unknown = f"the federation is checking whether the application still answers in {state.cluster}"
         self.reason = self._unknown
         """Why the application may still answer, or an empty string."""
 
@@ -76,7 +76,7 @@ class Answers:
 
     async def _update_probes(self, *, is_doubted: bool) -> None:
         """Keep the last probes if none is listed, because an application that is down may have no DNS records."""
-        stopped = {name for node in state_of(self._caches, self._schedule).dead_nodes for name in node.workloads}
+        stopped = {name for node in self._data().dead_nodes for name in node.workloads}
         if stopped != self._stopped:
             self._probes, self._stopped = [], stopped
         if any((self._caches.template(ref) or {}).get("spec") != spec for ref, spec in self._published.items()):

@@ -12,7 +12,7 @@ from federation.dns.probes.targets import Probe
 from federation.dns.routes import path_rules
 from federation.failover.fencing.grants import Grant
 from federation.failover.inventory.patterns import as_pattern, claims_of
-from federation.failover.records.state import DataState
+from federation.failover.records.placed_data import PlacedData
 from federation.placement.rollout.traffic import pod_selectors
 
 
@@ -20,7 +20,7 @@ def followed_schedule(placement: Object) -> str:
     return str((placement["spec"].get("follows") or {}).get("schedule") or "")
 
 
-def fence_for(grant: Grant, schedule: Object, followers: Sequence[Object], state: DataState) -> Fence:
+def fence_for(grant: Grant, schedule: Object, followers: Sequence[Object], state: PlacedData) -> Fence:
     """Return the fence. The Pods of backups and restores are exempt: a cluster needs them to save its last writes."""
     claims = {*state.claims, *(name for template in followers for name in claims_of(template))}
     # An operator that is cut off from the federation can still add claims.

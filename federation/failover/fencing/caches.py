@@ -2,14 +2,12 @@
 
 from typing import Protocol
 
-import msgspec
-
 from cluster.backups.kinds import SCHEDULES
 from cluster.client.informer import Informer
 from cluster.machinery.objects import Key, Object
 from federation.api.refs import Ref, placement_key, ref_of_template
 from federation.failover.fencing.application import followed_schedule
-from federation.failover.records.state import DataState
+from federation.failover.records.placed_data import PlacedData, data_in
 
 
 class Caches(Protocol):
@@ -29,9 +27,8 @@ def schedule_ref(schedule: Key) -> Ref:
     return Ref(SCHEDULES.group, SCHEDULES.kind, *schedule)
 
 
-def state_of(caches: Caches, schedule: Key) -> DataState:
-    placement = caches.placements.get(placement_key(schedule_ref(schedule))) or {"spec": {}}
-    return msgspec.convert(placement["spec"].get("data") or {}, DataState)
+def placed_data_of(caches: Caches, schedule: Key) -> PlacedData:
+    return data_in(caches.placements.get(placement_key(schedule_ref(schedule)))) or PlacedData()
 
 
 def followers(caches: Caches, schedule: Key) -> list[Object]:

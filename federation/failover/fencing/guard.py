@@ -8,13 +8,13 @@ from dataclasses import replace
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
 from cluster.fencing.timers import SHORT, Timers, timers_of
-from cluster.machinery.objects import Key, Object
-from cluster.machinery.timestamps import format_time, parse_time
+from cluster.machinery.objects import Object
+from cluster.machinery.timestamps import format_time
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement
 from federation.failover.fencing.answers import Answers
 from federation.failover.fencing.bucket_watch import BucketWatch
-from federation.failover.fencing.caches import Caches, state_of
+from federation.failover.fencing.caches import Caches
 from federation.failover.fencing.grants import ClusterVersion, Grant, as_stored
 from federation.failover.fencing.lease_state import LeaseState
 from federation.failover.fencing.probing import Probing
@@ -32,13 +32,11 @@ class ApplicationGuard:
     """Call `run` in a task, for as long as the data is in this cluster."""
 
     def __init__(
-        self, client: ApiClient, caches: Caches, schedule: Key, cluster: str, replacement: Callable[[], Replacement]
+        self, client: ApiClient, caches: Caches, state: LeaseState, replacement: Callable[[], Replacement]
     ) -> None:
-        self._caches, self._schedule, self.cluster, self._replacement = caches, schedule, cluster, replacement
-        self._state = LeaseState(caches, schedule, cluster)
-        answered = parse_time(self._state.grant.answered) if self._state.grant.answered else None
-        self._answers = Answers(client, caches, schedule, cluster, answered)
-        self._bucket = TermBucket(caches, schedule, self._state.grant.region)
+        self._state, self.cluster, self._replacement = state, state.cluster, replacement
+        self._answers = Answers(client, caches, state)
+        self._bucket = TermBucket(caches, state.schedule, self._state.grant.region)
         self._loops = (
             Probing(self._state, self._answers, replacement),
             BucketWatch(self._state, self._bucket, self._must_revoke),
@@ -94,7 +92,7 @@ class ApplicationGuard:
     def _with_withdrawal(self, evidence: Evidence, withdrawal: Withdrawal) -> Evidence:
         withdrawals = (withdrawal, *map(self._state.retirement, self._state.grant.retiring))
         if not (pending := [each for each in withdrawals if not each.is_expired]):
-            return replace(evidence, is_cut_off=withdrawal.is_unused)
+            return replace(evidence, has_lease_ended=True, is_cut_off=withdrawal.is_unused)
         not_fenced, cannot_revoke = pending[0].reasons(self.cluster, monotonic())
         return replace(
             evidence,
@@ -109,14 +107,14 @@ class ApplicationGuard:
         state = self._state
         if self._answers.reason or state.grant.probed or not state.grant.term or state.phase == UNREACHABLE:
             return self._answers.reason
-        is_silent = self._replacement() is Replacement.SUSPECTED or state_of(self._caches, self._schedule).dead_nodes
+        is_silent = self._replacement() is Replacement.SUSPECTED or self._state.data().dead_nodes
         if state.is_revoked or (state.member.has_ready_nodes and not is_silent):
             return ""
         return (state.silent_nodes or SilentNodes()).why_pods_may_run(self.cluster, timers_of(state.grant.term))
 
     def _why_unguarded(self) -> str:
         """Name a node that has missed its heartbeats, before its cluster has noticed that."""
-        dead = () if self._state.report.guarded else state_of(self._caches, self._schedule).dead_nodes
+        dead = () if self._state.report.guarded else self._state.data().dead_nodes
         return f"node {dead[0].name} is silent, and not every node has run the lease guard" if dead else ""
 
     def _is_alive(self, withdrawal: Withdrawal) -> bool:

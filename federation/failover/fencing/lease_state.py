@@ -2,6 +2,7 @@
 
 import math
 import secrets
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -10,7 +11,7 @@ from cluster.clock import monotonic, utc_now
 from cluster.fencing.timers import SHORT, SHORT_MARK, STANDARD, Timers, timers_of
 from cluster.machinery.objects import Key, Object
 from federation.failover.choice.gate import Replacement
-from federation.failover.fencing.caches import Caches, state_of
+from federation.failover.fencing.caches import Caches
 from federation.failover.fencing.grants import (
     SERIAL_DIGITS,
     UNREPORTED,
@@ -22,6 +23,7 @@ from federation.failover.fencing.grants import (
 )
 from federation.failover.fencing.silent_nodes import SilentNodes
 from federation.failover.fencing.withdrawal import Sighting, Withdrawal
+from federation.failover.records.state import DataState
 from federation.membership.health import READY, UNREACHABLE
 from federation.membership.isolation.holds import outage_start
 from federation.membership.remedies import why_data_stays
@@ -44,8 +46,8 @@ class TermChecks:
 
 
 class LeaseState:
-    def __init__(self, caches: Caches, schedule: Key, cluster: str) -> None:
-        self._caches, self.schedule, self.cluster = caches, schedule, cluster
+    def __init__(self, caches: Caches, schedule: Key, cluster: str, data: Callable[[], DataState]) -> None:
+        self._caches, self.schedule, self.cluster, self.data = caches, schedule, cluster, data
         self.member = ClusterVersion(caches.cluster(cluster) or {"metadata": {"name": cluster}}, None, monotonic())
         """The Cluster, or its last version."""
         self.grant = replace(from_stored(self.member.grants.get(schedule) or Grant(*schedule)), released="")
@@ -99,7 +101,7 @@ class LeaseState:
     @property
     def outage_times(self) -> list[str]:
         """When the cluster became Unreachable, and when each node that the application needs was found to be dead."""
-        nodes = state_of(self._caches, self.schedule).dead_nodes
+        nodes = self.data().dead_nodes
         return list(filter(None, (outage_start(self.member.cluster), *(node.since for node in nodes))))
 
     def may_be_down(self, replacement: Replacement) -> bool:

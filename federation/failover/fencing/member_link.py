@@ -23,7 +23,7 @@ from cluster.machinery.objects import Key, Object, annotations_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.resources import CLUSTERS
 from federation.failover.fencing.application import fence_for
-from federation.failover.fencing.caches import Caches, followers, schedule_ref, state_of
+from federation.failover.fencing.caches import Caches, followers, placed_data_of, schedule_ref
 from federation.failover.fencing.grants import CONFIRMATION, Grant, grants_of, reports_of
 from federation.failover.fencing.survey import FenceSurvey
 from federation.membership.health import LEAVING
@@ -161,7 +161,9 @@ class MemberLink:
         if old is not None and (old.term, old.region) == (grant.term, grant.region) and not is_described:
             new = replace(old, challenge="")
         else:
-            new = fence_for(grant, schedule, followers(self._caches, grant.key), state_of(self._caches, grant.key))
+            new = fence_for(
+                grant, schedule, followers(self._caches, grant.key), placed_data_of(self._caches, grant.key)
+            )
             new = replace(new, region=grant.region)
             if old is not None:
                 new = replace(new, witness=old.witness, has_old_nodes=old.has_old_nodes)

@@ -19,6 +19,8 @@ from federation.failover.choice.gate import Replacement
 from federation.failover.fencing.caches import Caches, schedule_ref
 from federation.failover.fencing.grants import ClusterVersion, Grant
 from federation.failover.fencing.guard import ApplicationGuard
+from federation.failover.fencing.lease_state import LeaseState
+from federation.failover.records.state import DataState
 
 log = logging.getLogger(__name__)
 
@@ -31,6 +33,7 @@ class Safeguards:
     Call `run` in a task. The caller runs the informers.
 
     Args:
+        state_of: returns the state of a BackupSchedule's data.
         lease_of: returns the lease that the policy of a BackupSchedule asks for, or None without fencing.
         replacement: returns what the unfinished operation on a schedule's data is about to do.
         changed: is called for a schedule when the evidence about it changes.
@@ -42,19 +45,20 @@ class Safeguards:
         client: ApiClient,
         caches: Caches,
         *,
+        state_of: Callable[[Key], DataState],
         lease_of: Callable[[Key], Timers | None],
         replacement: Callable[[Key], Replacement],
         changed: Callable[[Key], None],
         started: asyncio.Event,
     ) -> None:
-        self._client, self._caches, self._started = client, caches, started
+        self._client, self._caches, self._started, self._state_of = client, caches, started, state_of
         self._lease_of, self._replacement, self._changed = lease_of, replacement, changed
         self._guards: dict[Key, tuple[ApplicationGuard, asyncio.Task[None]]] = {}
         self._evidence: dict[Key, Evidence] = {}
         self._has_data = asyncio.Event()
         self._members: dict[str, ClusterVersion] = {}
         caches.clusters.add_handler(self._record_cluster, lambda _, new: self._record_cluster(new), self._forget)
-        caches.placements.add_index(_INDEX, lambda placement: ["true"] if _data_cluster(placement) else [])
+        caches.placements.add_index(_INDEX, lambda placement: ["true"] if "data" in placement["spec"] else [])
         caches.placements.add_handler(self._placed, lambda _, new: self._placed(new))
 
     def _record_cluster(self, cluster: Object) -> None:
@@ -64,13 +68,12 @@ class Safeguards:
         self._members.pop(name_of(cluster), None)
 
     def _placed(self, placement: Object) -> None:
-        if _data_cluster(placement):
+        if "data" in placement["spec"]:
             self._has_data.set()
 
     def evidence(self, schedule: Key) -> Evidence:
         """Return what is known about the cluster that has the schedule's data."""
-        cluster = _data_cluster(self._caches.placements.get(placement_key(schedule_ref(schedule))))
-        if not cluster:
+        if not (cluster := self._state_of(schedule).cluster):
             return Evidence()
         if schedule not in self._evidence or (guard := self._guards[schedule][0]).cluster != cluster:
             unknown = f"the federation is checking the application in {cluster}"
@@ -96,14 +99,14 @@ class Safeguards:
         grants: dict[str, dict[Key, Grant]] = {}
         guards, evidence = {}, {}
         for placement in self._caches.placements.by_index(_INDEX, "true"):
-            ref, cluster = ref_of_template(placement), _data_cluster(placement)
-            if (schedule := self._caches.template(ref)) is None:
+            key = Key((ref := ref_of_template(placement)).namespace, ref.name)
+            if not (cluster := self._state_of(key).cluster) or (schedule := self._caches.template(ref)) is None:
                 continue
-            key = Key(ref.namespace, ref.name)
             if key in self._guards and self._guards[key][0].cluster == cluster:
                 guard, _ = guards[key] = self._guards.pop(key)
             else:
-                guard = ApplicationGuard(self._client, self._caches, key, cluster, partial(self._replacement, key))
+                lease = LeaseState(self._caches, key, cluster, partial(self._state_of, key))
+                guard = ApplicationGuard(self._client, self._caches, lease, partial(self._replacement, key))
                 guards[key] = guard, tasks.create_task(restart_on_error(f"fencing of {key}", guard.run))
             grant = guard.update_grant(schedule, self._members.get(cluster), self._lease_of(key))
             grants.setdefault(cluster, {})[key], evidence[key] = grant, guard.evidence()
@@ -144,7 +147,3 @@ class Safeguards:
         except ApiError as error:
             log.warning("cannot record the applications of cluster %s: %s", name_of(cluster), error)
         return False
-
-
-def _data_cluster(placement: Object | None) -> str:
-    return str((((placement or {}).get("spec") or {}).get("data") or {}).get("cluster") or "")

@@ -87,8 +87,14 @@ class Source:
     pods: tuple[Pods, ...] = ()
     dead_nodes: tuple[DeadNode, ...] = ()
     missing_nodes: tuple[DeadNode, ...] = ()
-    only_master: DeadNode | None = None
-    """Set if the application needs the cluster's only master, and other Pods would hold back a failover without it."""
+    needed_nodes: tuple[DeadNode, ...] = ()
+    """Each node with claims whose loss alone would take the application down, as it would then be recorded."""
+    only_master: str = ""
+    """The cluster's master, if it has only one. It is not read for a single namespace whose Pods are on one node."""
+    outlasts_master: bool = False
+    """It has Pods on other nodes than that."""
+    is_published: bool = False
+    """The namespace has an address that the federation would probe."""
     restored_from: frozenset[str] = frozenset()
     """The names of the backups that the claims were restored from."""
     fresh_replicas: frozenset[str] = frozenset()
@@ -199,6 +205,7 @@ def assess(
         pods=tuple(_pods(workload, inventory) for workload in serving),
         dead_nodes=losses.dead,
         missing_nodes=losses.missing,
+        needed_nodes=needed_nodes(inventory, declared),
         restored_from=frozenset(annotations_of(each).get(RESTORED, "").rpartition("/")[2] for each in claims.values()),
         needs=Needs(
             storage_classes=frozenset(
@@ -223,20 +230,17 @@ def why_outdated(cluster: str) -> str:
     return f"{cluster} or its agent runs an earlier release: {lacks}"
 
 
-def loss_of_master(inventory: Inventory, declared: Declared, master: str) -> DeadNode | None:
-    """Return what the loss of the master would take down, if that needs a failover and leaves Pods on other nodes."""
-    serving = _serving(inventory, declared)
-    if not {pod["spec"].get("nodeName") for workload in serving for pod in workload.pods} - {master, None}:
-        return None
-    losses = node_losses(replace(inventory, dead_nodes={master: True}), serving, declared)
-    return next((node for node in losses.dead if node.claims), None)
+def serving_nodes(inventory: Inventory, declared: Declared) -> set[str]:
+    """Return the nodes with Pods of the workloads that keep running."""
+    pods = (pod for workload in _serving(inventory, declared) for pod in workload.pods)
+    return {node for pod in pods if (node := pod["spec"].get("nodeName"))}
 
 
-def needs_one_node(inventory: Inventory, declared: Declared) -> bool:
-    """Return whether the application is down while some node is, because it needs the volumes on that node."""
+def needed_nodes(inventory: Inventory, declared: Declared) -> tuple[DeadNode, ...]:
+    """Return the nodes whose loss would take the application down, because it needs the volumes on them."""
     serving, nodes = _serving(inventory, declared), {claim.node for claim in inventory.claims.values() if claim.node}
-    losses = (node_losses(replace(inventory, dead_nodes={node: True}), serving, declared) for node in nodes)
-    return any(node.claims for loss in losses for node in loss.dead)
+    losses = (node_losses(replace(inventory, dead_nodes={node: True}), serving, declared) for node in sorted(nodes))
+    return tuple(node for loss in losses for node in loss.dead if node.claims)
 
 
 def has_lost_data(claim: Object | None, backup: ReportedBackup, schedule: Object) -> bool:

@@ -8,7 +8,9 @@ from federation.failover.moves import journal
 from federation.failover.moves.fencing import wait_for_fence
 from federation.failover.moves.policies import Move, Mover, PolicyChange, refs_of, subject_of
 from federation.failover.moves.state import MoveState
-from federation.failover.records.orders import Stop
+from federation.failover.operations.switching import switch
+from federation.failover.records.orders import Stop, Switch
+from federation.failover.records.state import Proof
 from federation.migration.pinned_policies import clusters_of
 from federation.migration.progress import Placed, Unfinished, read_placement, until
 from federation.migration.promote import Refused
@@ -57,7 +59,7 @@ class FederatedObjects:
 
     async def hand_over(self) -> None:
         await self._put(self._move, self._move.workloads, both=False)
-        await self._switch(self._target)
+        await self._switch(Switch(self._target, Proof.STOPPED))
         await wait_for_fence(self._state)
         await self.stop_in(self._source)
 
@@ -87,13 +89,13 @@ class FederatedObjects:
         else:
             await self._state.report(f"{subject_of(policies)} removed from {self._source}.")
 
-    async def hand_back(self, *, leaves_writes: bool) -> None:
+    async def hand_back(self, proof: Proof, *, leaves_writes: bool) -> None:
         """Start the source. The target stays stopped until the operation ends."""
         # Pin first. Without a pin, a workload would stay in the target, and other objects would be orphaned there.
         changed = self._move.policies if self._record.has_handed_over else self._move.others
         await self._put(Move(self._source, self._source, ()), changed, both=True)
         if self._record.has_handed_over:
-            await self._switch(self._source, leaves_writes=leaves_writes)
+            await self._switch(Switch(self._source, proof, leaves_writes=leaves_writes))
         await self.stop_in(self._target)
 
     async def release(self) -> None:
@@ -119,10 +121,10 @@ class FederatedObjects:
 
         await until(self._federation, refs, lacks, self._seconds)
 
-    async def _switch(self, cluster: str, *, leaves_writes: bool = False) -> None:
+    async def _switch(self, wanted: Switch) -> None:
         """Make the cluster's claims the current data. No other operation can have changed that, but a recovery can."""
         current = {state.cluster for name in self._templates.schedules if (state := self._context.data(name))}
         if current - {self._source, self._target}:
             await self._state.report("Warning: the current data is in another cluster, and stays there.")
-        elif current - {cluster} or self._context.operation.status.order.switch:
-            await self._context.switch(cluster, leaves_writes=leaves_writes)
+        elif current - {wanted.cluster} or self._context.operation.status.order.switch:
+            await switch(self._context, {self._context.operation.namespace: wanted})

@@ -8,6 +8,7 @@ from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement, why_not_switch
 from federation.failover.moves.state import MoveState
 from federation.failover.operations.context import POLL_SECONDS
+from federation.failover.records.state import Proof
 from federation.migration.promote import Refused
 
 _FENCE_SECONDS = 20.0
@@ -32,6 +33,16 @@ async def wait_for_fence(state: MoveState) -> None:
         return "the fence is missing" if any(evidence.lacks_fence for evidence in _evidence(state)) else ""
 
     await Wait(_FENCE_SECONDS, POLL_SECONDS).last_obstacle(obstacle)
+
+
+async def prove_target_stopped(state: MoveState) -> Proof:
+    """Return why a rollback may start the source. After a change of the leader, it waits for the lease again."""
+    if not state.context.operation.status.is_decided:
+        return Proof.STOPPED
+    if any(why_not_switch(evidence, Replacement.REQUESTED) for evidence in _evidence(state)):
+        await wait_for_end_of_lease(state)
+    is_fenced = all(evidence.has_lease_ended and not evidence.cannot_fence for evidence in _evidence(state))
+    return Proof.LEASE_ENDED if is_fenced else Proof.WAIVED
 
 
 async def wait_for_end_of_lease(state: MoveState) -> None:

@@ -5,22 +5,20 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from cluster.backups.kinds import SCHEDULES
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key
-from federation.api.refs import Ref
+from federation.failover.applications.reading import read_data_state
 from federation.failover.choice.groups import why_splits
 from federation.failover.moves.record import MoveRecord, decode_record
 from federation.failover.moves.state import MoveState
 from federation.failover.operations.context import Context
 from federation.failover.records.operation import Operation, Status
 from federation.failover.records.state import DataState, Part
-from federation.migration.progress import read_placement
 from federation.migration.promote import Refused
 
 
 async def _state(federation: ApiClient, schedule: Key) -> DataState:
-    return (await read_placement(federation, Ref(SCHEDULES.group, SCHEDULES.kind, *schedule))).data or DataState()
+    return await read_data_state(federation, schedule) or DataState()
 
 
 async def _other_parts(federation: ApiClient, record: MoveRecord) -> Mapping[Key, DataState]:

@@ -32,7 +32,7 @@ from federation.failover.members.site import Site
 from federation.failover.members.workloads import Workloads
 from federation.failover.moves import claims, instant_copies, journal, member_objects, planning, privileges
 from federation.failover.moves.federated_objects import FederatedObjects
-from federation.failover.moves.fencing import wait_for_end_of_lease
+from federation.failover.moves.fencing import prove_target_stopped, wait_for_end_of_lease
 from federation.failover.moves.findings import Findings
 from federation.failover.moves.groups import Handover
 from federation.failover.moves.member_objects import MemberObjects, read_moving
@@ -504,10 +504,10 @@ class _Move:
 
     @property
     def _leaves_writes(self) -> bool:
-        """Whether the source continues without something that the target may have written."""
+        """Whether the source continues without something that the target has written before it stopped."""
         operation, record = self._context.operation, self._record
         is_skipped = (operation.is_canceled or self._leaves_data) and not record.returned
-        return bool(record.claims.groups) and (operation.status.is_decided or is_skipped)
+        return bool(record.claims.groups) and is_skipped
 
     async def _return_data(self) -> None:
         """Stop the target and copy its changes back, unless it has none or the operator has given them up."""
@@ -553,7 +553,7 @@ class _Move:
         source, target, report = self._source, self._target, self._state.report
         await self.release()
         await report(f"Rolling back to {source.name}.")
-        await self._federated.hand_back(leaves_writes=self._leaves_writes)
+        await self._federated.hand_back(await prove_target_stopped(self._state), leaves_writes=self._leaves_writes)
         if not self._state.request.keeps_running:
             await self._start_source()
             must_clean = self._record.has_handed_over and not self._leaves_data

@@ -12,6 +12,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.tolerations import first_untolerated
 from federation.api.refs import Ref, ref_of_template
 from federation.api.resources import PLACEMENTS
+from federation.failover.applications.reading import read_states
 from federation.failover.moves.findings import Findings
 from federation.failover.moves.policies import CHOOSE_DATA, WORKLOAD_KINDS, Mover, PolicyChange, is_workload, refs_of
 from federation.failover.moves.record import Request, Templates
@@ -34,6 +35,7 @@ class TemplatePlanner:
         self._federation, self._request, self._findings = federation, request, findings
         self._kinds: dict[tuple[str, str], Resource] = dict(WORKLOAD_KINDS)
         self._placed: dict[Ref, Placed] = {}
+        self._states: dict[str, DataState] = {}
         self._schedules: list[str] = []
 
     async def plan_policies(self) -> Templates:
@@ -56,7 +58,9 @@ class TemplatePlanner:
         request = self._request
         served, _ = await preferred_resources(self._federation)
         self._kinds |= {(resource.group, resource.kind): resource for resource in served}
-        for placement in await list_all(self._federation, PLACEMENTS, request.namespace):
+        placements = await list_all(self._federation, PLACEMENTS, request.namespace)
+        self._states = {key.name: state for key, state in (await read_states(self._federation, placements)).items()}
+        for placement in placements:
             if (placed := Placed(ref_of_template(placement), placement)).assigned:
                 self._placed[placed.ref] = placed
         wanted = await (self._named() if request.objects else self._whole_namespace())
@@ -80,8 +84,7 @@ class TemplatePlanner:
         for ref in self._lacking():
             if ref not in (*templates, *own) and ref.kind in ("Ingress", "Gateway", "HTTPRoute", "NetworkPolicy"):
                 self._findings.warn(f"{ref} is not in {request.target}: name it to move it too")
-        states = [self._placed[schedule].data for schedule in own if schedule in self._placed]
-        origins = tuple(state.origin for state in states if state)
+        origins = tuple(state.origin for _, state in self._applications())
         moving = tuple(ref for ref in followers if ref in templates)
         return Templates(policies, tuple(schedules), moving, tuple(stopped), origins)
 
@@ -89,7 +92,7 @@ class TemplatePlanner:
         for name in self._schedules:
             placed = self._placed.get(Ref(SCHEDULES.group, SCHEDULES.kind, self._request.namespace, name))
             if placed and placed.data:
-                yield name, placed.data
+                yield name, self._states[name]
 
     def application_claims(self) -> set[str]:
         """Return the claims of the protected applications without an operator, also those that no workload names."""
@@ -110,9 +113,10 @@ class TemplatePlanner:
         policy = await Mover(self._federation).policy(record.policy) if record else None
         if not self._request.with_data:
             self._findings.block(f"objects run where the data of {schedule} is: use --with-data")
-        if record and record.data and (owner := record.data.operation) and owner.type != Type.MOVE:
+        state = self._states.get(schedule.name, DataState())
+        if (owner := state.operation) and owner.type != Type.MOVE:
             self._findings.block(f"DataOperation {owner.name} of {schedule} has not finished: wait for it")
-        if record and record.data and record.data.replicas:
+        if state.replicas:
             command = f"federate data restore {schedule.name} -n {schedule.namespace} --cluster {target.name}"
             self._findings.block(f"the application of {schedule} has replicas: switch over with `{command}`")
         if policy is None or not any(group.matches(target) for group in propagation_policy_of(policy).affinities):

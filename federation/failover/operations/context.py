@@ -16,7 +16,6 @@ from federation.api.resources import DATA_OPERATIONS
 from federation.failover.choice.evidence import Evidence
 from federation.failover.operations.table import Outcome
 from federation.failover.records.operation import Operation, Stage, Status, operation_of
-from federation.failover.records.orders import Switch
 from federation.failover.records.state import DataState, LockOwner, Part
 
 POLL_SECONDS = 0.25
@@ -43,6 +42,10 @@ class Environment:
     """Returns the client of a member in either mode. Raises MemberError."""
     data: Callable[[Key], DataState | None]
     """Returns the state of a BackupSchedule's data, from the cache."""
+    written: Callable[[Object], None]
+    """Is told each new version of an operation, so that the next decision on its application has its order."""
+    decide: Callable[[Key], Awaitable[None]]
+    """Lets the controller of a BackupSchedule's application carry out the orders, and returns when that is stored."""
     toleration: Callable[[Key], int]
     """Returns the seconds for which a BackupSchedule's policy tolerates an unreachable cluster."""
     evidence: Callable[[Key], Evidence]
@@ -62,6 +65,11 @@ class Context:
     @property
     def operation(self) -> Operation:
         return self._operation
+
+    @property
+    def whole(self) -> "Context":
+        """The context of the operation's own namespace, which writes the status of all."""
+        return self
 
     def parts(self) -> list["Context"]:
         """Return a context for each namespace of the operation, its own first."""
@@ -91,7 +99,7 @@ class Context:
         await self.update(lambda status: replace(status, **fields))
 
     async def order(self, **fields: Any) -> None:
-        """Change fields of the order to the placement controller, without waiting for the effect. Raises ApiError."""
+        """Change fields of the order, and do not wait for the effect. Raises ApiError."""
         await self.update(lambda status: replace(status, order=replace(status.order, **fields)))
 
     async def update(self, change: Callable[[Status], Status]) -> None:
@@ -124,6 +132,7 @@ class Context:
             raise Superseded
 
     def _adopt(self, stored: Object) -> None:
+        self.environment.written(stored)
         self.take_newer_spec(stored)
         self._stored, self._operation = stored, replace(self.operation, status=operation_of(stored).status)
 
@@ -146,27 +155,13 @@ class Context:
         """
         await self.order(schedules=tuple(schedules))
         for schedule in schedules:
-            while (state := self.data(schedule)) is not None and state.operation is None:  # noqa: ASYNC110
-                await asyncio.sleep(POLL_SECONDS)
-            if state is None or state.operation is None:
+            await self.environment.decide(Key(self.operation.namespace, schedule))
+            if (state := self.data(schedule)) is None or state.operation is None:
                 raise Refusal(f"no policy names a BackupSchedule {schedule} in failover.data")
             if state.operation.uid != self.operation.uid:
                 raise Refusal(f"DataOperation {state.operation.name} has not finished")
             if checks_origins and state.origin not in self.operation.spec.replaces:
                 raise Refusal(f"spec.replaces does not name the current data of {schedule}, which is {state.origin}")
-
-    async def switch(self, cluster: str, *, leaves_writes: bool = False) -> None:
-        """Make the cluster's claims the current data of the locked schedules, and wait for that. Can be repeated."""
-        order = self.operation.status.order
-        switch = order.switch
-        if switch is None or switch.cluster != cluster:
-            switch = Switch(switch.number + 1 if switch else 1, cluster, leaves_writes=leaves_writes)
-            await self.order(switch=switch)
-        for schedule in order.schedules:
-            while (state := self.data(schedule)) and (owner := state.operation) and owner.uid == self.operation.uid:
-                if owner.switches >= switch.number or owner.is_void:
-                    break
-                await asyncio.sleep(POLL_SECONDS)
 
 
 class _PartContext(Context):
@@ -179,6 +174,10 @@ class _PartContext(Context):
     @property
     def operation(self) -> Operation:
         return self._whole.operation.view_for(self._part)
+
+    @property
+    def whole(self) -> Context:
+        return self._whole
 
     async def update(self, change: Callable[[Status], Status]) -> None:
         await self._whole.update(lambda status: status.with_part(self._part.namespace, change(self.operation.status)))

@@ -1,7 +1,7 @@
 """
 Runs each unfinished DataOperation in a task of its own, because one step can take hours.
 
-The controller is the only writer of their status. It changes no Placement: the placement controller reads the orders.
+The controller is the only writer of their status. The controller of each application carries out their orders.
 """
 
 import asyncio

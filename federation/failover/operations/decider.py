@@ -9,7 +9,7 @@ from cluster.backups.history.continuity import is_described_as_broken
 from cluster.backups.standby.record import StandbyCopy
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
-from federation.failover.choice.availability import node_hold, why_cannot_stop
+from federation.failover.choice.availability import needs_failover, node_hold, why_cannot_stop
 from federation.failover.choice.deleted_claims import may_bring_back
 from federation.failover.choice.gate import Replacement, why_not_restore, why_not_switch
 from federation.failover.choice.groups import outside_group, why_splits
@@ -27,7 +27,6 @@ from federation.failover.choice.places import (
 )
 from federation.failover.choice.points import undoing_cluster
 from federation.failover.choice.situation import Situation
-from federation.failover.choice.transitions import needs_failover
 from federation.failover.inventory.patterns import matches
 from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.operation import Operation, Type
@@ -36,6 +35,7 @@ from federation.failover.records.state import (
     DataState,
     Kind,
     Place,
+    Proof,
     ReportedBackup,
     Restored,
 )
@@ -157,9 +157,21 @@ class Decider:
 
     @property
     def is_stopped_by_fencing(self) -> bool:
-        """Whether a source with dead nodes has lost its lease, which stops the Pods that no order can."""
+        """Whether the source has lost its lease, which stops the Pods that no order can."""
         is_needed = bool(self.operation.status.dead_nodes and why_cannot_stop(self.state, self.situation))
-        return is_needed and self.has_lost_lease
+        return (is_needed or self.must_be_fenced) and self.has_lost_lease
+
+    @property
+    def must_be_fenced(self) -> bool:
+        """Whether this part follows one that is down, and only the end of its own lease can stop its Pods."""
+        evidence, follows = self.situation.evidence, self.is_carried or self.is_group_stranded
+        can_fence = self.situation.has_fencing and not (evidence.cannot_fence or evidence.cannot_revoke)
+        is_leaving = self._has_copy_in(self.group_target) and not self.operation.goes_back
+        return follows and can_fence and is_leaving and bool(why_cannot_stop(self.state, self.situation))
+
+    def _has_copy_in(self, cluster: str) -> bool:
+        warm = self.state.standby
+        return bool(warm and warm.cluster == cluster and warm.time and not (warm.obstacle or warm.message))
 
     @property
     def has_lost_lease(self) -> bool:
@@ -201,7 +213,7 @@ class Decider:
         spec, state, situation = self.operation.spec, self.state, self.situation
         if state.origin not in spec.replaces:
             return f"spec.replaces does not name the current data of {spec.schedule}, which is {state.origin}"
-        others = {peer.key: peer.cluster for peer in situation.peers}
+        others = {peer.key: "" if peer.is_left_out and self.is_automatic else peer.cluster for peer in situation.peers}
         if not self.operation.part_namespace and (why := why_splits(self.operation, state.cluster, others)):
             return why
         if state.why_paused and not (spec.type == Type.DECLARE and spec.force):
@@ -295,7 +307,7 @@ class Decider:
             if operation.spec.target in ("", name) and not operation.spec.claims
         )
         clusters = sorted(dict.fromkeys((*self.targets(), *standbys)), key=lambda name: name != begun)
-        listed = places(state, self.situation, clusters, findings)
+        listed = places(state, self.situation, clusters, None if findings.is_predicted else findings)
         if state.is_stateless:
             return listed
         if self.has_last_writes and not status.final_backup:
@@ -425,7 +437,7 @@ class Decider:
         """Nothing is stopped for a cluster that could not start the application."""
         state, situation, spec = self.state, self.situation, self.operation.spec
         source, targets = situation.source(state), self.targets()
-        if not spec.force and (why := why_cannot_stop(state, situation)):
+        if not (spec.force or self.must_be_fenced) and (why := why_cannot_stop(state, situation)):
             return Problem(Reason.CANNOT_STOP, why) if self.is_automatic else Outcome(Event.FAILED, why)
         if situation.has_lost_claims(state):
             return Outcome(Event.SOURCE_READY)
@@ -444,8 +456,8 @@ class Decider:
             )
         if backup := self.operation.backup:
             return Place(Kind.BACKUP, target, backup=backup)
-        place, warm = hand_over(state, situation, target), state.standby
-        if self.is_carried and warm and warm.cluster == target and warm.time and not (warm.obstacle or warm.message):
+        place = hand_over(state, situation, target)
+        if (self.is_carried or self.must_be_fenced) and self._has_copy_in(target):
             place = replace(place, uses_copy=True)  # the group is down, and a restore could take hours
         if not place.uses_copy or place.cluster in targets:
             return place
@@ -482,6 +494,17 @@ class Decider:
             not self.operation.status.dead_nodes and self._before_stopping_partly()
         )
         return Outcome(Event.HELD) if can_save_more or self.gate(switching=False) else None
+
+    def proof(self) -> Proof | Problem:
+        """Return why the application may start on the new claims, or what the switch still waits for."""
+        (spec, status), evidence = (self.operation.spec, self.operation.status), self.situation.evidence
+        if not self.state.cluster or (spec.type == Type.DECLARE and spec.target == self.state.cluster):
+            return Proof.NO_WRITER
+        if status.is_source_stopped:
+            return Proof.STOPPED
+        if evidence.has_lease_ended and not evidence.cannot_fence:
+            return Proof.LEASE_ENDED
+        return (self.situation.has_fencing and self.gate(switching=True)) or Proof.WAIVED
 
     def gate(self, *, switching: bool) -> Problem | None:
         """Return why the writes of a source that was not seen to stop must not be given up yet."""

@@ -17,6 +17,7 @@ from federation.failover.choice.places import Findings
 from federation.failover.members.access import FAILURES, PRIORITY_CLASSES, READ_TIMEOUT, Members, describe_failure
 from federation.failover.operations.context import Context, Refusal
 from federation.failover.operations.decider import Decider
+from federation.failover.operations.joint_choice import as_group
 from federation.failover.records.operation import Stage
 from federation.failover.standby.fitness import read_replica, what_standby_lacks, what_standby_refuses
 from federation.failover.standby.updates import WarmStandbys
@@ -52,13 +53,8 @@ class Decisions:
         decider, status = self._alone(), self.context.operation.status
         if not self.others:
             return decider
-        others = [other._alone() for other in self.others]
-        return dataclasses.replace(
-            decider,
-            group_target="" if status.stage in (Stage.PLANNING, Stage.WAITING) else status.target,
-            is_group_down=not all(other.is_fine for other in others),
-            is_group_stranded=any(other.state.stranded_claims for other in others),
-        )
+        target = "" if status.stage in (Stage.PLANNING, Stage.WAITING) else status.target
+        return dataclasses.replace(as_group(decider, [other._alone() for other in self.others]), group_target=target)
 
     def _alone(self) -> Decider:
         state, situation = self.data.state_of(self.key), self.data.situation(self.key)

@@ -15,6 +15,17 @@ STAYS = Outcome(Event.DONE, "it stays where it is")
 Verdict = Place | Outcome | Problem
 
 
+def as_group(own: Decider, deciders: Sequence[Decider]) -> Decider:
+    """Return the decider of one part with what it needs to know about the others."""
+    if not (others := [each for each in deciders if each.situation.key != own.situation.key]):
+        return own
+    return dataclasses.replace(
+        own,
+        is_group_down=not all(other.is_fine for other in others),
+        is_group_stranded=any(other.state.stranded_claims for other in others),
+    )
+
+
 def usable_target(deciders: Sequence[Decider]) -> str:
     """Return the cluster in which all parts could continue now. Those that have data to lose choose first."""
     return common_cluster([each.alone().usable_targets() for each in _by_stake(deciders)])
@@ -22,7 +33,7 @@ def usable_target(deciders: Sequence[Decider]) -> str:
 
 def _by_stake(deciders: Sequence[Decider]) -> list[Decider]:
     def rank(each: Decider) -> tuple[bool, bool, bool, Key]:
-        return each.can_stay, *stake_of(each.situation.key, each.state.is_stateless, each.state.group)
+        return each.can_stay, *stake_of(each.situation.key, each.state)
 
     return sorted(deciders, key=rank)
 

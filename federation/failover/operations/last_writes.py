@@ -49,6 +49,8 @@ class LastWrites:
         decider = self._decisions.now()
         if status.dead_nodes and status.choice and decider.may_revoke_early(status.choice):
             await context.save(is_decided=decider.may_revoke)
+        elif decider.must_be_fenced:
+            await context.save(is_decided=True, is_group_fenced=True)
         while not (outcome := _without_source(decider := self._decisions.now())):
             cluster, why = decider.state.cluster, "" if decider.is_stopped_by_fencing else await self._end_pods(decider)
             if not why and decider.state.stopped:

@@ -7,8 +7,6 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from functools import partial
 
-from msgspec.structs import replace
-
 from cluster.backups.waiting import for_each
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.status_errors import ApiError
@@ -16,9 +14,8 @@ from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
 from cluster.shares.turns import Slots
 from federation.failover.applications.data import ApplicationData
-from federation.failover.choice.availability import PROBE_TIME, why_not_started
+from federation.failover.choice.availability import PROBE_TIME, needs_failover, why_not_started
 from federation.failover.choice.points import describe_point, image_warnings
-from federation.failover.choice.transitions import needs_failover
 from federation.failover.inventory.patterns import missing_claims
 from federation.failover.members.access import FAILURES, Members, describe_failure
 from federation.failover.members.requests import accept_partial_restores, inspect_repository
@@ -30,8 +27,9 @@ from federation.failover.operations.from_point import FromPoint
 from federation.failover.operations.joint_choice import STAYS, Verdict, decide_together
 from federation.failover.operations.last_writes import LastWrites
 from federation.failover.operations.parts import labeled, run_together
+from federation.failover.operations.switching import switch
 from federation.failover.operations.table import DONE, Event, Outcome
-from federation.failover.records.operation import Operation, Stage, Status, Type
+from federation.failover.records.operation import Stage, Type
 from federation.failover.records.orders import Switch
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import Place
@@ -129,13 +127,15 @@ class _Steps:
         active = self._active()
         for part in active:
             part.why_unfenced = part.decisions.data.evidence(part.decisions.key).cannot_fence
-        if all(part.context.operation.status.order.switch is None for part in active):
+        switches = {part.context.operation.namespace: part.context.operation.status.order.switch for part in active}
+        while not all(switches.values()):
             for part in self._parts:
                 if (outcome := part.decisions.now().interruption()) and outcome.event == Event.FAILED:
                     return labeled(part.context, outcome)
-            await self._context.update_parts(_with_switch)
-        for part in active:
-            await part.context.switch(part.context.operation.status.target)
+            switches = {part.context.operation.namespace: await part.proven_switch() for part in active}
+        await switch(self._context, {name: each for name, each in switches.items() if each})
+        for part in (part for part in self._parts if part not in active):
+            await part.context.save(switch_time=part.context.operation.status.switch_time or format_time(utc_now()))
         return await self.run_each(_Part.finish_switch)
 
     async def start(self) -> Outcome:
@@ -157,14 +157,6 @@ class _Steps:
                     await part.context.save(holds=(waits[part],) if part in waits else ())
             await self._context.save(message=switched)
             await asyncio.sleep(POLL_SECONDS)
-
-
-def _with_switch(operation: Operation) -> Status:
-    status = operation.status
-    if Stage.SWITCHING in status.skipped:
-        return replace(status, switch_time=format_time(utc_now()))
-    switch = Switch(1, status.target, status.restored, status.backup, status.generation)
-    return replace(status, order=replace(status.order, switch=switch))
 
 
 class _Part:
@@ -284,6 +276,14 @@ class _Part:
         if outcome.event is Event.ABANDONED and self.decisions.others:  # they still save their claims
             await self.context.save(skipped=_SAVING)
         return outcome
+
+    async def proven_switch(self) -> Switch | None:
+        """Return the switch, or else show for a moment which proof it lacks. A new leader has to get that again."""
+        status = self.context.operation.status
+        if isinstance(proof := self.decisions.now().proof(), Problem):
+            await self.decisions.show_and_pause(proof)
+            return None
+        return Switch(status.target, proof, status.restored, status.backup, status.generation)
 
     async def finish_switch(self) -> Outcome:
         context = self.context

@@ -101,7 +101,7 @@ class Status(Stored, frozen=True):
     is_decided: bool = False
     """The application can start from the choice, so the lease of the cluster that it leaves may be revoked."""
     is_group_fenced: bool = False
-    """Another part that served has lost its lease, so this one's is revoked even if no probe shows that it is down."""
+    """Another part is down, or has lost its lease, so this one's is revoked even if no probe shows that it is down."""
     is_source_stopped: bool = False
     dead_nodes: tuple[str, ...] = ()
     """Set if it stops the application on all nodes but these, whose Pods only fencing can stop."""

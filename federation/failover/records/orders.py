@@ -1,6 +1,6 @@
-"""What an unfinished DataOperation asks of the placement controller, in its `status.order`. Pure."""
+"""What an unfinished DataOperation asks of the controller of its application, in its `status.order`. Pure."""
 
-from federation.failover.records.state import ReportedBackup, Restore, Restored
+from federation.failover.records.state import Proof, ReportedBackup, Restore, Restored
 from federation.placement.stored import Stored
 
 EVERYWHERE = "*"
@@ -19,15 +19,16 @@ class Stop(Stored, frozen=True):
 class Switch(Stored, frozen=True):
     """Makes the claims of a cluster the current data, under a new origin."""
 
-    number: int
-    """Counts the switches of one operation. Each takes effect once."""
     cluster: str
+    proof: Proof = Proof.NOT_RECORDED
     restored: Restored | None = None
     backup: ReportedBackup | None = None
     generation: int = 0
     """The highest one in the repository."""
     leaves_writes: bool = False
-    """A move goes back without what its target may have written."""
+    """A move goes back without what its target has written."""
+    number: int = 0
+    """Counts the switches of one operation. Each takes effect once."""
 
 
 class Order(Stored, frozen=True):

@@ -3,6 +3,8 @@
 from enum import StrEnum
 from typing import Self
 
+from cluster.problems import Problem
+
 
 class Reason(StrEnum):
     """The order is that of importance: the status shows the first reason that applies."""
@@ -119,3 +121,8 @@ _IMPORTANCE: dict[str, int] = {reason: index for index, reason in enumerate(Reas
 def importance(reason: str) -> int:
     """Lower is more important. A reason of another release comes last."""
     return _IMPORTANCE.get(reason, len(_IMPORTANCE))
+
+
+def needs_person(hold: Problem) -> bool:
+    """Return False for a wait that ends by itself."""
+    return not (hold.until or hold.reason in BRIEF or (hold.reason == Reason.NOT_FENCED and not hold.command))

@@ -1,8 +1,8 @@
 """
 Validates what a member reports about backups, restores and drills. Pure.
 
-The placement controller stores these values and computes with them. One that is invalid must not keep it from failing
-over, so it is replaced by a failure that names it.
+The application's controller stores these values and computes with them. One that is invalid must not keep it from
+failing over, so it is replaced by a failure that names it.
 """
 
 from collections.abc import Mapping
@@ -22,7 +22,7 @@ from federation.failover.records.state import DrillReport, Line, ListedBackup, R
 
 MAX_MESSAGE = 2048
 _MAX_VALUE_BYTES = 256 * 1024
-"""A Placement has a backup in its spec and in its status, and must stay below the size limit of an object."""
+"""A Placement and a ProtectedApplication each have a backup, and must stay below the size limit of an object."""
 _MAX_CONDITIONS, _MAX_BACKUPS = 32, 200
 _MAX_LIMITS, _MAX_LIMIT = 12, 500
 """The number of a drill's limits, and the length of each."""

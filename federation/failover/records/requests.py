@@ -1,13 +1,15 @@
 """The annotations with which operators and `federate` stop a workload and ask for operations on its data. Pure."""
 
 import hashlib
+from typing import NamedTuple
 
+import msgspec
 from msgspec.structs import replace
 
 from cluster.earlier_releases import for_releases_until
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Key, Object
 from federation.failover.records.operation import Type
-from federation.failover.records.state import DataState, Part, Request
+from federation.failover.records.state import DataState, Part
 
 STOPPED_IN = "federation.hanse.io/stopped-in"
 """On a workload: the clusters in which it runs no Pods, separated by commas, or `*`."""
@@ -21,12 +23,31 @@ _REMEMBERED = 1000
 _MAX_LENGTH = 1024
 
 
-@for_releases_until("0.2.0")
-def with_restore_as_request(state: DataState, schedule: Object) -> DataState:
-    """Turn a requested restore that no operation has ordered into the request for one."""
-    if state.restore is None or not state.restore.requested or state.operation is not None:
-        return state
-    return requested(state, schedule, Type.RESTORE, state.restore.cluster)
+class Request(NamedTuple):
+    """A DataOperation that has to be created."""
+
+    schedule: Key
+    name: str
+    type: Type
+    replaces: str
+    cluster: str = ""
+    force: bool = False
+    group: tuple[Part, ...] = ()
+
+
+@for_releases_until("0.5.0")
+def stored_requests(schedule: Key, data: Object) -> list[Request]:
+    """
+    Return what an earlier release's `spec.data` still asks for. A failover that is needed is requested again anyway.
+
+    Hanse 0.2.0 ordered the restore that an annotation had asked for without an operation.
+    """
+    if (asked := data.get("request")) and asked["type"] != Type.FAILOVER:
+        fields = asked["name"], Type(asked["type"]), asked["replaces"], asked.get("cluster", "")
+        return [Request(schedule, *fields, force=asked.get("force", False))]
+    if (restore := data.get("restore") or {}).get("requested") and "serial" in data and "operation" not in data:
+        return [requested(msgspec.convert(data, DataState), schedule, Type.RESTORE, restore["cluster"])[1]]
+    return []
 
 
 def annotation(template: Object, key: str) -> str:
@@ -40,39 +61,30 @@ def without_requests(state: DataState, schedule: Object) -> DataState:
     return state
 
 
-def with_requests(state: DataState, schedule: Object) -> DataState:
-    """Turn a value that an annotation has never had into a request."""
+def with_requests(state: DataState, key: Key, schedule: Object) -> tuple[DataState, list[Request]]:
+    """Return a request for each value that an annotation has never had, and the state that remembers it."""
     state = _remembering(_remembering(state, DATA_IN, state.data_in), RESTORE_IN, state.restore_in)
-    moving = annotation(schedule, MOVING)[:_MAX_LENGTH]
+    moving, requests = annotation(schedule, MOVING)[:_MAX_LENGTH], []
     if moving != state.moving:
         is_new = _digest(MOVING, moving) not in state.handled
         state = replace(_remembering(state, MOVING, moving), moving=moving if is_new else "")
-    for key, field, kind in ((DATA_IN, "data_in", Type.DECLARE), (RESTORE_IN, "restore_in", Type.RESTORE)):
-        value = annotation(schedule, key)[:_MAX_LENGTH]
-        if value and _digest(key, value) not in state.handled:
-            if state.request is not None:
-                continue
+    for name, field, kind in ((DATA_IN, "data_in", Type.DECLARE), (RESTORE_IN, "restore_in", Type.RESTORE)):
+        value = annotation(schedule, name)[:_MAX_LENGTH]
+        if value and _digest(name, value) not in state.handled:
             cluster, _, text = value.partition("/")
-            is_hand_over = kind == Type.DECLARE and bool(text) and text == state.moving
-            state = requested(_remembering(state, key, value), schedule, kind, cluster or value, force=is_hand_over)
+            state, request = requested(_remembering(state, name, value), key, kind, cluster or value)
+            requests.append(request._replace(force=kind == Type.DECLARE and bool(text) and text == state.moving))
         state = replace(state, **{field: value})
-    return state
+    return replace(state, message=state.why_paused), requests
 
 
 def requested(
-    state: DataState,
-    schedule: Object,
-    kind: Type,
-    cluster: str = "",
-    *,
-    force: bool = False,
-    group: tuple[Part, ...] = (),
-) -> DataState:
-    prefix = schedule["metadata"]["name"][:200].rstrip(".-")
-    name = f"{prefix}-{kind.lower()}-{_digest(state.origin, str(state.serial))[:8]}"
-    return replace(
-        state, serial=state.serial + 1, request=Request(name, kind.value, state.origin, cluster[:253], force, group)
-    )
+    state: DataState, schedule: Key, kind: Type, cluster: str = "", *, group: tuple[Part, ...] = ()
+) -> tuple[DataState, Request]:
+    """Return the state that counts the request, and the request. Until that state is stored, it has the same name."""
+    name = f"{schedule.name[:200].rstrip('.-')}-{kind.lower()}-{_digest(state.origin, f'{state.serial}{cluster}')[:8]}"
+    request = Request(schedule, name, kind, state.origin, cluster[:253], group=group)
+    return replace(state, serial=state.serial + 1), request
 
 
 def _remembering(state: DataState, key: str, value: str) -> DataState:

@@ -1,4 +1,4 @@
-"""What Placements record about an application that fails over with its data. Pure."""
+"""What the federation records about each namespace of an application that fails over with its data. Pure."""
 
 from enum import StrEnum
 from typing import Annotated
@@ -350,37 +350,35 @@ class Part(Stored, frozen=True):
 
 
 class Group(Stored, frozen=True):
-    """What one part of a group tells the others."""
+    """The namespaces that fail over together with this one."""
 
     namespaces: tuple[str, ...]
     """Those that its policy names."""
     others: dict[str, str] = msgspec.field(default_factory=dict)
     """The BackupSchedule of each other namespace that really belongs to the group."""
-    clusters: tuple[str, ...] = ()
-    """Those that can take this part, the best first."""
-    usable: tuple[str, ...] = ()
-    """The standbys that have a usable place for it, the best first."""
-    warm: str = ""
-    """The standby that has its copy."""
-    has_drill: bool = False
-    is_down: bool = False
-    """By itself, it would fail over."""
-    delays_failover: bool = False
 
 
-class Request(Stored, frozen=True):
-    """A DataOperation that has to be created."""
+class Proof(StrEnum):
+    """Why the application could start on other claims without writing to two copies."""
 
-    name: str
-    type: str
-    replaces: str
-    cluster: str = ""
-    force: bool = False
-    group: tuple[Part, ...] = ()
+    NOT_RECORDED = ""
+    """An earlier release has made the switch."""
+    NO_WRITER = "NoWriter"
+    """No cluster had the data, or the application has stayed on its claims."""
+    STOPPED = "Stopped"
+    """It was seen to stop in the cluster that had the data."""
+    LEASE_ENDED = "LeaseEnded"
+    WAIVED = "Waived"
+    """A person has accepted the risk: in the operation, or with a policy that has no fencing."""
+
+    @property
+    def may_leave_writes(self) -> bool:
+        """Whether the application may have written after the federation last read its claims."""
+        return self in (Proof.LEASE_ENDED, Proof.WAIVED)
 
 
 class DataState(Stored, frozen=True):
-    """`spec.data` of a BackupSchedule's Placement."""
+    """The state of one BackupSchedule's data. A ProtectedApplication stores it: see application.py."""
 
     cluster: str = ""
     """The only cluster that has the current data. Empty while that is not known."""
@@ -454,13 +452,14 @@ class DataState(Stored, frozen=True):
     drills: tuple[DrillReport, ...] = ()
     measurements: Measurements | None = None
     operation: LockOwner | None = None
-    request: Request | None = None
     stopped: bool = False
     final_backup: str = ""
     restore: Restore | None = None
     is_incomplete: bool = False
     """A restore has begun to replace the claims in the current cluster, so the application must not start on them."""
     restored: Restored | None = None
+    proof: Proof = Proof.NOT_RECORDED
+    """That of the switch with which the current data began."""
     stale_claims: tuple[str, ...] = ()
     """The claims that the failover has older files of than of the others, until all replicas may start."""
     unmerged: tuple[Unmerged, ...] = ()

@@ -1,23 +1,21 @@
 """Gives the namespaces of a group one state. Pure."""
 
 import datetime as dt
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Key, Object
 from cluster.problems import Problem
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.reasons import Reason
-from federation.failover.status.summary import AT_RISK, BLOCKED, PROTECTED, RECOVERING, data_summary
-
-_WORST_FIRST = (BLOCKED, RECOVERING, AT_RISK, PROTECTED)
+from federation.failover.records.state import DataState
+from federation.failover.status.summary import WORST_FIRST, data_summary
 
 
 def data_summaries(
-    placements: Iterable[Object], clusters: Sequence[Object], now: dt.datetime, common_hold: Problem | None = None
+    states: Mapping[Key, DataState], clusters: Sequence[Object], now: dt.datetime, common_hold: Problem | None = None
 ) -> list[Object]:
     """Summarize each application's data. The parts of a group all have the worst of their states."""
-    with_data = (with_current_copy(each, clusters) for each in placements if "data" in each["spec"])
-    own = [data_summary(placement, now, common_hold) for placement in with_data]
+    own = [data_summary(key, with_current_copy(state, clusters), now, common_hold) for key, state in states.items()]
     return [_with_state_of_group(summary, parts_of(summary, own)) for summary in own]
 
 
@@ -29,7 +27,7 @@ def parts_of(summary: Object, summaries: Iterable[Object]) -> list[Object]:
 
 
 def _with_state_of_group(summary: Object, parts: Sequence[Object]) -> Object:
-    worst = min(parts, key=lambda each: _WORST_FIRST.index(each["state"]))
+    worst = min(parts, key=lambda each: WORST_FIRST.index(each["state"]))
     if worst["state"] == summary["state"]:
         return summary
     why = f"namespace {worst['namespace']} of the group is {worst['state']}"

@@ -1,8 +1,8 @@
 """
 The Lease that shows that a controller manager still checks the applications with data. Pure.
 
-A Placement keeps its last state while the controller manager is stopped, hangs or starts. Without the Lease, the status
-would then say Protected although nothing can fail over.
+An application keeps its last state while the controller manager is stopped, hangs or starts. Without the Lease, the
+status would then say Protected although nothing can fail over.
 """
 
 import datetime as dt

@@ -3,55 +3,38 @@
 import datetime as dt
 from collections.abc import Iterator, Sequence
 
-import msgspec
-
-from cluster.earlier_releases import for_releases_until
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import parse_time
 from cluster.problems import Problem
 from federation.failover.choice.places import first_usable
-from federation.failover.records.reasons import BRIEF, Reason
+from federation.failover.records.reasons import Reason, needs_person
 from federation.failover.records.state import DataState, DeadNode, Place, Restored, Standby
 from federation.failover.status.losses import describe_prospect, describe_restore, describe_unmerged
 from federation.failover.status.preparedness import preparedness
 
 PROTECTED, AT_RISK, RECOVERING, BLOCKED = "Protected", "AtRisk", "Recovering", "Blocked"
+WORST_FIRST = (BLOCKED, RECOVERING, AT_RISK, PROTECTED)
 _STALE_STANDBY = (Reason.STANDBY_BEHIND, Reason.STANDBY_COLD)
 _NOTICE_SECONDS = 10
 """A backup is this much older when the federation has noticed the loss of a site."""
 
 
-def data_summary(placement: Object, now: dt.datetime, common_hold: Problem | None = None) -> Object:
-    """Summarize the Placement of a BackupSchedule that has `spec.data`. `common_hold` concerns all applications."""
-    state, template = msgspec.convert(placement["spec"]["data"], DataState), placement["spec"]["template"]
-    owner, holds, warnings = state.operation, list(filter(None, (common_hold, *state.holds))), list(state.warnings)
-    time = state.backup_time or (state.restored.backup_time if state.restored else "")
-    age, standby = _age(state.recovery_point, now), state.standby
-    if (
-        owner is None
-        and age is not None
-        and state.max_age_seconds is not None
-        and age + _NOTICE_SECONDS > state.max_age_seconds
-    ):
-        holds.append(
-            Problem(Reason.BACKUP_TOO_OLD, f"the last backup is too old for maxAgeSeconds ({state.max_age_seconds})")
-        )
-    if owner is None and not holds and (beyond := _beyond_accepted_loss(state, now)):
-        holds.append(beyond)
-    if owner is None and not holds and (unchecked := _why_unchecked(state)):
-        holds.append(Problem(Reason.NOT_CHECKED, unchecked))
+def data_summary(schedule: Key, state: DataState, now: dt.datetime, common_hold: Problem | None = None) -> Object:
+    """Summarize the state of a BackupSchedule's data. `common_hold` concerns all applications."""
+    owner, holds, warnings = state.operation, holds_at(state, now, common_hold), list(state.warnings)
+    time, standby = state.backup_time or (state.restored.backup_time if state.restored else ""), state.standby
     if state.rejected:
         warnings.insert(0, Problem(Reason.OPERATION_FAILED, state.rejected))
     choice = next(iter(state.places), None) if owner else first_usable(state.places)
     operation = owner and {"name": owner.name, "type": owner.type, "stage": owner.stage, "message": owner.message}
-    told = (restored_message(placement["spec"]["data"]), *_problems(state, holds))
+    told = (describe_restore(state.restored) if state.restored else "", *_problems(state, holds))
     return {
-        "namespace": template["namespace"],
-        "name": template["name"],
-        "group": sorted([template["namespace"], *state.group.others]) if state.group and state.group.others else [],
+        "namespace": schedule.namespace,
+        "name": schedule.name,
+        "group": sorted([schedule.namespace, *state.group.others]) if state.group and state.group.others else [],
         "cluster": state.cluster,
         "origin": state.origin,
-        "state": _verdict(state, holds),
+        "state": verdict_on(state, holds),
         "down": state.outage.message if state.outage else "",
         "isDownExpected": state.outage is not None and state.outage.is_expected,
         "prediction": choice and _place_fields(choice),
@@ -81,9 +64,26 @@ def data_summary(placement: Object, now: dt.datetime, common_hold: Problem | Non
     }
 
 
-@for_releases_until("0.3.0")
+def holds_at(state: DataState, now: dt.datetime, common_hold: Problem | None = None) -> list[Problem]:
+    """Return the state's holds, and those that have come about since it was stored, because its copies have aged."""
+    holds, age, limit = (
+        list(filter(None, (common_hold, *state.holds))),
+        _age(state.recovery_point, now),
+        state.max_age_seconds,
+    )
+    if state.operation is not None:
+        return holds
+    if age is not None and limit is not None and age + _NOTICE_SECONDS > limit:
+        holds.append(Problem(Reason.BACKUP_TOO_OLD, f"the last backup is too old for maxAgeSeconds ({limit})"))
+    if not holds and (beyond := _beyond_accepted_loss(state, now)):
+        holds.append(beyond)
+    if not holds and (unchecked := _why_unchecked(state)):
+        holds.append(Problem(Reason.NOT_CHECKED, unchecked))
+    return holds
+
+
 def _why_unchecked(state: DataState) -> str:
-    """Return why a state that has no holds is not Protected, because its writer did not make all checks."""
+    """Return why a state that has no holds is not Protected, for example because only its Placement was read."""
     if state.message or state.backup is None:
         return state.message or "no backup is known"
     return "" if state.places else "the federation has not checked it yet"
@@ -153,23 +153,13 @@ def _place_fields(place: Place) -> Object:
     }
 
 
-def _verdict(state: DataState, holds: Sequence[Problem]) -> str:
+def verdict_on(state: DataState, holds: Sequence[Problem]) -> str:
     if state.operation is None and state.cluster:
         return AT_RISK if holds else PROTECTED
     return BLOCKED if any(map(needs_person, holds)) else RECOVERING
 
 
-def needs_person(hold: Problem) -> bool:
-    """Return False for a wait that ends by itself."""
-    return not (hold.until or hold.reason in BRIEF or (hold.reason == Reason.NOT_FENCED and not hold.command))
-
-
-def restored_message(data: Object) -> str:
-    return describe_restore(msgspec.convert(data["restored"], Restored)) if "restored" in data else ""
-
-
-def data_warning(placement: Object) -> str:
-    state = msgspec.convert(placement["spec"]["data"], DataState)
+def data_warning(state: DataState) -> str:
     return "; ".join(_problems(state, list(state.holds)))
 
 

@@ -87,7 +87,7 @@ async def keep_drill(
 
 
 async def _why_no_group_drill(member: ApiClient, situation: Situation) -> str:
-    if lacking := [peer.key.namespace for peer in situation.peers if not peer.group.has_drill]:
+    if lacking := [peer.key.namespace for peer in situation.peers if not peer.has_drill]:
         return f"the BackupSchedule in namespace {lacking[0]} of the group has no drill"
     return "" if await drills_groups(member) else "the cluster's release cannot drill a group; upgrade it"
 

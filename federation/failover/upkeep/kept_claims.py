@@ -109,7 +109,8 @@ class MarkKeptClaims(Job):
         state = self.data.state_of(self.key)
         if state is None or self.tools.members.why_read_only(self.cluster):
             return False
-        return state.cluster not in ("", self.cluster) and not (state.is_busy or state.request)
+        situation = self.data.situation(self.key)
+        return state.cluster not in ("", self.cluster) and not (state.is_busy or situation is None or situation.acting)
 
     def forget(self, checks: Checks) -> None:
         checks.kept.pop(self.cluster, None)

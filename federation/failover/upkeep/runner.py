@@ -1,5 +1,5 @@
 """
-Repeats the work that keeps each application ready for a failover, and tells the placement controller what it finds.
+Repeats the work that keeps each application ready for a failover, and tells its controller what it finds.
 
 The results are not stored, and no failover waits for them, except for the reading of a cluster that is reachable.
 """
@@ -99,7 +99,7 @@ class Upkeep:
                 await self._precedence.give_way(situation, state.cluster, job.cluster)
 
     async def _run(self, job: Job, state: DataState, situation: Situation) -> float:
-        """Run the job once, replan the application if it has found anything new, and return the seconds to pause."""
+        """Run the job once, ask for a new decision if it has found anything new, and return the seconds to pause."""
         seconds, checks = RETRY, situation.checks
         before = {field.name: copy.copy(getattr(checks, field.name)) for field in dataclasses.fields(checks)}
         job.is_routine &= not situation.operations

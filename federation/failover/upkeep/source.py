@@ -8,7 +8,6 @@ from dataclasses import replace
 from cluster.api.gateway_api.kinds import HTTP_ROUTES
 from cluster.api.resources import NODES, PODS, SECRETS
 from cluster.backups.history.continuity import Break
-from cluster.backups.inventory import Inventory
 from cluster.backups.kinds import SCHEDULES, WORKLOADS
 from cluster.backups.selection import list_all
 from cluster.clock import monotonic
@@ -20,10 +19,10 @@ from federation.failover.choice.pacing import shared_pause
 from federation.failover.choice.situation import Checks, Inspection, Situation
 from federation.failover.inventory.local_pods import claims_of_local_pods
 from federation.failover.inventory.patterns import claims_of, matches, may_have_data
-from federation.failover.inventory.source import Source, assess, loss_of_master, why_outdated
+from federation.failover.inventory.source import Source, assess, serving_nodes, why_outdated
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_failure
 from federation.failover.members.requests import inspect_repository
-from federation.failover.records.state import DataState, DeadNode
+from federation.failover.records.state import DataState
 from federation.failover.upkeep.job import CLAIMS_SECONDS, STANDBY_SECONDS, TICK, Job
 from federation.membership.retention.marks import is_retained
 from federation.membership.retention.unmerged import is_unmerged, unmark
@@ -110,7 +109,9 @@ class ReadSource(Job):
                 await unmark(member, claim)
         source = assess(inventory, state, situation.declared, schedule, self.data.claims_in(self.key.namespace))
         source = replace(source, unmanaged=await self._used_locally(self._without_federated(source.unmanaged)))
-        return replace(source, only_master=await self._read_only_master(inventory, situation))
+        source, nodes = replace(source, is_published=self._is_published()), serving_nodes(inventory, situation.declared)
+        master = await self._read_only_master() if len(nodes) > 1 or situation.peers else ""
+        return replace(source, only_master=master, outlasts_master=bool(master and nodes - {master}))
 
     def _without_federated(self, claims: tuple[str, ...]) -> tuple[str, ...]:
         """Leave out the claims of workloads that a user has taken out of the application with another policy."""
@@ -124,14 +125,9 @@ class ReadSource(Job):
         objects = [obj for kind in kinds for obj in await list_all(self.member, kind, self.key.namespace)]
         return tuple(sorted(claims_of_local_pods(objects).intersection(claims)))
 
-    async def _read_only_master(self, inventory: Inventory, situation: Situation) -> DeadNode | None:
-        """Return what the only master has. Its loss looks like an outage of the API while other Pods show life."""
-        if len({pod["spec"].get("nodeName") for pod in inventory.pods} - {None}) < 2:
-            return None
-        if self.data.failover_of(self.key).lease is None and not self._is_published():
-            return None
+    async def _read_only_master(self) -> str:
         masters = await list_all(self.member, NODES, selector=CONTROL_PLANE_LABEL)
-        return loss_of_master(inventory, situation.declared, name_of(masters[0])) if len(masters) == 1 else None
+        return name_of(masters[0]) if len(masters) == 1 else ""
 
     def _is_published(self) -> bool:
         """Return whether the namespace has an address that the federation would probe."""

@@ -149,7 +149,7 @@ class Protector:
         return {"namespace": namespace, "steps": [step]}
 
     async def _warn(self, namespace: str, stored: Stored, consequence: Callable[[ServiceUse], str]) -> None:
-        if member := self.federation.ready.get(stored.data.get("cluster", "")):
+        if member := self.federation.ready.get(stored.cluster):
             for line in await separation_warnings(member, namespace, consequence):
                 self.report(f"Warning: {line}")
 

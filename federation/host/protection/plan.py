@@ -17,8 +17,10 @@ from federation.api.refs import ref_of, ref_of_template
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
 from federation.controllers.status.shadow_replica_sets import SHADOW
 from federation.errors import UnreachableError
+from federation.failover.applications.reading import read_states
 from federation.failover.choice.planning import running_clusters
 from federation.failover.inventory.patterns import is_service_workload, may_have_data
+from federation.failover.records.state import DataState
 from federation.host.protection import claims, objects, sites, snapshots
 from federation.host.protection.bucket import RepositoryPlan, plan_receivers, plan_repository
 from federation.host.protection.claims import ClaimPlan, Converter, MissingClass
@@ -62,11 +64,13 @@ class Stored:
     other_policies: Sequence[Object]
     placements: Sequence[Object]
     workloads: Sequence[Object]
+    data: DataState | None
+    """The state of the schedule's data."""
 
     @property
-    def data(self) -> Object:
-        """The state of the schedule's data."""
-        return next((each["spec"]["data"] for each in self.placements if "data" in each["spec"]), {})
+    def cluster(self) -> str:
+        """The cluster with the data, if that is known."""
+        return self.data.cluster if self.data else ""
 
     @property
     def clusters_with_claims(self) -> set[str]:
@@ -129,6 +133,7 @@ async def read_stored(client: ApiClient, namespace: str) -> Stored:
         schedule=schedule,
         other_policies=[*others, *await list_all(client, CLUSTER_PROPAGATION_POLICIES)],
         placements=placements,
+        data=next(iter((await read_states(client, placements)).values()), None),
         workloads=[obj for kind in WORKLOADS for obj in await list_all(client, kind, namespace, f"!{SHADOW}")],
     )
 
@@ -143,7 +148,7 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
     reachable = {each: federation.members[each] for each in standbys if each in federation.ready}
     application = await _read_application(member, name)
     priority = _priority(stored)
-    pin_priority = None if stored.data.get("cluster") else priority + 1
+    pin_priority = None if stored.cluster else priority + 1
     promoter, ready = Promoter(client, primary, member), {each: federation.ready.get(each) for each in clusters}
     takeover = await plan_takeover(promoter, options, application, stored.workloads, ready, pin_priority)
     contents = takeover.contents
@@ -237,8 +242,8 @@ def _require_federated(name: str, stored: Stored) -> None:
 
 def require_no_operation(namespace: str, stored: Stored) -> None:
     """Raises WrongInputError."""
-    if operation := stored.data.get("operation"):
-        title = f"DataOperation {operation.get('namespace') or namespace}/{operation['name']}"
+    if stored.data and (operation := stored.data.operation):
+        title = f"DataOperation {operation.namespace or namespace}/{operation.name}"
         raise rejected(f"{title} has not finished", "Wait until it has.")
 
 
@@ -248,7 +253,7 @@ async def _choose_clusters(federation: Federation, options: Options, stored: Sto
         if name not in federation.clusters:
             raise rejected(f"the federation has no member named {name}", "List the members with `federate status`.")
     presence = await sites.read_presence(federation.ready, options.namespace)
-    current = stored.data.get("cluster")
+    current = stored.cluster
     passed_over = sites.ineligible(federation.clusters, stored.namespace)
     primary = sites.choose_primary(
         options, presence, {current} if current else stored.clusters_with_claims, passed_over

@@ -10,11 +10,12 @@ from cluster.backups.kinds import DRILLS, SCHEDULES
 from cluster.backups.selection import list_all
 from cluster.client.rest import get_or_none
 from cluster.clock import monotonic, utc_now
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError
 from cluster.waiting import Wait
-from federation.api.resources import CLUSTERS, PLACEMENTS, placement_name
+from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.errors import FederateError
+from federation.failover.applications.reading import read_schedule_placement, read_states
 from federation.failover.inventory.patterns import is_opaque
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.reasons import Reason
@@ -97,13 +98,13 @@ class Progress:
         return FederateError(f"namespace {self._name} is not protected yet", why=why, next_step=next_step)
 
     async def _read(self) -> None:
-        name = placement_name(SCHEDULES.group, SCHEDULES.kind, self._name)
-        client, summary = self.federation.client, Object()
+        client, key, summary = self.federation.client, Key(self._name, self._name), Object()
         generation = (await client.get(SCHEDULES, self._name, namespace=self._name))["metadata"]["generation"]
-        placement = await get_or_none(client, PLACEMENTS, name, self._name)
+        placement = await read_schedule_placement(client, key)
         # Until the federation has read the changed schedule, the state may be about another repository.
         if placement and "data" in placement["spec"] and record_of(placement).generation == generation:
-            summary = data_summary(with_current_copy(placement, await list_all(client, CLUSTERS)), utc_now())
+            state = (await read_states(client, [placement]))[key]
+            summary = data_summary(key, with_current_copy(state, await list_all(client, CLUSTERS)), utc_now())
         self.summary = summary
         holds = {hold["reason"]: hold for hold in self.summary.get("holds", ()) if hold["reason"] in _TIMEOUTS}
         self._since = {reason: self._since.get(reason, monotonic()) for reason in holds}

@@ -45,8 +45,8 @@ def removal_steps(namespace: str, stored: Stored) -> list[str]:
 def _home(stored: Stored) -> str:
     """Raises WrongInputError."""
     first = ((stored.policy or {})["spec"].get("placement", {}).get("clusterAffinities") or [{}])[0].get("clusterNames")
-    is_unstarted = not stored.data or stored.data.get("isNew")
-    homes = {stored.data["cluster"]} if stored.data.get("cluster") else stored.clusters_with_claims
+    is_unstarted = not stored.data or stored.data.is_new or not stored.data.origin
+    homes = {stored.cluster} if stored.cluster else stored.clusters_with_claims
     if len(homes := homes or set(first or () if is_unstarted and not stored.workloads else ())) != 1:
         raise rejected("no single cluster is known to have the data", "Do what `federate status` recommends first.")
     return str(homes.pop())

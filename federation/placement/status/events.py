@@ -10,7 +10,9 @@ from dataclasses import dataclass
 
 from cluster.machinery.objects import Object
 from cluster.wording import pluralize
-from federation.failover.status.summary import data_warning, restored_message
+from federation.failover.records.state import DataState
+from federation.failover.status.losses import describe_restore
+from federation.failover.status.summary import data_warning
 from federation.placement.rollout.phases import FAILED_PHASES
 from federation.placement.status.holds import deletion_message, move_message
 from federation.placement.workloads import AUTOSCALER, group_kind
@@ -34,14 +36,15 @@ class EventEntry:
     """RFC 3339."""
 
 
-def event_entries(placement: Object) -> list[EventEntry]:
+def event_entries(placement: Object, state: DataState | None = None) -> list[EventEntry]:
     """Return entries for placement, moves and problems, with problems last, where readers look first."""
     entries = [*_placement_events(placement), *_failover_events(placement), *_rollout_events(placement)]
-    return [*entries, *_data_events(placement), *_problem_events(placement)]
+    return [*entries, *(_data_events(placement, state) if state else ()), *_problem_events(placement)]
 
 
-def events(placement: Object) -> list[Object]:
-    return as_events(event_entries(placement), placement["spec"]["template"], placement["metadata"])
+def events(placement: Object, state: DataState | None = None) -> list[Object]:
+    """Return the Events of an object. `state` is that of a BackupSchedule's data."""
+    return as_events(event_entries(placement, state), placement["spec"]["template"], placement["metadata"])
 
 
 def as_events(entries: list[EventEntry], template: Object, metadata: Object) -> list[Object]:
@@ -136,14 +139,12 @@ def _rollout_events(placement: Object) -> Iterator[EventEntry]:
         yield EventEntry(kind, f"Rollout{rollout['phase']}", rollout["message"], _last_write_time(placement))
 
 
-def _data_events(placement: Object) -> Iterator[EventEntry]:
-    if not (data := placement["spec"].get("data")):
-        return
-    if message := restored_message(data):
-        kind = NORMAL if data["restored"].get("lossless") else WARNING
-        yield EventEntry(kind, "DataRestored", f"{data['cluster']}: {message}", data["restored"]["time"])
-    if message := data_warning(placement):
-        reason = "RestoringData" if "restore" in data else "DataAtRisk"
+def _data_events(placement: Object, state: DataState) -> Iterator[EventEntry]:
+    if (restored := state.restored) is not None:
+        kind = NORMAL if restored.lossless else WARNING
+        yield EventEntry(kind, "DataRestored", f"{state.cluster}: {describe_restore(restored)}", restored.time)
+    if message := data_warning(state):
+        reason = "RestoringData" if state.restore else "DataAtRisk"
         yield EventEntry(WARNING, reason, message, _last_write_time(placement))
 
 

@@ -87,7 +87,8 @@ class Accident:
 
     def state(self) -> dict:
         time.sleep(1)
-        return json.loads(self.kubectl("get", "placements", "-ojsonpath={..spec.data}") or "{}")
+        part = json.loads(self.kubectl("get", "protectedapplications", "-ojsonpath={..status.parts[0]}") or "{}")
+        return part.get("readings", {}) | part.get("facts", {})
 
     def schedule_backups(self, schedule: str) -> None:
         patch = {"spec": {"suspend": not schedule, "schedule": schedule or "@every 24h"}}

@@ -15,6 +15,7 @@ from tests.bench.cpu_profile import cpu_profile
 from tests.bench.figures import Figures
 from tests.bench.recovery.applications import SETTLE_SECONDS, Applications
 from tests.bench.recovery.sites import Sites, running_sites, wait_for
+from tests.soak.states import data_states
 
 APPLICATIONS, PROTECTED_TOGETHER, RUNS = 50, 20, 3
 _PROGRAMS = 12
@@ -46,10 +47,10 @@ def _wait_until_protected(sites: Sites, namespaces: Sequence[str]) -> None:
     """Wait until each is Protected, and its warm standby has a copy."""
 
     def are_protected() -> bool:
-        placements, clusters = (sites.federation.get(kind, "-A")["items"] for kind in ("placements", "clusters"))
+        states, clusters = data_states(sites.federation, "-A"), sites.federation.get("clusters")["items"]
         return set(namespaces) <= {
             each["namespace"]
-            for each in data_summaries(placements, clusters, utc_now())
+            for each in data_summaries(states, clusters, utc_now())
             if each["state"] == "Protected" and (each["standby"] or {}).get("time")
         }
 

@@ -13,7 +13,6 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
-from federation.failover.records.current_copies import with_current_copy
 from provisioner.state import ClusterHome
 from tests.bench.local_cluster import HOME
 from tests.fakes.oci_images import layer_archive
@@ -25,6 +24,7 @@ from tests.ports import free_ports
 from tests.s3_server import BUCKET, ENVIRONMENT, seaweedfs
 from tests.soak.guestbook import Site
 from tests.soak.postgresql import IMAGE, LAYER, PROGRAMS
+from tests.soak.states import data_in
 from tests.tutorial_services import new_address
 from tests.waiting import eventually
 
@@ -96,9 +96,7 @@ class Sites:
 
     def copy_time(self, namespace: str) -> str:
         """Return the time until which the warm standby has all writes."""
-        clusters, placements = self.federation.get("clusters"), self.federation.get("placements", "-n", namespace)
-        specs = (with_current_copy(placement, clusters["items"])["spec"] for placement in placements["items"])
-        return next((spec["data"].get("standby", {}).get("time", "") for spec in specs if "data" in spec), "")
+        return data_in(self.federation, namespace).get("standby", {}).get("time", "")
 
     def power(self, verb: str, site: Site, number: int = 1) -> None:
         if hosts := self.guests.get(site.name):
@@ -111,14 +109,21 @@ class Sites:
     def watching(self, namespace: str) -> Iterator[list[tuple[float, dict]]]:
         """Yield each version of the state of the application's data, with the time at which it was seen."""
         states: list[tuple[float, dict]] = [(0, {})]
-        argv = [BIN / "kubectl", f"--kubeconfig={self.federation.kubeconfig}", "get", "placements", "--watch"]
-        argv += [f"--namespace={namespace}", '-ojsonpath={.spec.data}{"\\n"}']
+        argv = [
+            BIN / "kubectl",
+            f"--kubeconfig={self.federation.kubeconfig}",
+            "get",
+            "protectedapplications",
+            "--watch",
+        ]
+        argv += [f"--namespace={namespace}", '-ojsonpath={.status.parts[0]}{"\\n"}']
         with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as watch:
 
             def read() -> None:
                 while line := watch.stdout.readline():
                     if line.strip():
-                        states.append((time.time(), json.loads(line)))
+                        part = json.loads(line)
+                        states.append((time.time(), part["readings"] | part["facts"]))
 
             reader = threading.Thread(target=read)
             reader.start()

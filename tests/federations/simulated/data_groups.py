@@ -16,7 +16,9 @@ from cluster.backups.selection import list_all
 from cluster.client.informer import Informer
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object, copy_object, labels_of
-from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
+from federation.api.resources import DATA_OPERATIONS, PLACEMENTS, PROTECTED_APPLICATIONS
+from federation.failover.applications.reading import read_states
+from federation.failover.records.application import parts_in
 from federation.failover.status.groups import data_summaries
 from federation.failover.status.text import status_lines
 from federation.host.protection.options import Options
@@ -63,7 +65,8 @@ class Group:
         self._history, self._api = history, history.stack.api
 
     async def summaries(self) -> dict[str, Object]:
-        listed = data_summaries(await list_all(self._api, PLACEMENTS), list(self._history.clusters()), utc_now())
+        states = await read_states(self._api, await list_all(self._api, PLACEMENTS))
+        listed = data_summaries(states, list(self._history.clusters()), utc_now())
         return {summary["namespace"]: summary for summary in listed}
 
     async def status(self) -> list[str]:
@@ -110,12 +113,12 @@ class GroupShape(ProtectedShape):
         await (await protector(history, [])).protect(Options(namespace=FRONT, group=[NAMESPACE], drills=False), 600)
         role = {"apiGroup": BINDINGS.group, "kind": "ClusterRole", "name": "edit"}
         await put(api, BINDINGS, FRONT, TENANT, roleRef=role, subjects=[{"kind": "User", "name": TENANT}])
-        self._placements, self._seconds_apart = Informer(api, PLACEMENTS, last_backoff=0.5), 0
-        await history.watching.enter_async_context(background(self._placements.run()))
+        self._applications, self._seconds_apart = Informer(api, PROTECTED_APPLICATIONS, last_backoff=0.5), 0
+        await history.watching.enter_async_context(background(self._applications.run()))
 
     def violation(self, history: DataHistory) -> str:
         """The namespaces never settle in different sites, have one operation, and the front end never runs twice."""
-        states = [each["spec"]["data"] for each in self._placements.list() if "data" in each["spec"]]
+        states = [part.state.as_json() for each in self._applications.list() for _, part in parts_in(each)]
         owners = {state["operation"]["uid"] for state in states if state.get("group") and "operation" in state}
         is_apart = len({state["cluster"] for state in states if state.get("cluster")}) > 1 and not owners
         self._seconds_apart = self._seconds_apart + 1 if is_apart or len(owners) > 1 else 0

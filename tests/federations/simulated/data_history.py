@@ -13,19 +13,23 @@ from ipaddress import ip_network
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from cluster.api.resources import DEPLOYMENTS, LEASES, NAMESPACES, SECRETS, Resource, named
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORES, SCHEDULES
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object, copy_object
+from cluster.machinery.objects import Key, Object, copy_object
 from federation.api.refs import Ref, placement_key
-from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES, placement_name
+from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES, PROTECTED_APPLICATIONS, placement_name
 from federation.caches.effective_policy import REBALANCE
 from federation.dns.probes.targets import NETWORKS
+from federation.failover.records.application import states_of
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.requests import DATA_IN
+from federation.failover.records.state import DataState
 from federation.failover.status.liveness import LEASE_NAME, silent_controller
 from federation.failover.status.summary import data_summary
 from federation.membership.join import join
@@ -102,12 +106,11 @@ class DataHistory:
 
     def status(self) -> Object:
         """Return what `federate status` shows, or nothing."""
-        placement = {"spec": {"data": self.data, "template": {"namespace": NAMESPACE, "name": NAME}}}
-        return self.summary_of(placement) if self.data else {}
+        return self.summary_of(msgspec.convert(self.data, DataState)) if self.data else {}
 
-    def summary_of(self, placement: Object) -> Object:
-        silent = silent_controller(next(iter(self._leases()), None), utc_now())
-        return data_summary(with_current_copy(placement, self.clusters()), utc_now(), silent)
+    def summary_of(self, state: DataState) -> Object:
+        silent, key = silent_controller(next(iter(self._leases()), None), utc_now()), Key(NAMESPACE, self.schedule)
+        return data_summary(key, with_current_copy(state, self.clusters()), utc_now(), silent)
 
     def tell(self, text: str) -> None:
         self._story.append(f"{asyncio.get_running_loop().time():7.1f} {text}")
@@ -149,8 +152,16 @@ class DataHistory:
         await self.watching.aclose()
         name = placement_name(SCHEDULES.group, SCHEDULES.kind, self.schedule)
         placements = Informer(self.stack.api, PLACEMENTS, field_selector=f"metadata.name={name}", last_backoff=0.5)
-        placements.add_handler(self._placement_changed, lambda _, new: self._placement_changed(new))
-        await self.watching.enter_async_context(background(placements.run()))
+        applications = Informer(self.stack.api, PROTECTED_APPLICATIONS, last_backoff=0.5)
+
+        def changed(*_: Object) -> None:
+            state = states_of(placements.list(), applications.list()).get(Key(NAMESPACE, self.schedule))
+            if placements.list() and (state is None or state.serial):  # else one watch is behind the other
+                self._state_changed(state.as_json() if state else {})
+
+        for informer in (applications, placements):
+            informer.add_handler(changed, changed)
+            await self.watching.enter_async_context(background(informer.run()))
         clusters = Informer(self.stack.api, CLUSTERS, last_backoff=0.5)
         self.clusters = clusters.list
         await self.watching.enter_async_context(background(clusters.run()))
@@ -158,8 +169,8 @@ class DataHistory:
         self._leases = leases.list
         await self.watching.enter_async_context(background(leases.run()))
 
-    def _placement_changed(self, placement: Object) -> None:
-        before, self.data = self.data, placement["spec"].get("data") or {}
+    def _state_changed(self, data: Object) -> None:
+        before, self.data = self.data, data
         if before != self.data:
             self.tell(str(self.data))
         site = self.sites.get(self.data.get("cluster"), self.owner)

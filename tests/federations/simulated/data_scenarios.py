@@ -7,11 +7,15 @@ from types import SimpleNamespace
 from unittest import mock
 
 from cluster.backups.kinds import SCHEDULES
+from cluster.clock import utc_now
 from cluster.machinery.objects import Key
-from federation.api.resources import DATA_OPERATIONS, PLACEMENTS, placement_name
+from cluster.machinery.status_errors import NotFound
+from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
+from federation.failover.applications.reading import read_data_state, read_states
 from federation.host.data import operate
 from federation.host.fleet import Fleet
 from federation.host.retained import list_retained
+from federation.problems.find import Observed, find_problems
 from tests.fakes import virtual_time
 from tests.federations.simulated import stack
 from tests.federations.simulated.data_applications import is_published, with_instant_copies
@@ -29,9 +33,9 @@ class Application:
         self.east, self.west, self.north = (history.sites.get(name) for name in ("east", "west", "north"))
 
     async def status(self):
-        name = placement_name(SCHEDULES.group, SCHEDULES.kind, self.history.schedule)
-        placement = await self.api.get(PLACEMENTS, name, namespace=NAMESPACE)
-        return self.history.summary_of(placement)
+        if (state := await read_data_state(self.api, Key(NAMESPACE, self.history.schedule))) is None:
+            raise NotFound(f"no policy names BackupSchedule {self.history.schedule}")
+        return self.history.summary_of(state)
 
     async def until(self, condition, seconds=240):
         for _ in range(seconds):
@@ -146,3 +150,11 @@ def _scenario(starting, *, tunnel):
         return test
 
     return decorate
+
+
+async def observed_problems(api, clusters=()):
+    """Return the problems of the federation's applications, and of these clusters."""
+    placements = (await api.list(PLACEMENTS))["items"]
+    return find_problems(
+        Observed(list(clusters), placements, (), (), (), await read_states(api, placements)), utc_now()
+    )

@@ -12,7 +12,7 @@ from cluster.api.resources import NAMESPACES, SERVICES
 from cluster.client.rest import ApiClient
 from cluster.machinery.timestamps import format_time
 from federation.api.kinds import GROUP, VERSION
-from federation.api.resources import CLUSTERS, DNS_POLICIES, DNS_RECORD_SETS, PLACEMENTS
+from federation.api.resources import CLUSTERS, DNS_POLICIES, DNS_RECORD_SETS, PLACEMENTS, PROTECTED_APPLICATIONS
 from tests.federations.simulated.objects import Objects
 from tests.integration.control_plane_processes import TOKEN
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
@@ -201,13 +201,26 @@ async def test_applications_show_where_their_data_is_and_whether_they_could_fail
     data["places"] = [{"source": "Copy", "cluster": "west", "time": now}]
     schedule = {"apiVersion": "backup.hanse.io/v1beta1", "kind": "BackupSchedule", "name": "nightly", "uid": "2"}
     await place(
-        api, "shop", "nightly", {"east": {"state": "Applied"}}, template=schedule | {"namespace": "shop"}, data=data
+        api,
+        "shop",
+        "nightly",
+        {"east": {"state": "Applied"}},
+        template=schedule | {"namespace": "shop"},
+        data={"cluster": "east", "application": "shop/nightly"},
     )
+    await api.create(PROTECTED_APPLICATIONS, {"metadata": {"name": "nightly", "namespace": "shop"}})
+    facts = data
+
+    async def set_readings(readings):
+        status = {"parts": [{"namespace": "shop", "schedule": "nightly", "facts": facts, "readings": readings}]}
+        await api.patch(PROTECTED_APPLICATIONS, "nightly", {"status": status}, namespace="shop", subresource="status")
+
+    await set_readings({})
     await sign_in(page, federation.url)
     await page.until("document.getElementById('lists').innerText.includes('data in east · can fail over')")
 
     hold = {"reason": "NoStandby", "message": "no standby is available", "command": "federate uncordon west"}
-    await api.patch(PLACEMENTS, "nightly", {"spec": {"data": {"holds": [hold]}}}, namespace="shop")
+    await set_readings({"holds": [hold]})
 
     await page.until("document.getElementById('lists').innerText.includes('data in east · failover at risk')")
     assert "federate uncordon west" in await text(page, "#troubles")
@@ -216,8 +229,8 @@ async def test_applications_show_where_their_data_is_and_whether_they_could_fail
 
     drill = {"cluster": "west", "recovery": {"time": now, "seconds": 75, "source": "Backup"}}
     measured = {"recoveryObjective": 60, "recoverySeconds": 105, "recoverySource": "the drill in west"}
-    data = {"holds": None, "drills": [drill], "measurements": measured}
-    await api.patch(PLACEMENTS, "nightly", {"spec": {"data": data}}, namespace="shop")
+    data = {"drills": [drill], "measurements": measured}
+    await set_readings(data)
 
     await page.until("/west: recovered .* in 75 s/.test(document.getElementById('details').innerText)")
     assert "the recovery time of 105 s exceeds the objective of 60 s" in await text(page, "#troubles")
@@ -227,7 +240,7 @@ async def test_applications_show_where_their_data_is_and_whether_they_could_fail
     wait = {"reason": "NodeLost", "message": "it waits for the node", "command": "federate data restore", "until": now}
     data = {"outage": {"message": "StatefulSet db has no ready Pod"}, "holds": [wait, hold]}
     data["deadNodes"] = [{"name": "east-2", "since": died, "claims": ["data-db-0"]}]
-    await api.patch(PLACEMENTS, "nightly", {"spec": {"data": data}}, namespace="shop")
+    await set_readings(data)
     await api.patch(CLUSTERS, "east", {"status": {"nodes": {"ready": 2, "total": 3}}}, subresource="status")
 
     await page.until("document.getElementById('troubles').innerText.includes('shop/nightly needs east-2')")

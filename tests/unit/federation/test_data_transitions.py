@@ -13,9 +13,10 @@ from cluster.problems import Problem
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.planning import local_secrets, next_following
 from federation.failover.choice.risks import with_risks
-from federation.failover.choice.situation import Checks, Inspection, Kept, Situation
+from federation.failover.choice.situation import Checks, Inspection, Kept, Known, Situation
 from federation.failover.choice.stopping import as_stopped, is_stopped, without_stop
 from federation.failover.choice.transitions import next_state, recovered
+from federation.failover.controller.decision import decide
 from federation.failover.inventory.patterns import application_claims, declared_by, may_have_data, required_claims
 from federation.failover.inventory.source import Source, has_lost_data
 from federation.failover.operations.attempts import (
@@ -27,8 +28,8 @@ from federation.failover.operations.losses import restored_from_backup
 from federation.failover.operations.table import TABLE, Event
 from federation.failover.records.operation import Operation, Result, Spec, Stage, Status, Type
 from federation.failover.records.orders import Order, Switch
-from federation.failover.records.requests import DATA_IN, MOVING, RESTORE_IN
-from federation.failover.records.state import DataState, Line, LockOwner, ReportedBackup, RestoreReport, Unmerged
+from federation.failover.records.requests import DATA_IN, MOVING, RESTORE_IN, stored_requests
+from federation.failover.records.state import DataState, Line, LockOwner, Proof, ReportedBackup, RestoreReport, Unmerged
 from federation.failover.status.summary import data_summary
 from federation.failover.status.text import detailed_status
 from federation.migration.recovery.content import comparable
@@ -68,7 +69,12 @@ def decider(*lost, state=IN_EAST, op=None, **changes):
 
 
 def summary(state, now=NOW):
-    return data_summary({"spec": {"data": state.as_json(), "template": {"namespace": "shop", "name": "db"}}}, now)
+    return data_summary(Key("shop", "db"), state, now)
+
+
+def decided(state, facts):
+    [state], requests = decide([Known(state, facts)])
+    return state, requests
 
 
 @pytest.mark.parametrize("kind", Type)
@@ -103,8 +109,8 @@ def test_first_start_is_never_empty_while_backups_may_exist(found, with_claims, 
         with_claims=with_claims,
         schedule=schedule({DATA_IN: "west"}),
     )
-    state = with_risks(next_state(None, facts), facts)
-    assert (state.cluster, state.request) == (cluster, None)
+    state, requests = decided(DataState(), facts)
+    assert (state.cluster, requests) == (cluster, [])
     assert cluster or found is None or "federate data" in summary(state)["message"]
     assert cluster or summary(state)["state"] == ("Blocked" if found else "Recovering"), "reading needs no person"
 
@@ -113,21 +119,23 @@ def test_first_start_is_never_empty_while_backups_may_exist(found, with_claims, 
 def test_each_value_of_an_annotation_is_requested_once(key):
     state, requests = IN_EAST, []
     for value in ("west", "west", "north/1", "west", "", "north/1", "west/2"):
-        state = next_state(replace(state, request=None), situation(schedule=schedule({key: value})))
-        requests += [state.request.cluster] if state.request else []
+        state, asked = decided(state, situation(schedule=schedule({key: value})))
+        requests += [request.cluster for request in asked]
     assert requests == ["west", "north", "west"]
 
 
 def test_move_of_an_earlier_release_pauses_failovers_once():
     moving = situation("east", schedule=schedule({MOVING: "1"}))
-    paused = next_state(IN_EAST, moving)
-    assert (paused.request, "paused" in paused.message) == (None, True)
-    assert next_state(paused, situation(schedule=schedule({MOVING: "1", DATA_IN: "west/1"}))).request.force
-    assert next_state(next_state(paused, situation()), moving).request.type == Type.FAILOVER
+    paused, requests = decided(IN_EAST, moving)
+    assert (requests, "paused" in paused.message) == ([], True)
+    assert decided(paused, situation(schedule=schedule({MOVING: "1", DATA_IN: "west/1"})))[1][0].force
+    assert decided(decided(paused, situation())[0], moving)[1][0].type == Type.FAILOVER
 
 
 def test_switch_takes_effect_once_and_not_after_a_restore_of_the_store():
-    declaring = operation(Type.DECLARE, Status(order=Order(("db",), switch=Switch(1, "west"))), target="west")
+    declaring = operation(
+        Type.DECLARE, Status(order=Order(("db",), switch=Switch("west", Proof.STOPPED, number=1))), target="west"
+    )
     facts = situation(operations=[declaring])
     state = next_state(IN_EAST, facts)
     assert (state.cluster, state.generation, state.replaces, state.unmerged[0].cluster) == ("west", 2, "east-1", "east")
@@ -171,8 +179,8 @@ def test_restored_store_does_not_restore_an_origin_that_the_repository_has_left_
 @pytest.mark.parametrize(("intact", "is_restored"), [((), True), (("data-db-1",), False)])
 def test_lost_claim_is_restored_unless_that_would_discard_an_intact_one(intact, is_restored):
     facts = situation(checks=Checks(Source(origin="east-1", lost=("data-db-0",), intact=intact)))
-    state = with_risks(next_state(IN_EAST, facts), facts)
-    assert (state.request is not None, state.holds[0].reason) == (is_restored, "ClaimsChanged")
+    state, requests = decided(IN_EAST, facts)
+    assert (bool(requests), state.holds[0].reason) == (is_restored, "ClaimsChanged")
 
 
 @pytest.mark.parametrize("evidence", [Evidence(answers="it answers"), Evidence(maintenance="it reboots")])
@@ -323,14 +331,10 @@ def test_state_of_an_earlier_release_continues():
     stored |= {"restore": drill, "restored": {**restored, "previousData": "replaced-1"}}
     before = msgspec.convert(stored, DataState)
     assert (before.as_json(), "replaced-1" in summary(before)["message"]) == (stored, True)
-    state = next_state(before, situation(schedule=schedule({DATA_IN: "north", RESTORE_IN: "west"})))
-    assert (state.origin, state.backup.name, state.request.type, state.request.cluster) == (
-        "east-1",
-        "noon",
-        "Restore",
-        "west",
-    )
-    assert next_state(replace(state, request=None), situation(schedule=schedule({DATA_IN: "north"}))).request is None
+    [request] = stored_requests(Key("shop", "db"), stored)
+    state, requests = decided(before, situation(schedule=schedule({DATA_IN: "north", RESTORE_IN: "west"})))
+    assert (state.origin, state.backup.name, request.type, request.cluster) == ("east-1", "noon", "Restore", "west")
+    assert requests == decided(state, situation(schedule=schedule({DATA_IN: "north"})))[1] == []
 
 
 def test_every_kind_that_may_have_claims_stays_where_it_runs():

@@ -15,11 +15,10 @@ from cluster.problems import Problem
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement, replacement_by
 from federation.failover.choice.heartbeats import Heartbeats
-from federation.failover.choice.objectives import with_measurements
 from federation.failover.choice.places import Findings, places
-from federation.failover.choice.risks import with_risks
-from federation.failover.choice.situation import Checks, Readiness, ReplicaReading, Situation
+from federation.failover.choice.situation import Checks, Known, Readiness, ReplicaReading, Situation
 from federation.failover.choice.transitions import next_state
+from federation.failover.controller.decision import decide
 from federation.failover.inventory.patterns import declared_by
 from federation.failover.inventory.source import Pods, Source
 from federation.failover.operations.decider import Decider
@@ -87,17 +86,22 @@ def decider(state, *lost, op=None, findings=None, **changes):
     return Decider(op or operation(), held, situation(state, *lost, **changes), findings)
 
 
-def placement(state, facts):
-    data = with_measurements(state, with_risks(next_state(state, facts), facts), facts).as_json()
-    return {"spec": {"data": data, "template": {"kind": "BackupSchedule", "namespace": "shop", "name": "db"}}}
+def decided(state, facts):
+    return decide([Known(state, facts)]).states[0]
+
+
+def requests_for(state, facts):
+    return decide([Known(state, facts)]).requests
 
 
 def status(state, *lost, **changes):
-    return data_summary(placement(state, situation(state, *lost, **changes)), NOW)
+    return data_summary(Key("shop", "db"), decided(state, situation(state, *lost, **changes)), NOW)
 
 
 def problems(state, **changes):
-    found = find_problems(Observed([], [placement(state, situation(state, **changes))], [], []), NOW)
+    found = find_problems(
+        Observed([], [], [], [], (), {Key("shop", "db"): decided(state, situation(state, **changes))}), NOW
+    )
     return {problem.reason: problem for problem in found}
 
 
@@ -150,7 +154,7 @@ def test_message_says_that_the_application_runs_only_when_it_does():
 def test_dead_node_is_tolerated_like_a_lost_site(seconds, is_requested):
     state = replace(WARM, dead_nodes=(replace(DEAD, since=ago(seconds)),))
     facts = situation(state, source=Source(origin="east-1", dead_nodes=(DEAD,)))
-    assert (next_state(state, facts).request is not None) == is_requested
+    assert bool(requests_for(state, facts)) == is_requested
     assert next_state(state, situation(state)).dead_nodes == ()
 
 
@@ -195,7 +199,7 @@ def test_replica_whose_claim_was_replaced_is_not_promoted():
         facts = situation(state, *lost, now=now, replicated=state.claims, lagging={"west": ""})
         facts.checks.replicas["west"] = reading
         facts.checks.source = Source(origin="east-1", fresh_replicas=frozenset({"west"}))
-        state = replace(next_state(state, facts), request=None)
+        state = next_state(state, facts)
         assert bool(state.replicas[0].fresh_time) == is_fresh
 
 
@@ -393,7 +397,7 @@ def test_a_dead_node_begins_no_failover_while_the_application_answers_and_its_la
     state = replace(WARM, dead_nodes=(replace(DEAD, since=ago(300)),))
     facts = {"source": Source(origin="east-1", dead_nodes=(DEAD,)), "evidence": Evidence(answers="it still answers")}
     following = next_state(state, situation(state, **facts))
-    assert (following.request, situation(following).contact(following)) == (None, ago(0))
+    assert (requests_for(state, situation(state, **facts)), situation(following).contact(following)) == ([], ago(0))
     hold = status(state, **facts)["holds"][0]
     assert (hold["reason"], DEAD.name in hold["message"], hold["command"]) == ("ApplicationAnswers", True, "")
 

@@ -5,16 +5,10 @@ from msgspec.structs import replace
 
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key
-from federation.failover.choice.groups import (
-    common_candidates,
-    group_holds,
-    may_begin_in,
-    parts_to_fail_over,
-    peers_of,
-    why_splits,
-    with_common_places,
-)
-from federation.failover.choice.situation import Peer, Situation
+from federation.failover.choice.evidence import Evidence
+from federation.failover.choice.groups import common_places, group_holds, joined, linked, may_begin_in, why_splits
+from federation.failover.choice.situation import Known, Peer, Situation
+from federation.failover.controller.decision import parts_to_fail_over
 from federation.failover.operations.table import DONE, advanced
 from federation.failover.records.operation import Operation, Spec, Stage, Status, Type
 from federation.failover.records.orders import Order
@@ -24,57 +18,72 @@ BLOG, DB, WIKI = (Key(name, name) for name in ("blog", "db", "wiki"))
 BOTH = ("db", "wiki")
 
 
-def peer(key, *names, cluster="east", **fields):
-    return Peer(key, cluster, f"{key.name}-1", False, Group(names or BOTH, **fields))
+def peer(key, cluster="east", **fields):
+    return Peer(key, cluster, **fields)
 
 
-def situation(key, *peers):
-    group = Group(BOTH, dict(each.key for each in peers))
-    return Situation(
-        key=key, now=utc_now(), schedule={}, candidates=(), selected=(), healthy=(), group=group, peers=peers
-    )
+def situation(key, *peers, **facts):
+    facts = {
+        "candidates": (),
+        "selected": (),
+        "healthy": (),
+        "group": Group(BOTH, dict(each.key for each in peers)),
+    } | facts
+    return Situation(key=key, now=utc_now(), schedule={"spec": {}}, peers=peers, **facts)
+
+
+def part(key, cluster="east", **facts):
+    return Known(DataState(cluster, f"{key.name}-1"), situation(key, **facts))
 
 
 def test_only_namespaces_that_name_each_other_are_linked():
-    parts = {"db": peer(DB, "blog", "db"), "blog": peer(BLOG, "blog", "db")}
-    assert peers_of(WIKI, BOTH, parts.get) == []
-    parts["db"] = peer(DB, "blog", "db", "wiki")
-    assert [each.key for each in peers_of(WIKI, BOTH, parts.get)] == [BLOG, DB]
-    parts["wiki"] = peer(Key("wiki", "another"))
-    assert peers_of(WIKI, BOTH, parts.get) == []
+    parts = {"db": (DB, ("blog", "db")), "blog": (BLOG, ("blog", "db"))}
+    assert linked(WIKI, BOTH, parts.get) == [WIKI]
+    parts["db"] = (DB, ("blog", "db", "wiki"))
+    assert linked(WIKI, BOTH, parts.get) == [BLOG, DB, WIKI]
+    parts["wiki"] = (Key("wiki", "another"), BOTH)
+    assert linked(WIKI, BOTH, parts.get) == [WIKI]
 
 
 def test_all_parts_have_the_same_candidates_and_a_new_one_begins_beside_the_others():
-    of_db, of_wiki = ("east", "north", "west"), ("west", "south", "east")
-    assert common_candidates(DB, "east", of_db, [peer(WIKI, clusters=of_wiki)]) == ["east", "west"]
-    assert common_candidates(WIKI, "east", of_wiki, [peer(DB, clusters=of_db)]) == ["east", "west"]
-    placed = peer(DB, cluster="west", clusters=of_db)
-    assert common_candidates(WIKI, "", of_wiki, [placed]) == ["west", "east"]
-    assert [may_begin_in(name, situation(WIKI, placed)) for name in ("east", "west")] == [False, True]
+    def candidates(db, wiki):
+        parts = (
+            part(DB, db, candidates=("east", "north", "west")),
+            part(WIKI, wiki, candidates=("west", "south", "east")),
+        )
+        return [each.situation.candidates for each in joined(parts)]
+
+    assert candidates("east", "east") == [["east", "west"], ["east", "west"]]
+    assert candidates("west", "") == [["east", "west"], ["west", "east"]]
+    assert [may_begin_in(name, situation(WIKI, peer(DB, "west"))) for name in ("east", "west")] == [False, True]
     assert not may_begin_in("east", situation(WIKI))
 
 
+def restoring(stage):
+    return [Operation(Key("db", "restore"), "uid", Spec(Type.RESTORE, "db"), Status(stage))]
+
+
 @pytest.mark.parametrize(
-    ("own", "other", "is_down", "parts"),
+    ("database", "failing"),
     [
-        (DB, peer(WIKI), False, None),
-        (DB, peer(WIKI), True, (Part(*WIKI, ("wiki-1",)),)),
-        (DB, peer(WIKI, is_down=True), False, (Part(*WIKI, ("wiki-1",)),)),
-        (DB, peer(WIKI, delays_failover=True), True, None),
-        (WIKI, peer(DB, is_down=True), True, None),
-        (WIKI, peer(DB, cluster=""), True, ()),
+        (part(DB), [0, 1]),
+        (part(DB, ""), [1]),
+        (part(DB, evidence=Evidence(is_alive=True)), []),
+        (part(DB, operations=restoring(Stage.RESTORING)), []),
+        (part(DB, operations=restoring(Stage.STARTING)), [0, 1]),
     ],
+    ids=["healthy", "without data", "renews its lease", "is being restored", "only waits for its Pods"],
 )
-def test_only_the_first_part_with_data_requests_the_failover(own, other, is_down, parts):
-    assert parts_to_fail_over(DataState("east"), situation(own, other), is_down=is_down) == parts
+def test_a_part_that_is_down_takes_the_others_along(database, failing):
+    assert parts_to_fail_over([database, part(WIKI, lost=["east"])]) == failing
+    assert parts_to_fail_over([database, part(WIKI)]) == []
 
 
 @pytest.mark.parametrize(("usable", "chosen"), [(("north", "west"), ["north"]), (("west",), ["west"]), ((), [])])
 def test_the_status_predicts_only_a_cluster_that_all_parts_can_use(usable, chosen):
-    state, listed = DataState("east", group=Group(BOTH)), [Place(Kind.BACKUP, name) for name in ("west", "north")]
-    state, listed = with_common_places(state, situation(WIKI, peer(DB, usable=usable)), listed)
+    listed = [Place(Kind.BACKUP, name) for name in ("west", "north")]
+    listed = common_places(DataState("east"), situation(WIKI, peer(DB, usable=usable)), listed)
     assert [place.cluster for place in listed if place.obstacle is None] == chosen
-    assert state.group.usable == ("west", "north")
 
 
 def test_a_missing_or_distant_part_is_a_hold():

@@ -18,6 +18,7 @@ from federation.failover.fencing.silent_nodes import SilentNodes
 from federation.failover.fencing.withdrawal import Withdrawal, must_revoke
 from federation.failover.inventory.patterns import Declared
 from federation.failover.inventory.source import assess
+from federation.failover.records.placed_data import PlacedData
 from federation.failover.records.state import DataState
 from federation.placement.waits import waits_of
 from tests.federations.templates import stateful_set
@@ -296,7 +297,7 @@ def test_a_fence_covers_the_pods_of_the_workloads_and_all_that_mount_their_claim
     others = [{**obj, "metadata": {"name": "other", "namespace": "shop"}} for obj in (cron_job, custom)]
     database = stateful_set("db", 1)
 
-    covering = fence_for(Grant("shop", "db", "one"), SCHEDULE, [database, *others], DataState())
+    covering = fence_for(Grant("shop", "db", "one"), SCHEDULE, [database, *others], PlacedData())
 
     labels = database["spec"]["selector"]["matchLabels"]
     assert all(map(covering.covers, (pod(**labels), pod("data-db-12"), pod(job="report"))))
@@ -368,7 +369,7 @@ def test_a_fence_covers_the_pods_of_the_workloads_that_an_operator_has_created()
         each["metadata"]["name"] = str(number)
     source = assess(Inventory({}, workloads, (), {}), DataState(), Declared(operated=frozenset([database])), {}, ())
 
-    covering = fence_for(Grant("shop", "db", "one"), SCHEDULE, [], DataState(pod_owners=source.pod_owners))
+    covering = fence_for(Grant("shop", "db", "one"), SCHEDULE, [], PlacedData(pod_owners=source.pod_owners))
 
     assert all(map(covering.covers, (pooler, monitor, owned_by("ReplicaSet", "db-pooler-77aa"))))
     assert not any(map(covering.covers, (owned_by("ReplicaSet", "db-pooler-two-5f6d"), owned_by("PodSet", "blog"))))

@@ -10,6 +10,7 @@ import pytest
 from cluster.notifications.incidents import MAX_INCIDENTS, RETRY_SECONDS, advance, mark_delivered, owed
 from cluster.notifications.receivers import receivers_in
 from cluster.problems import Findings, Problem, Severity, exit_code
+from federation.failover.records.application import states_of
 from federation.problems.find import Observed, find_problems
 
 LOST = Problem("MemberLost", "lost", subject="east", severity=Severity.CRITICAL)
@@ -108,7 +109,7 @@ def schedule(**data):
 
 def problems(phase="Ready", placements=(), certificates=()):
     east = {"metadata": {"name": "east"}, "status": {"phase": phase}}
-    found = find_problems(Observed([east], placements, [], certificates), NOW)
+    found = find_problems(Observed([east], placements, [], certificates, (), states_of(placements, ())), NOW)
     return [problem.reason for problem in found], exit_code([problem.severity for problem in found])
 
 

@@ -7,7 +7,7 @@ import { ago, clock, since } from "./ages.js";
 import { clusterDetails, namesDetails, objectDetails } from "./details.js";
 import { isOf, podRecords } from "./pods.js";
 import { described, policyFor } from "./policies.js";
-import { MOVING, clusterRecord, namesRecord, placementRecord, stateNow } from "./records.js";
+import { MOVING, applicationRecord, clusterRecord, namesRecord, placementRecord, stateNow } from "./records.js";
 import { Store } from "./store.js";
 import { healthOf, story } from "./story.js";
 import { Tally } from "./tally.js";
@@ -50,6 +50,7 @@ class App {
     this.clusters = new Store(clusterRecord, (before, after) => this.clusterChanged(before, after));
     this.placements = new Store(placementRecord, placed);
     this.clusterPlacements = new Store(placementRecord, placed);
+    this.applications = new Store(applicationRecord, () => this.dirty());
     this.names = new Store(namesRecord, named);
   }
 
@@ -68,11 +69,12 @@ class App {
   /** Watch the namespaced resources in all namespaces, or in the selected one. */
   restart() {
     this.scoped?.close();
-    for (const store of [this.placements, this.clusterPlacements, this.names]) store.clear();
+    for (const store of [this.placements, this.clusterPlacements, this.applications, this.names]) store.clear();
     this.scoped = this.api.again();
     const within = this.scope ? `/namespaces/${this.scope}` : "";
     this.follow(this.scoped, `${GROUP}${within}/placements`, this.placements, "placements");
     if (!this.scope) this.follow(this.scoped, `${GROUP}/clusterplacements`, this.clusterPlacements, "cluster-wide placements");
+    this.follow(this.scoped, `${GROUP}${within}/protectedapplications`, this.applications, "protected applications");
     this.follow(this.scoped, `${GROUP}${within}/dnsrecordsets`, this.names, "DNS names");
     this.dirty();
   }
@@ -150,7 +152,9 @@ class App {
 
   drawTroubles(clusters) {
     const names = [...this.names.all.values()];
-    const problems = troubles(clusters, [...this.lists.objects.notable.values()], [...this.lists.objects.schedules.values()], names, Date.now());
+    const { objects } = this.lists;
+    const schedules = [...objects.schedules.values()].map((schedule) => objects.withState(schedule));
+    const problems = troubles(clusters, [...objects.notable.values()], schedules, names, Date.now());
     this.trouble = problems.filter((problem) => problem.type === "object").length;
     const isKnown = this.clusters.whole && (this.placements.whole || this.placements.state === "forbidden");
     const shown = this.allTroubles ? problems : problems.slice(0, SHOWN_TROUBLES);
@@ -207,7 +211,7 @@ class App {
   }
 
   drawLive() {
-    const stores = [this.clusters, this.placements, this.names, ...(this.scope ? [] : [this.clusterPlacements])];
+    const stores = [this.clusters, this.placements, this.applications, this.names, ...(this.scope ? [] : [this.clusterPlacements])];
     const live = byId("live");
     const waiting = stores.find((store) => store.state === "waiting");
     const word = waiting ? "waiting" : stores.some((store) => store.state === "loading") ? "loading" : "live";

@@ -104,7 +104,7 @@ function withCurrentCopy(data, source) {
   };
 }
 
-/** Summarize `spec.data` of a BackupSchedule's Placement at the time `now`. `source` is the cluster with the data. */
+/** Summarize the state of a BackupSchedule's data at the time `now`. `source` is the cluster with the data. */
 export function dataNow(stored, now, source) {
   const data = withCurrentCopy(stored, source);
   const holds = holdsNow(data, now);

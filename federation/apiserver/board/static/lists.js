@@ -73,7 +73,16 @@ export class ObjectList extends Filtered {
   /** Return the summary of the data that an object follows, or null. */
   dataOf(placement) {
     const schedule = this.schedules.get(`${placement.namespace}/${placement.schedule}`);
-    return schedule ? dataNow(schedule.data, Date.now(), this.app.clusters.all.get(schedule.data.cluster)) : null;
+    if (!schedule) return null;
+    const { data } = this.withState(schedule);
+    return dataNow(data, Date.now(), this.app.clusters.all.get(data.cluster));
+  }
+
+  /** Return a schedule's placement with the whole state as its data. What the placement has by itself is never Protected. */
+  withState(schedule) {
+    const parts = this.app.applications.all.get(schedule.data.application)?.parts ?? [];
+    const own = parts.find((part) => part.schedule === `${schedule.namespace}/${schedule.name}` && part.since === (schedule.data.since ?? ""));
+    return own ? { ...schedule, data: own.data } : schedule;
   }
 
   keys() {

@@ -98,6 +98,14 @@ export function placementRecord(object) {
   return record;
 }
 
+/** Reduce a ProtectedApplication to the state of each BackupSchedule's data. */
+export function applicationRecord(object) {
+  const parts = list(object.status?.parts).map((part) => ({
+    schedule: `${part.namespace}/${part.schedule}`, since: text(part.since), data: { ...part.readings, ...part.facts },
+  }));
+  return { key: `${object.metadata.namespace}/${object.metadata.name}`, parts };
+}
+
 /** Return the progress of an unfinished rollout, with the clusters in the order of their stages, or null. */
 function rollout(given, assigned) {
   if (!Object.hasOwn(ROLLOUTS, given?.phase)) return null;

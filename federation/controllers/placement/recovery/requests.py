@@ -4,16 +4,18 @@ import contextlib
 import datetime as dt
 import logging
 from collections.abc import Callable
+from functools import partial
 
 import msgspec
 
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import Invalid
 from federation.api.refs import Ref, placement_key, placement_resource, ref_of_template
 from federation.caches.placement_store import PlacementStore
-from federation.controllers.placement.recovery.request import RECOVER, parse_request, request_text
-from federation.controllers.placement.recovery.starting_point import starting_point
+from federation.controllers.placement.recovery.request import RECOVER, Request, parse_request, request_text
+from federation.controllers.placement.recovery.starting_point import corrected_state, starting_point
+from federation.failover.applications.queue import DecisionQueue
 from federation.placement.record import Record
 
 log = logging.getLogger(__name__)
@@ -22,11 +24,27 @@ TEMPLATE_RETRY = 0.1
 """Seconds between checks for the template that a request was made for."""
 
 
+def _parsed(ref: Ref, text: str) -> Request | None:
+    try:
+        return parse_request(text)
+    except msgspec.DecodeError as error:
+        log.warning("the annotation %s of the Placement of %s is invalid: %s", RECOVER, ref, error)
+        return None
+
+
 class RecoveryRequests:
     def __init__(
-        self, client: ApiClient, store: PlacementStore, enqueue: Callable[[Ref], None], now: Callable[[], dt.datetime]
+        self,
+        client: ApiClient,
+        store: PlacementStore,
+        enqueue: Callable[[Ref], None],
+        decisions: DecisionQueue,
+        now: Callable[[], dt.datetime],
     ) -> None:
         self._client, self._store, self._enqueue, self._now = client, store, enqueue, now
+        self._decisions = decisions
+        self._corrected: dict[Ref, str] = {}
+        """The requests that the state of a BackupSchedule's data already starts from."""
         self._applied: dict[Ref, str] = {}
         """The requests that the spec already starts from, until their annotations are gone."""
         for informer in (store.placements, store.cluster_placements):
@@ -35,21 +53,31 @@ class RecoveryRequests:
     def _observed(self, placement: Object) -> None:
         if request_text(placement):
             self._enqueue(ref_of_template(placement))
-        elif self._applied:
+        elif self._applied or self._corrected:
             self._forget(placement)
 
     def _forget(self, placement: Object) -> None:
-        self._applied.pop(ref_of_template(placement), None)
+        self._applied.pop(ref := ref_of_template(placement), None)
+        self._corrected.pop(ref, None)
+
+    async def correct_data(self, ref: Ref, stored: Object | None, record: Record) -> bool:
+        """Have a BackupSchedule's state corrected before its Placement is, and return whether that was necessary."""
+        text = request_text(stored)
+        if not text or record.data is None or self._corrected.get(ref) == text:
+            return False
+        if (request := _parsed(ref, text)) is not None and record.uid == request.template_uid:
+            await self._decisions.decide(
+                Key(ref.namespace, ref.name), partial(corrected_state, request=request, now=self._now())
+            )
+        self._corrected[ref] = text
+        return True
 
     def before(self, ref: Ref, stored: Object | None, record: Record, template: Object) -> Record | None:
         """Return the record to decide from, or None if the requested version of the template is not cached yet."""
         text = request_text(stored)
         if not text or self._applied.get(ref) == text:
             return record
-        try:
-            request = parse_request(text)
-        except msgspec.DecodeError as error:
-            log.warning("the annotation %s of the Placement of %s is invalid: %s", RECOVER, ref, error)
+        if (request := _parsed(ref, text)) is None:
             return record
         if int(template["metadata"]["resourceVersion"]) < request.template_version:
             return None

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from cluster.machinery.timestamps import format_time
 from federation.controllers.placement.recovery.request import Request, Revisions, Running
 from federation.failover.choice.transitions import recovered
+from federation.failover.records.state import DataState
 from federation.placement.record import NOT_SELECTED, Record, Tombstone, assignment_of
 from federation.placement.rollout.phases import FAILED_PHASES, State
 from federation.placement.rollout.state import NO_BUDGET, ClusterRollout, Rollout
@@ -35,10 +36,6 @@ def starting_point(record: Record, request: Request, now: dt.datetime) -> Record
         follows = replace(follows, cluster="")
     return replace(
         record,
-        data=record.data
-        and recovered(
-            record.data, {name: request.generations.get(name) for name in sorted(running)}, request.held, now
-        ),
         follows=follows,
         clusters=clusters,
         evicting=tuple(evicting),
@@ -47,6 +44,12 @@ def starting_point(record: Record, request: Request, now: dt.datetime) -> Record
         move=record.move if is_unmoved else None,
         rollout=rollout,
     )
+
+
+def corrected_state(state: DataState, request: Request, now: dt.datetime) -> DataState:
+    """Return the state of a BackupSchedule's data with the clusters and the generations of the request."""
+    running = sorted(assignment_of(fields).cluster for fields in request.clusters)
+    return recovered(state, {name: request.generations.get(name) for name in running}, request.held, now)
 
 
 def _from_running(rollout: Rollout, revisions: Revisions, held: Collection[str]) -> Rollout:

@@ -8,6 +8,7 @@ from cluster.machinery.objects import labels_of, name_of
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
 from federation.errors import WrongInputError
+from federation.failover.applications.reading import read_states
 from federation.failover.records.reasons import Reason
 from federation.host.fleet import fleet
 from federation.host.home import Home
@@ -52,9 +53,8 @@ async def require_safe_outage(home: Home, api: ApiClient) -> None:
         if "result" not in (operation.get("status") or {}):
             why = f"DataOperation {operation['metadata']['namespace']}/{name_of(operation)} has not finished"
             raise rejected(home, why, "Wait until it has, and run the same command again.")
-    for spec in (placement["spec"] for placement in await list_all(api, PLACEMENTS)):
-        for hold in (spec.get("data") or {}).get("holds") or ():
-            if hold["reason"] in _NEEDS_FEDERATION:
-                name = f"{spec['template']['namespace']}/{spec['template']['name']}"
-                why = f"{name} could be paused while the federation is down: {hold['message']}"
+    for key, state in (await read_states(api, await list_all(api, PLACEMENTS))).items():
+        for hold in state.holds:
+            if hold.reason in _NEEDS_FEDERATION:
+                why = f"{key} could be paused while the federation is down: {hold.message}"
                 raise rejected(home, why, "Correct that, and run the same command again.")

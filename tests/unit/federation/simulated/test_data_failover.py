@@ -6,10 +6,10 @@ import pytest
 
 from cluster.api.resources import DEPLOYMENTS
 from cluster.backups.kinds import CLAIMS, STOPPED
-from cluster.clock import utc_now
+from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import Invalid
 from federation.api.resources import PLACEMENTS, PROPAGATION_POLICIES
-from federation.failover.status.summary import data_summary
+from federation.failover.applications.reading import read_data_state
 from federation.membership.retention.marks import is_retained
 from federation.placement.status.events import event_entries
 from tests.federations.simulated.data_history import HOME, MOVED, POLICY, running_application
@@ -25,9 +25,9 @@ async def test_data_follows_through_empty_standbys_and_never_returns_to_an_older
         await history.fail_over()
         first = history.data["restored"]
         placement = await api.get(PLACEMENTS, HOME.name, namespace=NAMESPACE)
-        summary = data_summary(placement, utc_now())
+        summary, state = history.status(), await read_data_state(api, Key(NAMESPACE, NAME))
         assert (summary["cluster"], summary["backupAgeSeconds"] >= first["ageSeconds"]) == ("west", True)
-        assert {"DataRestored", "DataAtRisk"} <= {entry.reason for entry in event_entries(placement)}
+        assert {"DataRestored", "DataAtRisk"} <= {entry.reason for entry in event_entries(placement, state)}
 
         await asyncio.sleep(11)  # east is only cut off, and takes the newest backup in the repository
         await history.lose_policy()

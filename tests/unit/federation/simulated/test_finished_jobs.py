@@ -53,7 +53,8 @@ async def finished(objects, name):
 async def use_data_in(api, cluster, name):
     async def origin():
         return next(
-            (entry["spec"]["data"]["origin"] for entry in await api.items(PLACEMENTS) if "data" in entry["spec"]), ""
+            (entry["spec"]["data"].get("origin") for entry in await api.items(PLACEMENTS) if "data" in entry["spec"]),
+            "",
         )
 
     spec = {"type": "Declare", "schedule": "db", "to": cluster, "force": True, "replaces": [await until(origin)]}

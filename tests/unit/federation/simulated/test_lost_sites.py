@@ -13,6 +13,7 @@ from cluster.backups.selection import list_all
 from cluster.machinery.objects import labels_of
 from federation.api.resources import PLACEMENTS
 from federation.caches.operation_index import OperationIndex
+from federation.failover.applications.reading import read_states
 from federation.host.protection.options import Options
 from tests.fakes import virtual_time
 from tests.federations.simulated import data_applications as manifests
@@ -97,9 +98,10 @@ def test_applications_start_before_any_copy_pod_and_keep_running_when_the_site_r
                     assert not copy_pods_in(west)
                     await asyncio.sleep(0.5)
             await until_all(history, lambda each: not each["operation"])
-            for old, new in zip(before, await placements(), strict=True):
-                assert new["metadata"]["generation"] - old["metadata"]["generation"] <= 17, "each step was written"
-                assert new["spec"]["data"]["measurements"]["failoverSeconds"] >= 15, "the outage began with the loss"
+            for old, new in zip(before, after := await placements(), strict=True):
+                assert new["metadata"]["generation"] - old["metadata"]["generation"] <= 8, "each step was written"
+            for state in (await read_states(history.stack.api, after)).values():
+                assert state.measurements.failover_seconds >= 15, "the outage began with the loss"
 
             await east.change(power=True)
             await until_all(history, is_protected)

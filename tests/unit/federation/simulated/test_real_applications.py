@@ -6,15 +6,14 @@ import pytest
 
 from cluster.api.resources import PODS
 from cluster.backups.kinds import CLAIMS, SCHEDULES
-from cluster.clock import unix_time, utc_now
-from federation.api.resources import PLACEMENTS
+from cluster.clock import unix_time
 from federation.errors import FederateError
-from federation.problems.find import CRITICAL, Observed, find_problems
+from federation.problems.find import CRITICAL
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.backup_sites import DECLARED, backup_sites
 from tests.federations.simulated.data_applications import database, protected, stateful_set
 from tests.federations.simulated.data_nodes import GRACE_SECONDS
-from tests.federations.simulated.data_scenarios import scenario
+from tests.federations.simulated.data_scenarios import observed_problems, scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
 from tests.long_runs import long_run
 
@@ -38,7 +37,7 @@ async def scale(app, replicas):
 
 
 async def problems(app):
-    return find_problems(Observed([], (await app.api.list(PLACEMENTS))["items"], [], []), utc_now())
+    return await observed_problems(app.api)
 
 
 def lacks(site, written, claim=CLAIM):

@@ -7,23 +7,20 @@ import pytest
 
 from cluster.api.resources import SECRETS
 from cluster.backups.volumes import Volumes
-from cluster.clock import utc_now
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.api.resources import CLUSTERS, PLACEMENTS
+from federation.api.resources import CLUSTERS
 from federation.membership.join import join
-from federation.problems.find import Observed, find_problems
 from tests.fakes.fake_member import FakeMember
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import MOVED, NAMES, running_application
-from tests.federations.simulated.data_scenarios import protected_scenario
+from tests.federations.simulated.data_scenarios import observed_problems, protected_scenario
 from tests.federations.simulated.data_sites import NAME
 
 JOIN = "federate join east --kubeconfig FILE"
 
 
 async def problems(api):
-    clusters, placements = [(await api.list(kind))["items"] for kind in (CLUSTERS, PLACEMENTS)]
-    return find_problems(Observed(clusters, placements, [], []), utc_now())
+    return await observed_problems(api, (await api.list(CLUSTERS))["items"])
 
 
 async def phases(api, name, seconds):

@@ -18,11 +18,11 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import labels_of, name_of
 from cluster.machinery.timestamps import format_time
-from federation.api.resources import PLACEMENTS
+from federation.api.resources import PROTECTED_APPLICATIONS
 from federation.failover.standby import updates
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import claim, database, deployment, protected, stateful_set
-from tests.federations.simulated.data_history import HOME, MOVED
+from tests.federations.simulated.data_history import MOVED
 from tests.federations.simulated.data_scenarios import protected_scenario, scenario
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE, numbers_in
 from tests.long_runs import long_run
@@ -83,12 +83,15 @@ async def test_an_idle_application_is_not_copied_and_its_copy_stays_current(app,
     async def idle():
         app.east.is_idle = True
         await asyncio.sleep(60)
-        stored, sent = await app.api.get(PLACEMENTS, HOME.name, namespace=NAMESPACE), len(kubelets.transfers)
+        stored, sent = (
+            await app.api.get(PROTECTED_APPLICATIONS, app.history.schedule, namespace=NAMESPACE),
+            len(kubelets.transfers),
+        )
         surveys = kubelets.surveys
         for _ in range(120):
             status = await app.until(bool)
             assert (status["state"], status["standby"]["ageSeconds"] <= 7) == ("Protected", True), status
-        assert stored == await app.api.get(PLACEMENTS, HOME.name, namespace=NAMESPACE)
+        assert stored == await app.api.get(PROTECTED_APPLICATIONS, app.history.schedule, namespace=NAMESPACE)
         assert len(kubelets.transfers) == sent
         assert kubelets.surveys - surveys <= 25 * 4  # once for each node
 

@@ -398,7 +398,7 @@ async def test_no_status_during_a_takeover_finds_fault_with_a_healthy_applicatio
 
     files = manifests.with_instant_copies(manifests.claim("files"))
     await install(sites.history, [files, manifests.deployment("web", claims=["files"])])
-    with mock.patch("federation.failover.applications.data.with_risks", noting_reasons):
+    with mock.patch("federation.failover.controller.decision.with_risks", noting_reasons):
         await protect(sites.history, drills=False)
     assert "NoBackup" in reasons
     assert reasons & {"ApplicationDown", "NotReady", "RunsInStandby"} == set()

@@ -5,6 +5,7 @@ import base64
 import datetime as dt
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from cluster.api.resources import SECRETS
@@ -19,6 +20,7 @@ from cluster.machinery.objects import Key
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLICIES
 from federation.errors import FederateError
 from federation.failover.choice.places import MAX_WAIT
+from federation.failover.records.state import DataState
 from federation.failover.standby.updates import WarmStandbys
 from federation.failover.status.summary import data_summary
 from federation.host.deletions import discard, find_deletion
@@ -30,7 +32,7 @@ from tests.long_runs import long_run
 
 
 def status_of(history):
-    return data_summary({"spec": {"data": history.data, "template": {"namespace": NAMESPACE, "name": NAME}}}, utc_now())
+    return data_summary(Key(NAMESPACE, NAME), msgspec.convert(history.data, DataState), utc_now())
 
 
 async def until_true(condition, what, seconds=120):

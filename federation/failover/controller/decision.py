@@ -1,0 +1,67 @@
+"""
+The one decision for a whole application: its next states, and the DataOperations to create. Pure.
+
+See federation/decisions/0058-protected-applications.md.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from msgspec import structs
+
+from cluster.problems import Problem
+from federation.failover.choice.availability import needs_failover, waits_for_node
+from federation.failover.choice.groups import is_left_out, joined
+from federation.failover.choice.objectives import with_measurements
+from federation.failover.choice.risks import with_risks
+from federation.failover.choice.situation import Known
+from federation.failover.choice.transitions import next_state
+from federation.failover.controller.prediction import with_predictions
+from federation.failover.records.operation import Type
+from federation.failover.records.reasons import Reason
+from federation.failover.records.requests import Request, requested, with_requests
+from federation.failover.records.state import DataState, Part
+
+
+class Decision(NamedTuple):
+    states: list[DataState]
+    requests: list[Request]
+    """They must exist before the states are stored, because the states record that they were made."""
+
+
+def decide(parts: Sequence[Known]) -> Decision:
+    """Decide for all namespaces of an application, which are in the order of their BackupSchedules' keys."""
+    advanced, requests = list[Known](), list[Request]()
+    for before, situation in parts:
+        state, asked = with_requests(next_state(before, situation), situation.key, situation.schedule)
+        advanced.append(Known(state, replace(situation, status={}) if state.origin != before.origin else situation))
+        requests += asked
+    if not requests and (failing := parts_to_fail_over(advanced)):
+        (state, situation), *others = (advanced[index] for index in failing)
+        group = tuple(Part(*each.situation.key, (each.state.origin,)) for each in others)
+        state, request = requested(state, situation.key, Type.FAILOVER, group=group)
+        advanced[failing[0]], requests = Known(state, situation), [request]
+    assessed = with_predictions([Known(with_risks(*each), each.situation) for each in joined(advanced)])
+    states = [with_measurements(before.state, *each) for before, each in zip(parts, assessed, strict=True)]
+    return Decision(states, requests)
+
+
+def frozen(state: DataState, fault: str) -> Decision:
+    """Keep the state of a part whose policy cannot be applied, and say so. It belongs to no group meanwhile."""
+    hold = Problem(Reason.NOT_CHECKED, f"nothing fails over until its policy is corrected: {fault}")
+    return Decision([structs.replace(state, holds=(hold,)) if state.origin else state], [])
+
+
+def parts_to_fail_over(parts: Sequence[Known]) -> list[int]:
+    """
+    Return the indexes of the parts that have to fail over now: none, or all that can.
+
+    An operation that only waits for one part's Pods does not delay the failover that another part needs.
+    """
+    placed = {index: part for index, part in enumerate(parts) if part.state.cluster and not is_left_out(*part)}
+    down = [part for part in placed.values() if needs_failover(*part) and not waits_for_node(*part)]
+    must_wait = any(part.situation.operations for part in down) or any(
+        state.why_paused or situation.acting or situation.evidence.is_alive for state, situation in placed.values()
+    )
+    return list(placed) if down and not must_wait else []
