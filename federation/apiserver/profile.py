@@ -21,6 +21,7 @@ from federation.apiserver.admission.kept_deletions import KeptDeletions
 from federation.apiserver.admission.node_ports import SharedNodePorts
 from federation.apiserver.admission.policy_authors import PolicyAuthors
 from federation.apiserver.admission.propagation_warnings import PropagationWarnings
+from federation.apiserver.admission.protected_applications import ProtectedApplications
 from federation.apiserver.admission.template_quota import TemplateQuota
 from federation.apiserver.board.serving import board_pages
 from federation.apiserver.deletion_protection import DeletionProtection
@@ -121,6 +122,7 @@ def profile(
             FederationAnnotations,
             PolicyAuthors,
             DataOperations,
+            ProtectedApplications,
             claim_times_plugin(federation, name_servers),
             SharedNodePorts,
             ConvertedClaims,

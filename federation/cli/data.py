@@ -2,6 +2,7 @@
 
 import asyncio
 import datetime as dt
+from collections.abc import Callable
 from typing import Any
 
 import click
@@ -24,6 +25,7 @@ from federation.cli.frame import (
 )
 from federation.errors import WrongInputError
 from federation.failover.choice.points import all_points
+from federation.failover.records.operation import Safeguard
 from federation.failover.records.state import DataState, Point
 from federation.failover.status.points import list_notes, point_fields
 from federation.host import home as homes
@@ -32,6 +34,18 @@ from federation.host.data import group_lines, operate, pod_warnings, read_others
 
 NAMESPACE = click.option("-n", "--namespace", default="default", help="Namespace of the BackupSchedule.")
 _PREVIEW = dt.timedelta(minutes=1), dt.timedelta(days=7)
+
+
+def _waive_option(*safeguards: Safeguard) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """Return the option `--waive`, whose parameter has the values for `spec.waive`."""
+    values = {each.option: each.value for each in safeguards}
+    return click.option(
+        "--waive",
+        type=click.Choice(list(values)),
+        multiple=True,
+        callback=lambda _context, _parameter, given: sorted({values[option] for option in given}),
+        help="Continue without this safeguard, and keep the others; may be repeated.",
+    )
 
 
 @click.group()
@@ -84,9 +98,8 @@ def _row(point: Point) -> tuple[str, ...]:
 )
 @click.option("--alone", is_flag=True, help="Leave out the other namespaces of its group, and stay in their cluster.")
 @click.option("--dry-run", is_flag=True, help="With --at or --backup: only show what would be restored and set aside.")
-@click.option(
-    "--force", is_flag=True, help="Continue without a last backup or fencing, and with an old or partial backup."
-)
+@_waive_option(*Safeguard)
+@click.option("--force", is_flag=True, help="Waive all safeguards: writes may be lost, and two clusters may write.")
 @YES
 @FEDERATION
 @JSON
@@ -106,10 +119,17 @@ def restore(
 
 
 def _restore_spec(
-    *, cluster: str, backup: str, at: str | None, claims: tuple[str, ...], preview: str | None, **flags: bool
+    *,
+    cluster: str,
+    backup: str,
+    at: str | None,
+    claims: tuple[str, ...],
+    preview: str | None,
+    waive: list[str],
+    **flags: bool,
 ) -> Object:
     """Raises WrongInputError."""
-    spec: Object = {"type": "Restore", "to": cluster, "backup": backup, "force": flags["force"]}
+    spec: Object = {"type": "Restore", "to": cluster, "backup": backup, "force": flags["force"], "waive": waive}
     try:
         spec |= {"at": "" if at is None else format_time(parse_time(at, utc_now())), "claims": sorted(set(claims))}
         if spec["at"] and backup:
@@ -117,8 +137,8 @@ def _restore_spec(
         if (claims or preview is not None or flags["dry_run"]) and not (spec["at"] or backup):
             raise ValueError("--claim, --preview and --dry-run need --at or --backup")
         if preview is not None:
-            if claims or any(flags.values()):
-                raise ValueError("--preview cannot be combined with --claim, --dry-run or --force")
+            if claims or waive or any(flags.values()):
+                raise ValueError("--preview cannot be combined with --claim, --dry-run, --waive or --force")
             if not _PREVIEW[0] <= (keep := parse_age(preview)) <= _PREVIEW[1]:
                 raise ValueError("a preview lasts from one minute to seven days")
             spec |= {"type": "Preview", "keepSeconds": int(keep.total_seconds())}
@@ -131,12 +151,13 @@ def _restore_spec(
 @click.argument("schedule")
 @NAMESPACE
 @click.option("--cluster", required=True, help="Cluster whose claims become the current data.")
+@_waive_option(Safeguard.FENCING, Safeguard.LAST_WRITES)
 @click.option("--force", is_flag=True, help="Continue although another cluster has the data, or may still run.")
 @YES
 @FEDERATION
 @JSON
 def use(
-    schedule: str, namespace: str, cluster: str, force: bool, sure: bool, federation: str | None, as_json: bool
+    schedule: str, namespace: str, cluster: str, sure: bool, federation: str | None, as_json: bool, **waivers: object
 ) -> None:
     """
     Start an application on a cluster's own claims.
@@ -144,7 +165,7 @@ def use(
     SCHEDULE names the application's BackupSchedule. The claims are used even if they are empty or old.
     """
     question = "" if sure else f"Run the application of {schedule} on the claims in {cluster}, even if they are empty?"
-    _run(Key(namespace, schedule), {"type": "Declare", "to": cluster, "force": force}, question, federation, as_json)
+    _run(Key(namespace, schedule), {"type": "Declare", "to": cluster, **waivers}, question, federation, as_json)
 
 
 def _run(

@@ -15,6 +15,7 @@ from cluster.backups.times import parse_age
 from cluster.machinery.objects import Object
 from federation.cli.frame import FEDERATION, JSON, YES, confirm, print_json, report_errors
 from federation.errors import FederateError
+from federation.failover.definition.settings import WARM_MINIMUM_LOSS
 from federation.host import home as homes
 from federation.host.fleet import fleet
 from federation.host.lifecycle.choose import deployment_of
@@ -23,7 +24,6 @@ from federation.host.protection.conversion import VolumeMoves
 from federation.host.protection.keys.choice import bucket_at
 from federation.host.protection.options import Options
 from federation.host.protection.plan import Federation
-from federation.host.protection.settings import WARM_MINIMUM_LOSS
 from federation.placement.waits import SHORTEST_RECOVERY
 
 

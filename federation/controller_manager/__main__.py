@@ -138,11 +138,12 @@ async def run_controllers(
             lambda sources, data: ProblemReporter(
                 client, sources, data, members.secrets, options.federation_name, hosts
             ).run(),
-            operate=lambda data, operations: run_operations(
+            operate=lambda data, operations, applications: run_operations(
                 client,
                 members,
                 data,
                 operations,
+                applications,
                 options.move_directory,
                 lambda data, access: MaintenanceController(client, data, access, lambda: silent_hosts(hosts)).run(),
             ),

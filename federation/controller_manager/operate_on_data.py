@@ -10,6 +10,7 @@ from cluster.client.rest import ApiClient
 from federation.controllers.watch_members import ClusterStatusController
 from federation.failover.applications.data import ApplicationData
 from federation.failover.controller.applications import ApplicationController
+from federation.failover.controller.specs import SpecController
 from federation.failover.deletions import steps as undeleting
 from federation.failover.deletions.controller import DeletionController
 from federation.failover.members.access import Members
@@ -36,6 +37,7 @@ async def run_operations(
     members: ClusterStatusController,
     data: ApplicationData,
     operations: Informer,
+    applications: Informer,
     directory: Path | None,
     *more: Callable[[ApplicationData, Members], Coroutine[None, None, None]],
 ) -> None:
@@ -66,6 +68,7 @@ async def run_operations(
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(OperationController(environment, operations, steps).run(), name="data operations")
             tasks.create_task(ApplicationController(client, data).run(), name="decisions on applications")
+            tasks.create_task(SpecController(client, data, applications).run(), name="specs of applications")
             tasks.create_task(Upkeep(Tools(data, access, standbys)).run(), name="data checks")
             tasks.create_task(renew_liveness_lease(client, data), name="liveness of data checks")
             tasks.create_task(HeartbeatWatch(data, access).run(), name="heartbeats of nodes")

@@ -36,7 +36,8 @@ from federation.failover.fencing.caches import schedule_ref
 from federation.failover.fencing.safeguards import Safeguards
 
 TemplateController = Callable[[Sources, ApplicationData], Coroutine[None, None, None]]
-DataController = Callable[[ApplicationData, Informer], Coroutine[None, None, None]]
+DataController = Callable[[ApplicationData, Informer, Informer], Coroutine[None, None, None]]
+"""Gets the informers of DataOperations and of ProtectedApplications."""
 
 
 async def run_propagation(
@@ -90,14 +91,14 @@ async def run_propagation(
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(templates.run(), name="templates")
             tasks.create_task(namespaces.run(), name="namespaces")
-            tasks.create_task(NamespaceDeletionController(client, namespaces).run(), name="end namespaces")
+            tasks.create_task(_end_namespaces(client, namespaces, placer.data), name="end namespaces")
             for informer in (*read.values(), policies.propagation, policies.cluster_propagation, kind_rules):
                 tasks.create_task(informer.run(), name=informer.resource.qualified)
             tasks.create_task(placer.run(), name="placer")
             tasks.create_task(safeguards.run(), name="safeguards of data")
             tasks.create_task(operations.run(), name="data operations")
             tasks.create_task(applications.run(), name="protected applications")
-            tasks.create_task(operate(placer.data, operations), name="operate on data")
+            tasks.create_task(operate(placer.data, operations, applications), name="operate on data")
             tasks.create_task(KindRuleStatuses(client, kind_rules, rules).run(), name="kind rules")
             tasks.create_task(schedules.run(), name="scaling schedules")
             tasks.create_task(ScalingScheduleController(client, templates, schedules).run(), name="scale on schedule")
@@ -108,6 +109,13 @@ async def run_propagation(
             tasks.create_task(propagate.run(), name="propagate")
             for run in more:
                 tasks.create_task(run(sources, placer.data))
+
+
+async def _end_namespaces(client: ApiClient, namespaces: Informer, data: ApplicationData) -> None:
+    """Begin when the ProtectedApplications are read, because that of a group has the state of other namespaces too."""
+    controller = NamespaceDeletionController(client, namespaces)
+    await data.started.wait()
+    await controller.run()
 
 
 def _safeguards(client: ApiClient, sources: Sources, placer: PlacementController) -> Safeguards:

@@ -73,7 +73,7 @@ def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
     with_standby = set()
     for key, state in observed.states.items():
         summary = data_summary(key, with_current_copy(state, observed.clusters), now)
-        problems += (*_of_data(summary, lost, now), *_of_preparedness(summary))
+        problems += (*_of_data(summary, lost, now), *_of_preparedness(summary, lost))
         if {place["cluster"] for place in summary["places"]} - {summary["cluster"], *lost}:
             with_standby.add(_key(summary))
     for deletion in observed.deletions:
@@ -194,8 +194,9 @@ def _of_outage(summary: Object) -> Iterator[Problem]:
         yield Problem("ApplicationDown", message, command, subject=name, severity=CRITICAL, delay=delay)
 
 
-def _of_preparedness(summary: Object) -> Iterator[Problem]:
-    name = _key(summary)
+def _of_preparedness(summary: Object, lost: Collection[str]) -> Iterator[Problem]:
+    """During a failover, the loss that one would cause is left out, because it reads as the loss that has happened."""
+    name, is_failing_over = _key(summary), bool(summary["operation"]) or summary["cluster"] in lost
     for drill in summary["drills"]:
         if drill["error"]:
             message = f"The drill of {name} in {drill['cluster']} has failed: {drill['error'].rstrip('.')}."
@@ -209,7 +210,7 @@ def _of_preparedness(summary: Object) -> Iterator[Problem]:
             message = f"The replica of {name} in {replica['cluster']} is not fresh: {replica['message']}."
             yield Problem("ReplicaNotFresh", message, subject=name, delay=5 * MINUTE, occurrence=replica["cluster"])
     for key, objective in (summary["objectives"] or {}).items():
-        if objective["met"] is False:
+        if objective["met"] is False and not (key == "loss" and is_failing_over):
             message = f"For {name}, {describe_objective(key, objective)}."
             yield Problem("ObjectiveMissed", message, subject=name, delay=MINUTE, occurrence=key)
 

@@ -6,7 +6,7 @@ has no entry, or if a group is in none.
 """
 
 _API = "quick-apiserver apiserver properties invalid-manifests long-lists fuzzing"
-_COPIES = "instant-copies instant-backups volume-space full-claims power-cuts-of-data"
+_COPIES = "instant-copies instant-backups volume-space full-claims power-cuts-of-data power-cuts-of-data-conversion"
 _FEDERATION = "quick-federation federation simulated-federations"
 _LEASES = "simulated-leases simulated-data fencing lease-guard guest-lease-guard short-timers operator-fencing"
 _NODE = "quick-node node-comparison node-services"
@@ -59,7 +59,7 @@ _GROUPS = {
     "federation/dns/": f"{_FEDERATION} federation-dns federated-features masters",
     "federation/dns_server/": "federation federation-dns federated-features",
     "federation/failover/": (
-        "simulated-data simulated-changes simulated-takeovers simulated-limits simulated-node-losses "
+        "simulated-specs simulated-data simulated-changes simulated-takeovers simulated-limits simulated-node-losses "
         "simulated-lost-sites simulated-groups simulated-upgrades simulated-points data-operations adopting-operators "
         "maintenance-turns data-histories data-disasters protected-histories twin-histories "
         "site-loss site-loss-without-workers data-mishaps several-workers quorum namespace-groups going-back "
@@ -91,7 +91,9 @@ _GROUPS = {
     "provisioner/actions/etcd/": "maintenance single-master offsite",
     "provisioner/actions/nodes/": "maintenance masters renumbering",
     "provisioner/actions/os_update/": f"{_WINDOWS} maintained-sites",
-    "provisioner/actions/upgrade/": "rolling-upgrade released-upgrade upgrade-in-use etcd-versions power-cuts-of-hosts",
+    "provisioner/actions/upgrade/": (
+        "rolling-upgrade released-upgrade upgrade-in-use etcd-versions power-cuts-of-hosts-upgrade"
+    ),
     "provisioner/bundle/": "building release-transfer released-upgrade installation release",
     "provisioner/cli/": f"{_OPERATIONS} guides",
     "provisioner/cloud_disks/": "providers cloud-pools",

@@ -120,6 +120,7 @@ _ONLY_IN_POOL = {
     "simulated-node-losses": _simulated(3, "node_losses standby_passes"),
     "simulated-lost-sites": _simulated(3, "lost_sites"),
     "simulated-groups": _simulated(4, "groups"),
+    "simulated-specs": _simulated(2, "protected_applications"),
     "simulated-keys": _simulated(2, "key_replacement"),
     "simulated-windows": _simulated(3, "window_controller drains"),
     "simulated-leases": _simulated(3, "lease_faults"),
@@ -351,6 +352,7 @@ _BEFORE_RELEASE = (
 
 SETS = {
     "quick": tuple(QUICK),
+    "power-cuts": tuple(name for name in POOL if name.startswith("power-cuts-")),
     "all": tuple(name for name in POOL if name not in (*SHORT_FORMS.values(), *TOO_SLOW)),
     "quick-on-hosts": tuple(name for name, group in QUICK.items() if group.on_hosts),
     "before-release": tuple(dict.fromkeys((*QUICK, *_SIMULATED, *_BEFORE_RELEASE))),

@@ -304,9 +304,9 @@ async def test_new_federation_waits_for_a_choice(app, status):
 
 @scenario()
 async def test_person_can_start_the_application_empty(app, status):
-    with pytest.raises(WrongInputError, match="--force"):
+    with pytest.raises(WrongInputError, match="--waive last-writes"):
         await app.operate("Declare", to="west")
-    await app.operate("Declare", to="west", force=True)
+    await app.operate("Declare", to="west", waive=["LastWrites"])
     await app.runs_in(app.west, status)
     status = await app.protected()
     assert (0 in app.west.volume, status["unmergedWrites"][0]["cluster"]) == (False, "east")
@@ -358,7 +358,7 @@ async def test_repository_secret_reaches_only_the_policys_clusters(app, status):
 async def test_requests_need_the_rights_that_they_use(app, status):
     spec = {"type": "Restore", "schedule": NAME, "replaces": ["earlier"]}
     await put(app.tenant, DATA_OPERATIONS, NAMESPACE, "first", spec=spec)
-    with pytest.raises(Forbidden, match=r"only spec\.cancel and spec\.force"):
+    with pytest.raises(Forbidden, match=r"only spec\.cancel, spec\.waive and spec\.force"):
         await app.tenant.patch(
             DATA_OPERATIONS, "first", {"spec": {"replaces": [status["origin"]]}}, namespace=NAMESPACE
         )

@@ -33,7 +33,7 @@ spec:
         properties:
           spec:
             type: object
-            description: The request. Only `cancel` and `force` can be changed.
+            description: The request. Only `cancel`, `waive` and `force` can be changed.
             required: [type]
             x-kubernetes-validations:
             - rule: self.type in ['Move', 'Undelete'] || has(self.schedule)
@@ -56,6 +56,8 @@ spec:
               message: keepSeconds is required for a Preview, and not allowed otherwise
             - rule: "!has(self.group) || !(has(self.claims) || self.type == 'Undelete')"
               message: single claims and deletions are restored in one namespace, without group
+            - rule: self.type in ['Failover', 'Restore', 'Declare'] || !has(self.waive)
+              message: only a Failover, a Restore or a Declare has safeguards to waive
             properties:
               type:
                 type: string
@@ -99,10 +101,16 @@ spec:
                 items: {type: string, maxLength: 253, pattern: '^[a-z0-9][a-z0-9.-]*$'}
                 description: Restore only these claims. The others keep their files.
               keepSeconds: {type: integer, minimum: 60, maximum: 604800, description: How long the namespace of a Preview stays.}
+              waive:
+                type: array
+                maxItems: 5
+                x-kubernetes-list-type: set
+                items: {type: string, enum: [Fencing, LossLimit, LastWrites, AllClaims, StandbyChecks]}
+                description: The safeguards that a Failover, a Restore or a Declare continues without. The others stay in effect.
               force:
                 type: boolean
                 description: >-
-                  Continue although writes will be lost, and although the application may still run in its cluster. An
+                  Waive all safeguards, so that writes may be lost, and the application may still run in its cluster. An
                   Undelete continues although the namespace was created again, or the data has moved.
               deletion:
                 type: object

@@ -30,10 +30,71 @@ spec:
           An application that fails over with its data. The federation creates one without a spec for each policy with
           `failover.data` that has none.
         properties:
+          spec:
+            type: object
+            description: >-
+              What to protect, and how. The federation writes each version of it once to the PropagationPolicy and the
+              BackupSchedule of each namespace. An object with a spec must have the name of its namespace.
+            required: [bucket]
+            x-kubernetes-validations:
+            - rule: has(self.cluster) == has(self.standbys)
+              message: cluster and standbys must be set together
+            - rule: "!has(self.cluster) || !has(self.standbys) || !(self.cluster in self.standbys)"
+              message: cluster cannot be among the standbys
+            properties:
+              namespaces:
+                type: array
+                maxItems: 32
+                x-kubernetes-list-type: set
+                items: {type: string, maxLength: 63, pattern: '^[a-z0-9]([a-z0-9-]*[a-z0-9])?$'}
+                description: The namespaces that drill, move and fail over together. The object's own is always one of them.
+              cluster: {type: string, minLength: 1, maxLength: 253, description: 'The cluster in which the application first starts. Changing it moves no data.'}
+              standbys:
+                type: array
+                minItems: 1
+                maxItems: 31
+                x-kubernetes-list-type: set
+                items: {type: string, minLength: 1, maxLength: 253}
+                description: The clusters that can take over, the best first. Without them and `cluster`, an existing policy keeps its own.
+              bucket: &bucket
+                type: object
+                description: Where the backups and the leases are.
+                required: [url]
+                properties:
+                  url: {type: string, maxLength: 2048, pattern: '^s3:', description: "`s3:https://HOST/BUCKET/PREFIX`. Each namespace has its own repository below it."}
+                  secretName: {type: string, maxLength: 253, description: 'The Secret in each namespace with `RESTIC_PASSWORD` and the S3 keys. The default is NAMESPACE-repository.'}
+              maxLossSeconds: &loss {type: integer, minimum: 0, description: 'No failover begins by itself if it would lose more seconds of writes (RPO). With 0 or without it, there is no limit.'}
+              maxDowntimeSeconds: &downtime {type: integer, minimum: 0, description: 'The objective for the recovery time (RTO), from which the timers follow.'}
+              consistency: &consistency {type: string, maxLength: 63, description: "The BackupSchedule's `consistency`."}
+              warmStandby: &warm {type: boolean, description: 'Whether a standby keeps a copy, which needs claims of the class `instant`. A new policy has one if the clusters can.'}
+              fencing: &fencing {type: boolean, description: Whether the nodes need a lease to run the application. A new policy has fencing if the clusters can.}
+              drill: &drill
+                type: object
+                description: How the standbys test that the application starts.
+                properties:
+                  enabled: {type: boolean, description: The default is true.}
+                  schedule: {type: string, maxLength: 253, description: 'In cron format. The default is `0 3 * * 0`, and with an empty one, drills run only on request.'}
+                  check: {type: object, x-kubernetes-preserve-unknown-fields: true, description: "A container that must succeed, as in a BackupSchedule. It is not passed on to the other namespaces."}
+              overrides:
+                type: object
+                maxProperties: 32
+                description: The settings that differ in other namespaces, by their name.
+                additionalProperties:
+                  type: object
+                  properties:
+                    bucket: *bucket
+                    maxLossSeconds: *loss
+                    maxDowntimeSeconds: *downtime
+                    consistency: *consistency
+                    warmStandby: *warm
+                    fencing: *fencing
+                    drill: *drill
           status:
             type: object
             description: Where the data is, and whether the application would survive a loss. Written only by the federation.
             properties:
+              observedGeneration: {type: integer, description: The last version of the spec that was written to the namespaces' objects.}
+              specError: {type: string, description: Why the current version cannot be written.}
               state: {type: string, enum: [Protected, AtRisk, Recovering, Blocked], description: The worst state of its namespaces.}
               cluster: {type: string, description: The cluster that has the current data.}
               conditions:

@@ -29,7 +29,7 @@ from federation.membership.leave import why_data_stays
 from federation.membership.turns import MEMBER, TURN
 
 _POLICIES = (PROPAGATION_POLICIES.qualified, CLUSTER_PROPAGATION_POLICIES.qualified)
-_CHANGEABLE = ("cancel", "force")
+_CHANGEABLE = ("cancel", "force", "waive")
 _TO_UNDELETE = tuple((verb, SECRETS, "") for verb in ("list", "create", "update"))
 """The deleted objects of all tenants are in the Secrets of federation-system."""
 
@@ -65,7 +65,7 @@ class DataOperations(Plugin):
                 await self._require_rights_of(request, old)
         elif new is not None and (old is None or not json_equal(spec_of(new), spec_of(old))):
             if old is not None and not json_equal(_fixed(new), _fixed(old)):
-                raise refuse(request, "only spec.cancel and spec.force can be changed")
+                raise refuse(request, "only spec.cancel, spec.waive and spec.force can be changed")
             if old is not None and "cancel" in spec_of(old) and "cancel" not in spec_of(new):
                 raise refuse(request, "a cancellation cannot be withdrawn")
             await self._require_rights_of(request, new)

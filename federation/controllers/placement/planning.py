@@ -51,6 +51,8 @@ from federation.placement.workloads import AUTOSCALER, JOB, group_kind, is_divid
 
 NEW_MEMBER_SECONDS, PRUNED_SECONDS = 0.5, 5.0
 """Seconds between checks of whether a new member is Ready, and of whether a deleted dependency is still needed."""
+POLICY_SECONDS = 1.0
+"""Seconds between checks of whether a ProtectedApplication has given a namespace its policy."""
 FIRST_DECISION_SECONDS = 5.0
 """Seconds between checks of whether a BackupSchedule has its first state. Storing that state also enqueues it."""
 UNPLACED_RETRY_SECONDS = 60.0
@@ -80,6 +82,8 @@ class Planning:
         """Return the seconds to postpone a plan. A new object waits for its role and its members' capacity."""
         if (seconds := self.roles.waits(info)) is not None:
             return seconds
+        if self.data.awaits_policy(info):
+            return POLICY_SECONDS
         if is_data_schedule(info) and self.data.awaits_first_decision(info):
             return FIRST_DECISION_SECONDS
         if info.before is not None and info.before.clusters:

@@ -81,6 +81,20 @@ class DataPlacing:
         operations = self.data.operations.in_namespace(info.ref.namespace)
         return stopped_clusters(info.ref, info.template, assigned, operations, data)
 
+    def awaits_policy(self, info: TemplateInfo) -> bool:
+        """
+        Return whether a new object waits for the policy that a ProtectedApplication is about to give its namespace.
+
+        `kubectl apply` creates both within moments. Without the policy, a database would start in every member.
+        """
+        namespace, data = info.ref.namespace, self.data
+        if info.before is not None or not data.applications.awaits_first_spec(namespace):
+            return False
+        is_protected = data.index.get(f"{namespace}/{namespace}") or any(
+            key.namespace == namespace for key in data.schedules()
+        )
+        return not is_protected
+
     def awaits_first_decision(self, info: TemplateInfo) -> bool:
         """Return whether the schedule's Placement must stay as it is, because its state is about to begin with it."""
         key = Key(info.ref.namespace, info.ref.name)

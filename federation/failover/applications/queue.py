@@ -8,6 +8,8 @@ from cluster.client.workqueue import WorkQueue
 from cluster.machinery.objects import Key
 from federation.failover.records.state import DataState
 
+_MAX_BACKOFF = 5.0
+"""Seconds. No failover begins while a decision cannot be stored, so it is retried soon after any outage."""
 Correction = Callable[[DataState], DataState]
 
 
@@ -19,7 +21,7 @@ class Call(NamedTuple):
 
 class DecisionQueue:
     def __init__(self) -> None:
-        self.keys: WorkQueue[Key] = WorkQueue()
+        self.keys: WorkQueue[Key] = WorkQueue(max_backoff=_MAX_BACKOFF)
         self._calls: list[Call] = []
 
     async def decide(self, schedule: Key, correction: Correction | None = None) -> None:

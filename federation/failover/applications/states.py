@@ -168,10 +168,11 @@ class ApplicationStates:
     def home_for(self, schedules: Sequence[Key]) -> Key:
         """Return the key of an application's ProtectedApplication: the one that a user has written, or the first."""
 
-        def rank(key: Key) -> tuple[bool, bool, Key]:
+        def rank(key: Key) -> tuple[bool, bool, bool, Key]:
             namespace = self.templates.get(Ref("", "Namespace", "", key.namespace)) or {"metadata": {}}
             is_ending = bool(namespace["metadata"].get("deletionTimestamp"))
-            return is_ending, not (self.applications.get(key) or {}).get("spec"), key
+            stored = self.applications.get(key) or {}
+            return is_ending, not stored.get("spec"), "specError" in (stored.get("status") or {}), key
 
         return min(schedules, key=rank)
 

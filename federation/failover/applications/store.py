@@ -1,7 +1,7 @@
 """Reads ProtectedApplications, including the controller's own recent writes, and is the only writer of their states."""
 
 import contextlib
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient, get_or_none
@@ -33,6 +33,8 @@ class ApplicationStore:
         """By BackupSchedule and then by object. A namespace that joins or leaves a group is in two for a moment."""
         self._homeless: dict[Key, StoredPart] = {}
         """The entries of deleted objects. They count until another object has them, so a deletion loses no fact."""
+        self._awaited: dict[Key, Collection[str]] = {}
+        """The namespaces of each object whose first spec has not been applied."""
         self._listener: Listener = lambda *_: None
 
     async def start(self, listener: Listener) -> None:
@@ -57,6 +59,9 @@ class ApplicationStore:
         """Return the entry that counts for a BackupSchedule whose Placement has this data."""
         candidates = (*self._entries.get(schedule, {}).values(), *filter(None, [self._homeless.get(schedule)]))
         return current_part(candidates, placed)
+
+    def awaits_first_spec(self, namespace: str) -> bool:
+        return any(namespace in names for names in self._awaited.values())
 
     def forget(self, schedule: Key) -> None:
         """Drop the entry of a deleted object, because no policy names the BackupSchedule any longer."""
@@ -120,6 +125,9 @@ class ApplicationStore:
             del self._objects[home]
         else:
             self._objects[home] = newest, after
+        self._awaited.pop(home, None)
+        if newest is not None and newest.get("spec") and "observedGeneration" not in (newest.get("status") or {}):
+            self._awaited[home] = (home.namespace, *(newest["spec"].get("namespaces") or ()))
         is_own = newest is not None and home in self._writing and newest.get("status") == self._writing[home]
         for schedule in before.keys() - after.keys():
             del self._entries[schedule][home]

@@ -48,7 +48,11 @@ def joined(parts: Sequence[Known]) -> Sequence[Known]:
     def with_peers(situation: Situation) -> Situation:
         others = [peer for peer in peers if peer.key != situation.key]
         group = situation.group and replace(situation.group, others=dict(peer.key for peer in others))
-        return dataclasses.replace(situation, peers=others, group=group)
+        serving = (each.situation for each in parts if any(workload.wanted for workload in each.situation.workloads))
+        declared = dataclasses.replace(
+            situation.declared, has_serving_peer=any(each.key != situation.key for each in serving)
+        )
+        return dataclasses.replace(situation, peers=others, group=group, declared=declared)
 
     return [Known(state, with_peers(situation)) for state, situation in parts]
 

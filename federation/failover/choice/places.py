@@ -17,6 +17,7 @@ from federation.failover.choice.availability import NOTICE
 from federation.failover.choice.replicas import RENEWAL
 from federation.failover.choice.situation import Situation
 from federation.failover.inventory.patterns import matches, missing_claims
+from federation.failover.records.operation import Safeguard
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import DataState, Kind, Place, Replica, ReportedBackup, Standby
 
@@ -34,6 +35,10 @@ _LASTING = (
     *(Reason.BACKUP_TOO_OLD, Reason.REPLICA_TOO_OLD),
 )
 """Obstacles that no wait removes."""
+_NOT_WAIVABLE = (
+    *(Reason.BACKUP_DAMAGED, Reason.COPY_UNUSABLE, Reason.REPLICA_NOT_READY, Reason.RESTORE_FAILED),
+    *(Reason.NO_STANDBY, Reason.GROUP_AT_RISK, Reason.SUPERSEDED),
+)
 _UNPROVEN = (
     *(Reason.NO_BACKUP, Reason.CLAIMS_NOT_BACKED_UP, Reason.BACKUP_TOO_OLD),
     *(Reason.STANDBY_CANNOT_RESTORE, Reason.RESTORE_FAILED),
@@ -57,7 +62,7 @@ class Findings:
     """Damaged backups."""
     contact: str = ""
     """When the application was last known to run."""
-    is_forced: bool = False
+    waived: frozenset[Safeguard] = frozenset()
     waiting_since: dt.datetime | None = None
     """When the place that loses least was first found to be unusable."""
     last_healthy: dict[str, dt.datetime] = field(default_factory=dict)
@@ -255,20 +260,33 @@ def _why_not_promotable(replica: Replica, state: DataState, situation: Situation
 
 
 def _obstacle(place: Place, state: DataState, situation: Situation, findings: Findings | None) -> Problem | None:
-    cluster, is_forced = place.cluster, findings is not None and findings.is_forced
+    cluster, waived = place.cluster, findings.waived if findings else frozenset()
     own = place.obstacle
     if own is not None and own.reason in (Reason.BACKUP_DAMAGED, Reason.COPY_UNUSABLE, Reason.REPLICA_NOT_READY):
         return own
     if cluster not in situation.candidates and not (cluster == state.cluster and cluster in situation.healthy):
         return Problem(Reason.NO_STANDBY, f"{cluster} cannot take the application now")
     failure = findings.failures.get((place.source, cluster)) if findings else None
-    if is_forced:
-        return failure
     problems: Mapping[str, Problem | None] = findings.standbys if findings else situation.checks.standbys
     unchecked = Problem(Reason.STANDBY_NOT_CHECKED, f"the federation has not yet checked standby {cluster}")
     repository = situation.checks.repositories.get(cluster) if place.source == Kind.BACKUP else None
-    found = (problems.get(cluster, unchecked), failure, own, repository, _too_old(place, state, situation, findings))
-    return next((hold for hold in found if hold is not None and hold.reason not in ADVISORY), None)
+    found = (
+        (Safeguard.STANDBY_CHECKS, problems.get(cluster, unchecked)),
+        (None, failure),
+        (Safeguard.ALL_CLAIMS, own),
+        (Safeguard.STANDBY_CHECKS, repository),
+        (Safeguard.LOSS_LIMIT, _too_old(place, state, situation, findings)),
+    )
+    return next((hold for guard, hold in found if hold and hold.reason not in ADVISORY and guard not in waived), None)
+
+
+def safeguard_against(obstacle: Problem) -> Safeguard | None:
+    """Return the safeguard whose waiver removes the obstacle of a place, if there is one."""
+    if obstacle.reason in (Reason.NO_BACKUP, Reason.CLAIMS_NOT_BACKED_UP):
+        return Safeguard.ALL_CLAIMS
+    if obstacle.reason in (Reason.BACKUP_TOO_OLD, Reason.REPLICA_TOO_OLD):
+        return Safeguard.LOSS_LIMIT
+    return None if obstacle.reason in _NOT_WAIVABLE else Safeguard.STANDBY_CHECKS
 
 
 def _too_old(place: Place, state: DataState, situation: Situation, findings: Findings | None) -> Problem | None:

@@ -24,7 +24,7 @@ from federation.failover.choice.replicas import replica_warnings
 from federation.failover.choice.situation import Situation
 from federation.failover.inventory.patterns import missing_claims
 from federation.failover.inventory.source import Source
-from federation.failover.records.operation import Type
+from federation.failover.records.operation import Safeguard, Type
 from federation.failover.records.reasons import Reason, importance
 from federation.failover.records.state import DataState, DeadNode, Place
 
@@ -57,15 +57,12 @@ def with_risks(state: DataState, situation: Situation) -> DataState:
 
 
 def _with_advice(hold: Problem, state: DataState, situation: Situation) -> Problem:
-    """Say what `--force` risks, and name a safer remedy. It turns off every safeguard, not only the one that holds."""
-    if "--force" not in hold.command.split():
+    """Say what a command that waives fencing risks."""
+    may_run = situation.evidence.not_fenced and (state.cluster not in situation.healthy or state.dead_nodes)
+    if f"--waive {Safeguard.FENCING.option}" not in hold.command or not may_run:
         return hold
-    messages = [hold.message]
-    if hold.reason in (Reason.BACKUP_TOO_OLD, Reason.REPLICA_TOO_OLD):
-        messages.append("raise that limit in the policy to continue with the other safeguards")
-    if situation.evidence.not_fenced and (state.cluster not in situation.healthy or state.dead_nodes):
-        messages.append(f"--force skips fencing, so make sure that the application has stopped in {state.cluster}")
-    return replace(hold, message="; ".join(messages))
+    advice = f"before you waive fencing, make sure that the application has stopped in {state.cluster}"
+    return replace(hold, message=f"{hold.message}; {advice}")
 
 
 def _ordered(problems: Iterable[Problem]) -> tuple[Problem, ...]:

@@ -40,7 +40,7 @@ def node_losses(inventory: Inventory, serving: Sequence[Workload], declared: Dec
         total = len(lost) + sum(map(is_living, workload.pods))
         return _has_enough(workload, counted, total, inventory, declared)
 
-    dead, missing = [], []
+    dead, missing, is_serving = [], [], bool(serving) or declared.has_serving_peer
     for node, claims in sorted(claims_by_node.items()):
         affected = [each for each in serving if _is_affected(each, node, claims)]
         broken, down = set[str](), set[str]()
@@ -52,7 +52,7 @@ def node_losses(inventory: Inventory, serving: Sequence[Workload], declared: Dec
                 down.add(str(workload.owner))
         unused = claims - _claims_of([pod for each in affected for pod in each.pods])
         # A claim that only Jobs or Pods without an owner use takes down nothing that serves.
-        is_needed = any(matches(name, declared.served) for name in unused) or (bool(unused) and not serving)
+        is_needed = any(matches(name, declared.served) for name in unused) or bool(unused and not is_serving)
         if broken or is_needed:
             dead.append(DeadNode(node, claims=tuple(sorted(claims)), workloads=tuple(sorted(broken | down))))
             continue

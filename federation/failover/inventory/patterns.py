@@ -46,6 +46,8 @@ class Declared:
     """The claims that belong to it without a workload: a program has added them, or the schedule names them."""
     is_whole_namespace: bool = False
     """Its policy selects every object, as that of `federate protect` does."""
+    has_serving_peer: bool = False
+    """Another namespace of its group has a workload that runs all the time."""
 
     def replicas_needed(self, workload: str) -> int | None:
         """Return the valid annotation NEEDED_REPLICAS of the workload with this title, such as `StatefulSet db`."""

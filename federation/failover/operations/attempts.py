@@ -10,6 +10,7 @@ from federation.failover.choice.deleted_claims import may_bring_back
 from federation.failover.inventory.patterns import missing_claims
 from federation.failover.operations.decider import Decider
 from federation.failover.operations.table import Event, Outcome
+from federation.failover.records.operation import Safeguard
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import (
     ReportedBackup,
@@ -37,7 +38,7 @@ def next_attempt(
     final, before, skip = operation.status.final_backup, operation.status.order.restore, skip or decider.findings.skip
     is_whole = known is not None and known.claims and not operation.spec.claims
     lacking = missing_claims(state.claims, known.claims) if known is not None and is_whole else []
-    needed = () if operation.spec.force else situation.required
+    needed = () if decider.waives(Safeguard.ALL_CLAIMS) else situation.required
     is_running = any(entry.cluster == cluster and not entry.until for entry in state.unmerged)
     is_own = known is not None and known.origin == state.origin
     backup = backup or operation.backup or final or (known.name if known and known.must_be_named and not skip else "")
@@ -48,6 +49,7 @@ def next_attempt(
     wanted = () if _has_changing_names(decider) else wanted
     number = int(before.origin.rpartition("-")[2]) + 1 if before is not None else 1
     is_saved = bool(final) and backup == final and not (operation.status.choice and operation.status.choice.earlier)
+    may_be_older = backup or skip or decider.waives(Safeguard.LOSS_LIMIT)
     return Restore(
         cluster,
         f"{operation.uid[:8]}-{situation.now:%Y%m%d%H%M%S}-{number}",
@@ -55,7 +57,7 @@ def next_attempt(
         backup,
         requested=not decider.is_automatic,
         claims=tuple(name for name in wanted if name not in lacking or name in needed),
-        min_sequence=known.sequence if known and is_own and not (backup or skip or operation.spec.force) else 0,
+        min_sequence=known.sequence if known and is_own and not may_be_older else 0,
         skip=skip,
         promotes=promotes,
         without_claims=situation.has_no_claims,
@@ -129,8 +131,8 @@ def after_failure(
     # Another cluster would start the application empty.
     accept = situation.command("use", "--cluster", restore.cluster) * (state.cluster in ("", restore.cluster))
     commands: dict[str, str] = {
-        Reason.NO_BACKUP: situation.command("restore", "--backup", other, "--force") if is_usable else accept,
-        Reason.BACKUP_OUTDATED: decider.forced_command,
+        Reason.NO_BACKUP: situation.command("restore", "--backup", other) if is_usable else accept,
+        Reason.BACKUP_OUTDATED: decider.command_waiving(Safeguard.LOSS_LIMIT),
         Reason.AMBIGUOUS: situation.command("restore", "--backup BACKUP"),
     }
     return Problem(

@@ -37,6 +37,7 @@ from federation.failover.operations.from_standby import FromStandby, continued_b
 from federation.failover.operations.joint_choice import usable_target
 from federation.failover.operations.losses import restored_from_backup, without_claims
 from federation.failover.operations.table import DONE, Event, Outcome
+from federation.failover.records.operation import Safeguard
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import Kind, Place, Point, ReportedBackup, Restore, Restored, RestoreReport
 
@@ -118,10 +119,11 @@ class Continuation:
 
     async def _continue_from(self, decider: Decider, place: Place) -> Verdict:
         status, context = decider.operation.status, self._context
+        is_certain = decider.operation.spec.force or (decider.waives(Safeguard.FENCING) and place.obstacle is None)
         await context.save(
             choice=status.choice if decider.has_last_writes else place,
             target=place.cluster,
-            is_decided=status.is_decided or decider.operation.spec.force,
+            is_decided=status.is_decided or is_certain,
         )
         if place.cluster != decider.state.cluster:
             await self._end_preview(place.cluster)

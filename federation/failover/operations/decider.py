@@ -23,13 +23,14 @@ from federation.failover.choice.places import (
     hand_over,
     loss_wait,
     places,
+    safeguard_against,
     worth_trying,
 )
 from federation.failover.choice.points import undoing_cluster
 from federation.failover.choice.situation import Situation
 from federation.failover.inventory.patterns import matches
 from federation.failover.operations.table import DONE, Event, Outcome
-from federation.failover.records.operation import Operation, Type
+from federation.failover.records.operation import Operation, Safeguard, Type
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import (
     DataState,
@@ -96,13 +97,17 @@ class Decider:
     def _replacement(self) -> Replacement:
         return Replacement.AUTOMATIC if self.is_automatic else Replacement.REQUESTED
 
-    @property
-    def forced_command(self) -> str:
+    def waives(self, safeguard: Safeguard) -> bool:
+        return safeguard in self.operation.spec.waived
+
+    def command_waiving(self, safeguard: Safeguard) -> str:
+        """Return the command that repeats this operation without one more safeguard."""
         spec = self.operation.spec
+        waived = [f"--waive {each.option}" for each in Safeguard if each == safeguard or self.waives(each)]
         if spec.type == Type.DECLARE:
-            return self.situation.command("use", "--cluster", spec.target, "--force")
+            return self.situation.command("use", "--cluster", spec.target, *waived)
         given = (("cluster", spec.target), ("backup", spec.backup), ("at", spec.at))
-        return self.command_with(*(f"--{name} {value}" for name, value in given if value), "--force")
+        return self.command_with(*(f"--{name} {value}" for name, value in given if value), *waived)
 
     def command_with(self, *options: str) -> str:
         """Return a restore of the same claims."""
@@ -140,7 +145,11 @@ class Decider:
         so it also continues in any other failover, and in a requested restore of such a group.
         """
         status = self.operation.status
-        if self.operation.spec.force or (self.is_automatic and status.dead_nodes):
+        # In its own cluster, no lease ends, so only the stop keeps the application off the claims that are replaced.
+        has_one_writer = (
+            status.is_source_stopped or status.target != self.state.cluster or self.waives(Safeguard.FENCING)
+        )
+        if (self.waives(Safeguard.LAST_WRITES) and has_one_writer) or (self.is_automatic and status.dead_nodes):
             return True
         if not status.is_source_stopped:
             return False
@@ -206,7 +215,7 @@ class Decider:
     @property
     def may_revoke(self) -> bool:
         """A revocation must not stop the application if the failover would then still wait for a person."""
-        return self.operation.spec.force or not (self.is_automatic and self.situation.evidence.cannot_fence)
+        return self.waives(Safeguard.FENCING) or not (self.is_automatic and self.situation.evidence.cannot_fence)
 
     def objection(self) -> str:
         """Return why the operation must not begin."""
@@ -235,10 +244,10 @@ class Decider:
             return f"{spec.target} has the data already, and is not healthy"
         is_running = state.cluster in situation.healthy and not any(node.claims for node in state.dead_nodes)
         has_data = is_running and not situation.has_lost_claims(state)
-        if has_data and spec.target != state.cluster and not spec.force:
+        if has_data and spec.target != state.cluster and not self.waives(Safeguard.LAST_WRITES):
             return (
                 f"{state.cluster} is healthy and has the current data; move it with `federate migrate move "
-                f"--with-data`, or give it up with `{self.forced_command}`"
+                f"--with-data`, or give it up with `{self.command_waiving(Safeguard.LAST_WRITES)}`"
             )
         return ""
 
@@ -274,7 +283,7 @@ class Decider:
         if spec.type == Type.DECLARE:
             return possible
         if self.situation.is_whole(self.state) and not self.situation.has_lost_claims(self.state) and self.targets():
-            usable = [name for name in self.targets() if spec.force or self._problem_in(name) is None]
+            usable = [name for name in self.targets() if self._problem_in(name) is None]
             usable = [place.cluster, *usable] if isinstance(place := self._before_stopping(), Place) else usable
         else:
             usable = [place.cluster for place in self._places() if place.obstacle is None]
@@ -292,13 +301,11 @@ class Decider:
         """A restore that has begun keeps its cluster among equally good ones."""
         operation, state, status = self.operation, self.state, self.operation.status
         contact = status.last_contact or status.start_time
-        findings = dataclasses.replace(self.findings, contact=contact, is_forced=operation.spec.force)
+        findings = dataclasses.replace(self.findings, contact=contact, waived=operation.spec.waived)
         begun = status.order.restore.cluster if status.order.restore else status.target
         if point := operation.copy:
             names = sorted(self.targets(), key=lambda name: name != begun)
-            checked = [
-                name for name in names if not (operation.spec.force or (name == begun and status.is_source_stopped))
-            ]
+            checked = [name for name in names if not (name == begun and status.is_source_stopped)]
             problems = {name: self._problem_in(name) for name in checked}
             return [Place(Kind.COPY, name, point.time, obstacle=problems.get(name)) for name in names]
         standbys = (
@@ -331,14 +338,16 @@ class Decider:
         if self.has_last_writes and obstacle and (place is None or obstacle.reason == Reason.RESTORE_FAILED):
             return Outcome(Event.FAILED, obstacle.message)
         if place is None:
-            return replace(obstacle or NO_STANDBY, command=self.forced_command if listed and self.targets() else "")
+            waivable = (safeguard_against(each.obstacle) for each in listed if each.obstacle)
+            safeguard = next(filter(None, waivable), None) if self.targets() else None
+            return replace(obstacle or NO_STANDBY, command=self.command_waiving(safeguard) if safeguard else "")
         return (place.time and self.before_losing_more(place.time, place.backup)) or place
 
     def before_losing_more(self, time: str, backup: str) -> Problem | None:
         """Return the wait for an unusable place that has later writes than `time`."""
-        spec, findings, now = self.operation.spec, self.findings, self.situation.now
+        is_waived, findings, now = self.waives(Safeguard.LOSS_LIMIT), self.findings, self.situation.now
         wait, better = fallback_wait(self._places(), time)
-        if better is None or better.obstacle is None or spec.force or self.operation.goes_back or self.has_last_writes:
+        if better is None or better.obstacle is None or is_waived or self.operation.goes_back or self.has_last_writes:
             return None
         if (until := (findings.waiting_since or now) + wait) <= now:
             return None
@@ -358,7 +367,7 @@ class Decider:
         state, situation, status = self.state, self.situation, self.operation.status
         accepted = situation.objectives.loss_seconds if situation.objectives else None
         may_return = state.cluster in situation.members and not situation.has_lost_claims(state)
-        if accepted is None or not (self.is_automatic and may_return) or self.operation.spec.force:
+        if accepted is None or not (self.is_automatic and may_return) or self.waives(Safeguard.LOSS_LIMIT):
             return None
         until = parse_time(status.last_contact or status.start_time) + loss_wait(age, accepted)
         if age <= accepted or until <= situation.now or status.is_source_stopped or status.dead_nodes:
@@ -398,7 +407,8 @@ class Decider:
         is_gone = needs_failover(state, situation) if self.is_automatic else self.is_source_gone
         if not is_gone or self.is_slow(state.cluster):
             return Problem(Reason.SOURCE_UNDECIDED, f"it is not yet known whether {state.cluster} is lost")
-        waits_for_node = self.is_automatic and not spec.force and node_hold(state, situation, self._places())
+        may_wait = self.is_automatic and not self.waives(Safeguard.LOSS_LIMIT)
+        waits_for_node = may_wait and node_hold(state, situation, self._places())
         return self.gate(switching=is_declared) or waits_for_node or self._before_stopping_partly() or DONE
 
     def _before_stopping_partly(self) -> Place | Problem | None:
@@ -435,21 +445,24 @@ class Decider:
 
     def _before_stopping(self) -> Place | Outcome | Problem:
         """Nothing is stopped for a cluster that could not start the application."""
-        state, situation, spec = self.state, self.situation, self.operation.spec
+        state, situation, is_waived = self.state, self.situation, self.waives(Safeguard.LAST_WRITES)
         source, targets = situation.source(state), self.targets()
-        if not (spec.force or self.must_be_fenced) and (why := why_cannot_stop(state, situation)):
+        if not (is_waived or self.must_be_fenced) and (why := why_cannot_stop(state, situation)):
             return Problem(Reason.CANNOT_STOP, why) if self.is_automatic else Outcome(Event.FAILED, why)
         if situation.has_lost_claims(state):
             return Outcome(Event.SOURCE_READY)
-        if source is not None and source.why_no_last_backup and not spec.force:
-            return Problem(Reason.NO_FINAL_BACKUP, source.why_no_last_backup, self.forced_command)
+        if source is not None and source.why_no_last_backup and not is_waived:
+            return Problem(
+                Reason.NO_FINAL_BACKUP, source.why_no_last_backup, self.command_waiving(Safeguard.LAST_WRITES)
+            )
         if self.is_automatic and (hold := self.gate(switching=False)):
             return hold
         problems = {name: self._problem_in(name) for name in targets}
-        target = next((name for name in targets if spec.force or problems[name] is None), "")
+        target = next((name for name in targets if problems[name] is None), "")
         if not target and (problem := problems[targets[0]]):
-            refusal = Outcome(Event.FAILED, f"{problem.message}; to continue anyway, run `{self.forced_command}`")
-            return replace(problem, command=self.forced_command) if self.is_automatic else refusal
+            command = self.command_waiving(Safeguard.STANDBY_CHECKS)
+            refusal = Outcome(Event.FAILED, f"{problem.message}; to continue anyway, run `{command}`")
+            return replace(problem, command=command) if self.is_automatic else refusal
         if point := self.operation.copy:  # in place, the standby's last copy is the way to undo it
             return Place(
                 Kind.COPY, target, point.time, uses_copy=target == state.cluster and bool(undoing_cluster(state, point))
@@ -462,36 +475,41 @@ class Decider:
         if not place.uses_copy or place.cluster in targets:
             return place
         why = f"the warm standby in {place.cluster} has newer files of claim {min(place.earlier)} than any backup"
-        refusal = Outcome(Event.FAILED, f"{why}; restore in that cluster, or give them up with `{self.forced_command}`")
-        return Place(Kind.SOURCE, target, earlier=dict.fromkeys(place.earlier, "")) if spec.force else refusal
+        command = self.command_waiving(Safeguard.LAST_WRITES)
+        refusal = Outcome(Event.FAILED, f"{why}; restore in that cluster, or give them up with `{command}`")
+        return Place(Kind.SOURCE, target, earlier=dict.fromkeys(place.earlier, "")) if is_waived else refusal
 
     def _problem_in(self, cluster: str) -> Problem | None:
+        if self.waives(Safeguard.STANDBY_CHECKS):
+            return None
         repository = None if self.operation.copy else self.situation.checks.repositories.get(cluster)
         problems = (self.findings.standbys.get(cluster), repository)
         return next((problem for problem in problems if problem and problem.reason not in ADVISORY), None)
 
     def after_unrelated(self, backup: ReportedBackup) -> Outcome:
         """The last backup does not continue the good ones. Going back to those needs consent if a claim is intact."""
-        spec, good = self.operation.spec, self.state.backup
+        good = self.state.backup
         known = good.contents if good else {}
         unchanged = (name for name, identity in backup.contents.items() if known.get(name, identity) == identity)
         # After a restore of the federation's store, only the member may know the last good backup.
         breaks = self.situation.condition("Continuous").get("message", "")
         intact = [name for name in unchanged if not is_described_as_broken(name, breaks)]
-        if spec.force or self.operation.goes_back or not intact:
+        if self.waives(Safeguard.LAST_WRITES) or self.operation.goes_back or not intact:
             return DONE
         why = f"restoring the last good backup would set back claim {intact[0]}, which is intact"
-        accept = self.situation.command("use", "--cluster", self.state.cluster)
-        return Outcome(
-            Event.FAILED, f"{why}; accept the claims with `{accept}`, or go back with `{self.forced_command}`"
+        accept, go_back = (
+            self.situation.command("use", "--cluster", self.state.cluster),
+            self.command_waiving(Safeguard.LAST_WRITES),
         )
+        return Outcome(Event.FAILED, f"{why}; accept the claims with `{accept}`, or go back with `{go_back}`")
 
     def why_back(self) -> Outcome | None:
         """Go back if the source could save its last writes after all, or if they must no longer be given up."""
-        if self.operation.status.is_source_stopped or self.operation.spec.force or not self.state.cluster:
+        if self.operation.status.is_source_stopped or not self.state.cluster:
             return None
-        can_save_more = self.situation.is_whole(self.state) or (
-            not self.operation.status.dead_nodes and self._before_stopping_partly()
+        can_save_more = not self.waives(Safeguard.LAST_WRITES) and (
+            self.situation.is_whole(self.state)
+            or (not self.operation.status.dead_nodes and self._before_stopping_partly())
         )
         return Outcome(Event.HELD) if can_save_more or self.gate(switching=False) else None
 
@@ -509,7 +527,7 @@ class Decider:
     def gate(self, *, switching: bool) -> Problem | None:
         """Return why the writes of a source that was not seen to stop must not be given up yet."""
         evidence, restore = self.situation.evidence, self.situation.command("restore")
-        if self.operation.spec.force or not self.state.cluster:
+        if self.waives(Safeguard.FENCING) or not self.state.cluster:
             return None
         if self.is_carried:  # a front end that answers says nothing about its database
             evidence = dataclasses.replace(evidence, answers="")
@@ -518,13 +536,13 @@ class Decider:
         if not switching or not (why := why_not_switch(evidence, self._replacement)):
             return None
         if evidence.cannot_revoke and not (evidence.cannot_fence and self.is_automatic):
-            return Problem(Reason.NOT_FENCED, evidence.cannot_revoke, self.forced_command)
+            return Problem(Reason.NOT_FENCED, evidence.cannot_revoke, self.command_waiving(Safeguard.FENCING))
         if evidence.cannot_fence:
             why = evidence.cannot_fence if self.is_automatic else why
             return Problem(
                 Reason.NOT_FENCED,
                 why,
-                restore if self.is_automatic and not evidence.not_fenced else self.forced_command,
+                restore if self.is_automatic and not evidence.not_fenced else self.command_waiving(Safeguard.FENCING),
             )
         # Nodes that still renew their lease stop when a person's request revokes it.
         is_endless = self.is_automatic and not evidence.fenced_at and self.state.cluster not in self.situation.healthy

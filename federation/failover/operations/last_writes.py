@@ -21,6 +21,7 @@ from federation.failover.members.workloads import Workloads, why_written, withou
 from federation.failover.operations.decider import Decider
 from federation.failover.operations.decisions import Decisions
 from federation.failover.operations.table import DONE, Event, Outcome
+from federation.failover.records.operation import Safeguard
 from federation.failover.records.state import Kind, Place, ReportedBackup
 from federation.membership.member_clients import MemberError
 
@@ -96,7 +97,8 @@ class LastWrites:
             return backup
         unread = backup.earlier.keys() - (choice.earlier if choice else ())
         is_intact = self._decisions.now().situation.condition("Continuous").get("status") != "False"
-        if unread and is_intact and not (operation.spec.force or operation.goes_back):  # its node has just died
+        if unread and is_intact and not (decider.waives(Safeguard.LAST_WRITES) or operation.goes_back):
+            # Its node has just died.
             return Outcome(Event.FAILED, f"the last backup in {state.cluster} could not read claim {min(unread)}")
         await self._context.save(final_backup=backup.name)
         return DONE
@@ -149,7 +151,7 @@ class LastWrites:
     async def _hand_over_copy(self, cluster: str) -> Outcome:
         if not isinstance(outcome := await self._send_last_copy(cluster), Outcome):
             return DONE
-        if outcome.event is Event.ABANDONED:  # the operation is forced, and takes any place
+        if outcome.event is Event.ABANDONED:  # it continues without the last writes, from any place
             await self._context.save(choice=None)
         return outcome
 

@@ -11,6 +11,7 @@ from federation.failover.choice.places import (
 )
 from federation.failover.inventory.patterns import matches, missing_claims
 from federation.failover.operations.decider import Decider
+from federation.failover.records.operation import Safeguard
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import (
     ReportedBackup,
@@ -56,15 +57,16 @@ def restored_from_backup(decider: Decider, report: RestoreReport, backup: Report
         restored = replace(restored, omitted_claims=tuple(sorted(set(whole.claims).difference(backup.claims))))
     if operation.spec.force or is_last:
         return restored
-    if missing := missing_claims(operation.spec.claims or situation.required.difference(replicated), backup.claims):
+    missing = missing_claims(operation.spec.claims or situation.required.difference(replicated), backup.claims)
+    if missing and not decider.waives(Safeguard.ALL_CLAIMS):
         why = f"backup {backup.name} lacks these claims: {', '.join(missing)}"
-        return Problem(Reason.CLAIMS_NOT_BACKED_UP, why, decider.forced_command)
+        return Problem(Reason.CLAIMS_NOT_BACKED_UP, why, decider.command_waiving(Safeguard.ALL_CLAIMS))
     if hold := why_superseded(decider, report, backup.origin):
         return hold
-    limit = situation.max_age_seconds
+    limit = None if decider.waives(Safeguard.LOSS_LIMIT) else situation.max_age_seconds
     if limit is not None and age > limit and state.cluster and not operation.backup:
         why = f"backup {backup.name} was {age} seconds old at the last contact, which exceeds maxAgeSeconds"
-        return Problem(Reason.BACKUP_TOO_OLD, why, decider.forced_command)
+        return Problem(Reason.BACKUP_TOO_OLD, why, decider.command_waiving(Safeguard.LOSS_LIMIT))
     return restored
 
 

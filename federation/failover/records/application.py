@@ -95,3 +95,9 @@ def state_of(placement: Object | None, application: Callable[[Key], Object | Non
         return None
     stored = application(key) if (key := placed.application_key) else None
     return next(iter(states_of([placement], filter(None, [stored])).values()))
+
+
+def has_new_spec(application: Object) -> bool:
+    """Return whether the object has a spec that the federation has not written to its namespaces' objects yet."""
+    observed = (application.get("status") or {}).get("observedGeneration")
+    return bool(application.get("spec")) and observed != application["metadata"]["generation"]

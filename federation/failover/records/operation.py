@@ -54,6 +54,26 @@ class Result(StrEnum):
     ROLLED_BACK = "RolledBack"
 
 
+class Safeguard(StrEnum):
+    """What a person can waive in a Restore or a Declare. `spec.force` waives all."""
+
+    FENCING = "Fencing"
+    """The application starts only when it has stopped in the cluster that had the data."""
+    LOSS_LIMIT = "LossLimit"
+    """It starts neither from data that is older than the policy allows, nor while newer data may yet become usable."""
+    LAST_WRITES = "LastWrites"
+    """A cluster that can be reached stops it and hands over its last writes."""
+    ALL_CLAIMS = "AllClaims"
+    """The backup or the copy has every claim that it needs."""
+    STANDBY_CHECKS = "StandbyChecks"
+    """The target has what it needs to start."""
+
+    @property
+    def option(self) -> str:
+        """The value of `--waive`."""
+        return self.name.lower().replace("_", "-")
+
+
 class DeletionRef(Stored, frozen=True):
     namespace: str
     name: str
@@ -74,6 +94,11 @@ class Spec(Stored, frozen=True):
     move: dict[str, Any] | None = None
     deletion: DeletionRef | None = None
     group: tuple[Part, ...] = ()
+    waive: tuple[Safeguard, ...] = ()
+
+    @property
+    def waived(self) -> frozenset[Safeguard]:
+        return frozenset(Safeguard if self.force else self.waive)
 
 
 class Preview(Stored, frozen=True):

@@ -17,6 +17,7 @@ class Reason(StrEnum):
         return reason
 
     CONTROLLER_SILENT = "ControllerSilent", "The federation's controller manager is stopped, hangs or is starting."
+    SPEC_NOT_APPLIED = "SpecNotApplied", "The spec of the ProtectedApplication is new, or cannot be applied."
     DATA_LOCATION_UNKNOWN = "DataLocationUnknown", "The federation's restored store does not show where the data is."
     SEVERAL_COPIES = "SeveralCopies", "The application's workloads have claims in several clusters."
     GROUP_INCOMPLETE = "GroupIncomplete", "A namespace that the policy names in its group does not belong to it."

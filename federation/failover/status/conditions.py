@@ -6,14 +6,16 @@ from collections.abc import Collection, Mapping, Sequence
 from cluster.acme.conditions import next_condition
 from cluster.machinery.objects import Key, Object
 from cluster.problems import Problem
-from federation.failover.records.application import StoredPart
+from federation.failover.records.application import StoredPart, has_new_spec
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import DataState
 from federation.failover.status.summary import AT_RISK, PROTECTED, WORST_FIRST, holds_at, operation_text, verdict_on
 
 _SURVIVES = "the application would run again without a command if its site or any one node were lost"
-_NO_STATE = Problem(Reason.NOT_CHECKED, "no policy of its namespaces names a BackupSchedule in failover.data")
+_NO_STATE = Problem(Reason.NOT_CHECKED, "its policy or its BackupSchedule does not exist, or is not in effect")
+_OF_SPEC = ("observedGeneration", "specError")
+"""The fields that the controller of specs writes."""
 
 
 def application_status(
@@ -25,11 +27,15 @@ def application_status(
 ) -> Object:
     """Return the status with these entries. Only the `own` ones belong to the application, and decide its state."""
     states = {key: with_current_copy(parts[key].state, clusters) for key in own}
+    old = (stored or {}).get("status") or {}
     state, cause = _worst(states, now) if states else (AT_RISK, _NO_STATE)
+    status: Object = {"state": state, **{name: old[name] for name in _OF_SPEC if name in old}}
+    if stored is not None and has_new_spec(stored):
+        cause = Problem(Reason.SPEC_NOT_APPLIED, old.get("specError") or "the federation has not read the spec yet")
     reason, message = (str(cause.reason), cause.message) if cause else (state, _SURVIVES)
-    condition = next_condition(stored, PROTECTED, state == PROTECTED, reason, message, now.timestamp())
+    condition = next_condition(stored, PROTECTED, cause is None, reason, message, now.timestamp())
     condition["observedGeneration"] = stored["metadata"]["generation"] if stored else 1
-    status: Object = {"state": state, "conditions": [condition]}
+    status["conditions"] = [condition]
     if where := ", ".join(sorted({each.cluster for each in states.values()} - {""})):
         status["cluster"] = where
     return status | {"parts": [parts[key].as_json(key) for key in sorted(parts)]}

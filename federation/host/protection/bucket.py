@@ -13,6 +13,7 @@ from cluster.fencing.bucket import BucketError
 from cluster.machinery.objects import Key, Object, annotations_of
 from cluster.notifications import receivers
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.failover.definition.objects import own_object, secret_name
 from federation.host.protection.keys.choice import (
     NAME_BUCKET,
     KeyChoice,
@@ -37,7 +38,6 @@ from federation.host.protection.keys.holders import (
     values_of,
 )
 from federation.host.protection.keys.trials import has_repository
-from federation.host.protection.objects import own_object, secret_name
 from federation.host.protection.options import Options, rejected
 from federation.placement.tenancy import allowed_clusters
 

@@ -3,35 +3,16 @@
 import contextlib
 from collections.abc import Callable
 
-from cluster.api.resources import NAMESPACES, SECRETS, Resource
+from cluster.api.resources import NAMESPACES, SECRETS
 from cluster.backups.kinds import SCHEDULES
-from cluster.client.rest import ApiClient, get_or_none
-from cluster.machinery.json_values import json_equal
-from cluster.machinery.objects import Object, annotations_of, key_of
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.refs import Ref
 from federation.api.resources import PROPAGATION_POLICIES
+from federation.failover.definition.writing import put
 from federation.host.protection.plan import Federation, Plan
 from federation.host.protection.takeover import pin_name
 from federation.migration.progress import Placed, until
 from federation.migration.promote import POLICY_SECONDS
-
-_FIELD_MANAGER = "federate"
-
-
-async def put(client: ApiClient, resource: Resource, wanted: Object, field: str) -> None:
-    """Create the object, or replace one field and its annotations. Only changed values get this command as manager."""
-    (namespace, name), params = key_of(wanted), {"fieldManager": _FIELD_MANAGER}
-    if (live := await get_or_none(client, resource, name, namespace)) is None:
-        await client.create(resource, wanted, params=params)
-        return
-    values = {field: wanted[field]}
-    if (annotations := {**annotations_of(live), **annotations_of(wanted)}) != annotations_of(live):
-        values["metadata/annotations"] = annotations
-    elif json_equal(live.get(field), wanted[field]):
-        return
-    patch = [{"op": "add", "path": f"/{path}", "value": value} for path, value in values.items()]
-    await client.patch(resource, name, patch, namespace=namespace, patch_type="json", field_manager=_FIELD_MANAGER)
 
 
 async def execute(federation: Federation, plan: Plan, report: Callable[[str], None]) -> None:

@@ -11,11 +11,12 @@ from cluster.machinery.status_errors import ApiError, Forbidden, Invalid
 from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.errors import FederateError, UnreachableError
+from federation.failover.definition.objects import for_repository, group_of
 from federation.failover.inventory.services import ServiceUse
 from federation.failover.status.preparedness import describe_preparedness
 from federation.host.protection import changes, description, groups, removal
 from federation.host.protection.claims import Converter
-from federation.host.protection.objects import for_repository, group_of
+from federation.host.protection.declaring import declare, undeclare
 from federation.host.protection.options import Options
 from federation.host.protection.plan import Federation, Plan, Stored, make_plan, read_stored
 from federation.host.protection.progress import POLL_SECONDS, Progress
@@ -52,6 +53,7 @@ class Protector:
         described = list(map(description.describe, plans))
         with _explained(f"namespace {options.namespace} is not protected yet"):
             plans = [await self._carry_out(*each) for each in zip(plans, described, strict=True)]
+            await declare(self.federation.client, [plan.options.namespace for plan in plans], options.namespace)
             if not seconds:
                 self.report("The objects are written. `federate status` shows when the namespace is Protected.")
                 return _combined([{**each, "data": None} for each in described])
@@ -120,7 +122,7 @@ class Protector:
             if not dry_run:
                 cluster = removal.fenced_cluster(stored)
                 if steps:
-                    await groups.leave(client, namespace)
+                    await self._leave_group(namespace, stored)
                     await removal.remove(client, namespace, stored)
                 await removal.wait_until_unfenced(self.federation, namespace, cluster)
         if not (steps and dry_run):
@@ -144,9 +146,17 @@ class Protector:
             await self._warn(namespace, stored, consequence)
             if not dry_run:
                 self.confirm(f"Take namespace {namespace} out of its group?")
-                await groups.leave(client, namespace)
+                await self._leave_group(namespace, stored)
+                await declare(client, [namespace])
                 self.report(f"Namespace {namespace} has left its group, and keeps its backups and its standby.")
         return {"namespace": namespace, "steps": [step]}
+
+    async def _leave_group(self, namespace: str, stored: Stored) -> None:
+        """Take the namespace out of its group, and leave it without a spec."""
+        client, others = self.federation.client, [name for name in group_of(stored.policy) if name != namespace]
+        await undeclare(client, namespace)
+        await groups.leave(client, namespace)
+        await declare(client, others)
 
     async def _warn(self, namespace: str, stored: Stored, consequence: Callable[[ServiceUse], str]) -> None:
         if member := self.federation.ready.get(stored.cluster):

@@ -13,10 +13,10 @@ from cluster.backups.workloads import pod_of
 from cluster.backups.writers import DECLARED, KEYED_KINDS, keys_written_by
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from federation.api.refs import group_of
+from federation.failover.definition.objects import is_own, secret_name
 from federation.failover.inventory.patterns import claims_of, is_opaque, is_service_workload, matches
 from federation.failover.moves.member_objects import is_left_behind
 from federation.host.protection.authors import Authors
-from federation.host.protection.objects import is_own, secret_name
 from federation.host.protection.sites import is_current_claim
 from federation.membership.retention.marks import is_managed, is_retained
 from federation.multicluster.kinds import IMPORTED

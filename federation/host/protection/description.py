@@ -6,11 +6,11 @@ from cluster.api.storage.classes import INSTANT_CLASS
 from cluster.backups.saved_objects import SavedObjects
 from cluster.machinery.objects import Object
 from federation.api.refs import ref_of
+from federation.failover.definition.objects import WEEKLY, data_of, group_of
+from federation.failover.definition.settings import COPY_SECONDS
 from federation.host.protection.claims import ClaimPlan
 from federation.host.protection.node_limits import single_replica_limits
-from federation.host.protection.objects import WEEKLY, data_of, group_of
 from federation.host.protection.plan import Plan
-from federation.host.protection.settings import COPY_SECONDS
 from federation.placement.waits import FROM_OBJECTIVE, waits_of
 
 _CONSISTENCY = {"Hooks": "between its Pods' hooks", "Stopped": "while its Pods are stopped"}

@@ -6,10 +6,10 @@ from dataclasses import replace
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, copy_object
 from federation.api.resources import PROPAGATION_POLICIES
+from federation.failover.definition.objects import data_of, group_of, set_group
+from federation.failover.definition.writing import put
 from federation.failover.members.requests import drills_groups
 from federation.host.protection import sites
-from federation.host.protection.changes import put
-from federation.host.protection.objects import data_of, group_of, set_group
 from federation.host.protection.options import Options, rejected
 from federation.host.protection.plan import Federation, Plan, read_stored, require_no_operation
 

@@ -5,15 +5,13 @@ from dataclasses import dataclass, field
 
 from cluster.backups.repository import Bucket
 from federation.errors import WrongInputError
+from federation.failover.definition.settings import Choices
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Options:
+class Options(Choices):
     """An empty option keeps the value of an earlier run, or else has its default."""
 
-    namespace: str
-    group: Sequence[str] = ()
-    """The namespaces that form one application with it. A plan's options have all, also its own."""
     cluster: str = ""
     standbys: Sequence[str] = ()
     bucket: Bucket | None = None
@@ -21,10 +19,6 @@ class Options:
     """Used only for a repository that already exists."""
     receivers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The URL for each key of the notifications' Secret."""
-    loss_seconds: int = 0
-    recovery_seconds: int = 0
-    consistency: str = ""
-    drills: bool | None = None
     check: str = ""
     check_from: str = ""
     check_image: str = ""

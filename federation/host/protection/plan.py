@@ -19,10 +19,12 @@ from federation.controllers.status.shadow_replica_sets import SHADOW
 from federation.errors import UnreachableError
 from federation.failover.applications.reading import read_states
 from federation.failover.choice.planning import running_clusters
+from federation.failover.definition import objects
 from federation.failover.inventory.patterns import is_service_workload, may_have_data
 from federation.failover.records.state import DataState
-from federation.host.protection import claims, objects, sites, snapshots
+from federation.host.protection import claims, sites, snapshots
 from federation.host.protection.bucket import RepositoryPlan, plan_receivers, plan_repository
+from federation.host.protection.check import check_container
 from federation.host.protection.claims import ClaimPlan, Converter, MissingClass
 from federation.host.protection.contents import operated_objects
 from federation.host.protection.drill_limits import isolation_limits
@@ -182,7 +184,7 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
     _require_attainable_limit(policy, planned)
     await _require_accepted(client, policy)
     repository = await plan_repository(client, [member, *reachable.values()], options, stored.schedule)
-    check = objects.check_container(options, workloads, stored.schedule)
+    check = check_container(options, workloads, stored.schedule)
     operated, settings = operated_objects([*application.objects, *application.pods]), options
     if operated and options.drills is not False:
         limits.append(
@@ -292,8 +294,7 @@ async def _read_application(member: ApiClient, name: str) -> Application:
 def _priority(stored: Stored) -> int:
     """A policy that the user has put above the protection stays there. One of a later promotion does not."""
     lower = [policy for policy in stored.other_policies if stored.policy is None or is_pin(policy)]
-    own = stored.policy["spec"].get("priority", 0) if stored.policy else 1
-    return int(max([own, *(policy["spec"].get("priority", 0) + 1 for policy in lower)]))
+    return objects.priority_above(stored.policy, lower)
 
 
 def _outranking(stored: Stored, priority: int) -> list[str]:
@@ -329,15 +330,10 @@ async def _why_cold(federation: Federation, standbys: Collection[str], classes: 
 
 
 def _require_attainable_limit(policy: Object, planned: Sequence[ClaimPlan]) -> None:
-    """Reject a limit that the data would always exceed, because then no failover would start by itself."""
-    basis, limit = objects.basis_of(policy), objects.data_of(policy).get("maxAgeSeconds")
-    if limit == basis.max_loss_seconds < basis.minimum_loss:
-        what = "a warm standby's copies" if basis.warm else "backups without a warm standby"
+    if why := objects.why_limit_is_unattainable(policy):
+        basis = objects.basis_of(policy)
         convert = ", or add --convert" * (not basis.warm and any(claim.downtime for claim in planned))
-        raise rejected(
-            f"{what} cannot keep the loss within {limit} s",
-            f"Specify --max-loss {basis.minimum_loss}s or more{convert}.",
-        )
+        raise rejected(why, f"Specify --max-loss {basis.minimum_loss}s or more{convert}.")
 
 
 async def _require_accepted(client: ApiClient, policy: Object) -> None:

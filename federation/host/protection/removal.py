@@ -13,8 +13,8 @@ from cluster.waiting import Wait
 from federation.api.refs import Ref
 from federation.api.resources import PROPAGATION_POLICIES
 from federation.errors import FederateError
-from federation.host.protection.changes import put
-from federation.host.protection.objects import data_of, group_of, is_own, unprotected_spec
+from federation.failover.definition.objects import data_of, group_of, is_own, unprotected_spec
+from federation.failover.definition.writing import put
 from federation.host.protection.options import rejected
 from federation.host.protection.plan import Federation, Stored, require_no_operation
 from federation.host.protection.saving import BINDINGS, ROLES, role_name

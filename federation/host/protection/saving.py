@@ -12,7 +12,7 @@ from cluster.backups.writers import KEYED_KINDS, is_declared, is_person
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, name_of
-from federation.host.protection.objects import own_object
+from federation.failover.definition.objects import own_object
 from federation.host.protection.takeover import Takeover
 from federation.placement.dependencies import dependencies_of
 

@@ -29,6 +29,7 @@ from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
 from cluster.process.environment import collect_garbage_rarely
 from federation.api.resources import CLUSTERS
+from federation.failover.records.operation import Safeguard
 from federation.failover.records.requests import DATA_IN, RESTORE_IN
 from federation.host.data import operate
 from federation.host.fleet import Fleet
@@ -322,7 +323,8 @@ class Generator(Faults):
         if command := next((command for command in commands if command.startswith("federate data")), ""):
             words = command.replace("CLUSTER", self._properties.owner).split()
             options = {word: value for word, value in zip(words, [*words[1:], ""], strict=True) if word[0] == "-"}
-            spec = {"type": "Restore" if words[2] == "restore" else "Declare", "force": "--force" in options}
+            spec = {"type": "Restore" if words[2] == "restore" else "Declare"}
+            spec["waive"] = sorted(each.value for each in Safeguard if f"--waive {each.option}" in command)
             spec |= {"to": options.get("--cluster"), "backup": options.get("--backup")}
             if spec["type"] == "Declare":
                 self._properties.accepts_claims()

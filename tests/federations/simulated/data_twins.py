@@ -22,7 +22,7 @@ from cluster.machinery.objects import copy_object, labels_of, name_of
 from cluster.process.environment import collect_garbage_rarely
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import PROPAGATION_POLICIES
-from federation.host.protection.objects import secret_name
+from federation.failover.definition.objects import secret_name
 from tests.fakes import virtual_time
 from tests.federations.simulated.data_applications import Manifest, in_namespace
 from tests.federations.simulated.data_comparison import FAILOVER_SECONDS, Comparison

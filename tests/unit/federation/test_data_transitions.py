@@ -26,10 +26,19 @@ from federation.failover.operations.attempts import (
 from federation.failover.operations.decider import Decider
 from federation.failover.operations.losses import restored_from_backup
 from federation.failover.operations.table import TABLE, Event
-from federation.failover.records.operation import Operation, Result, Spec, Stage, Status, Type
+from federation.failover.records.operation import Operation, Result, Safeguard, Spec, Stage, Status, Type
 from federation.failover.records.orders import Order, Switch
 from federation.failover.records.requests import DATA_IN, MOVING, RESTORE_IN, stored_requests
-from federation.failover.records.state import DataState, Line, LockOwner, Proof, ReportedBackup, RestoreReport, Unmerged
+from federation.failover.records.state import (
+    DataState,
+    Line,
+    LockOwner,
+    Place,
+    Proof,
+    ReportedBackup,
+    RestoreReport,
+    Unmerged,
+)
 from federation.failover.status.summary import data_summary
 from federation.failover.status.text import detailed_status
 from federation.migration.recovery.content import comparable
@@ -190,27 +199,68 @@ def test_only_a_person_gives_up_the_writes_of_a_site_that_may_be_alive(evidence)
     assert decider("east", evidence=evidence, op=operation(Type.RESTORE)).before_restoring().event == Event.DONE
 
 
-def test_only_force_skips_fencing():
-    evidence = Evidence(not_fenced="the lease runs")
-    assert decider("east", evidence=evidence, op=operation(Type.RESTORE)).gate(switching=True).reason == "NotFenced"
-    assert decider("east", evidence=evidence, op=operation(Type.RESTORE, force=True)).gate(switching=True) is None
+@pytest.mark.parametrize("waived", [(), *((each,) for each in Safeguard), tuple(Safeguard)])
+def test_a_waiver_removes_its_own_safeguard_and_no_other(waived):
+    def holds(**changes):
+        restoring = decider("east", op=operation(Type.RESTORE, waive=waived), **changes)
+        restoring.findings.standbys.update(changes.get("checks", situation().checks).standbys)
+        place = restoring.choose()
+        return restoring.gate(switching=True) or (place.obstacle if isinstance(place, Place) else place)
+
+    refused = Checks(Source(origin="east-1"), standbys=dict.fromkeys(NAMES, Problem("StandbyCannotStart", "no room")))
+    found = {
+        Safeguard.FENCING: holds(evidence=Evidence(not_fenced="the lease runs")),
+        Safeguard.LOSS_LIMIT: holds(max_age_seconds=5),
+        Safeguard.ALL_CLAIMS: holds(
+            declared=declared_by([stateful_set("other", 1)], []), state=replace(IN_EAST, claims=())
+        ),
+        Safeguard.STANDBY_CHECKS: holds(checks=refused),
+    }
+    assert {safeguard for safeguard, hold in found.items() if hold is None} == found.keys() & set(waived)
+
+
+def test_force_waives_everything_and_the_advice_only_what_holds():
+    assert operation(Type.RESTORE, force=True).spec.waived == set(Safeguard)
+    evidence = Evidence(not_fenced="the lease runs", cannot_revoke="the bucket is down")
+    restoring = operation(Type.RESTORE, waive=(Safeguard.LOSS_LIMIT,))
+    hold = decider("east", evidence=evidence, has_fencing=True, op=restoring).proof()
+    assert hold.command == "federate data restore db -n shop --waive fencing --waive loss-limit"
+
+
+@pytest.mark.parametrize(
+    ("status", "changes", "proof"),
+    [
+        (Status(is_source_stopped=True), {}, Proof.STOPPED),
+        (Status(), {"evidence": Evidence(has_lease_ended=True), "has_fencing": True}, Proof.LEASE_ENDED),
+        (Status(), {"evidence": Evidence(not_fenced="the lease runs"), "has_fencing": True}, None),
+        (Status(), {"evidence": Evidence(has_lease_ended=True, cannot_fence="old node"), "has_fencing": True}, None),
+        (Status(), {}, Proof.WAIVED),
+    ],
+)
+def test_a_switch_waits_for_its_proof_and_only_a_stop_leaves_no_mark(status, changes, proof):
+    found = decider("east", op=operation(status=status), **changes).proof()
+    assert found == proof or (proof is None and found.reason == "NotFenced")
+    if proof:
+        order = Order(("db",), switch=Switch("west", proof, number=1))
+        state = next_state(IN_EAST, situation(operations=[operation(Type.MOVE, Status(order=order))]))
+        assert (state.cluster, state.proof, bool(state.unmerged)) == ("west", proof, proof != Proof.STOPPED)
 
 
 @pytest.mark.parametrize(
     ("lost", "not_fenced", "option", "is_warned"),
     [
-        (["east"], "the lease runs", "--force", True),
-        (["east"], "the lease runs", "--backup=noon", False),
-        (["east"], "", "--force", False),
-        ([], "the lease runs", "--force", False),
+        (["east"], "the lease runs", "--waive fencing", True),
+        (["east"], "the lease runs", "--waive loss-limit", False),
+        (["east"], "", "--waive fencing", False),
+        ([], "the lease runs", "--waive fencing", False),
     ],
 )
-def test_advice_to_force_says_when_it_could_leave_two_writers(lost, not_fenced, option, is_warned):
+def test_advice_to_waive_fencing_says_when_it_could_leave_two_writers(lost, not_fenced, option, is_warned):
     hold = Problem("ClaimsNotBackedUp", "a claim is missing", situation().command("restore", option))
     blocked = operation(status=Status(Stage.RESTORING, holds=(hold,)))
     facts = situation(*lost, evidence=Evidence(not_fenced=not_fenced), operations=[blocked])
     [shown] = with_risks(replace(IN_EAST, operation=LockOwner("op", "uid")), facts).holds
-    assert ("--force skips fencing" in shown.message, shown.command) == (is_warned, hold.command)
+    assert ("before you waive fencing" in shown.message, shown.command) == (is_warned, hold.command)
 
 
 def test_age_is_measured_at_the_last_contact():

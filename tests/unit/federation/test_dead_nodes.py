@@ -8,7 +8,7 @@ from federation.failover.choice.start_order import stale_claims_of, with_first_r
 from federation.failover.choice.stopping import without_stop
 from federation.failover.fencing.application import probe_of_workloads
 from federation.failover.inventory.dead_nodes import node_losses
-from federation.failover.inventory.patterns import NEEDED_REPLICAS, declared_by
+from federation.failover.inventory.patterns import NEEDED_REPLICAS, Declared, declared_by
 from federation.failover.records.state import DataState
 from federation.host.protection.node_limits import single_replica_limits
 from federation.membership.retention.stateful_sets import ordinals_of
@@ -155,3 +155,11 @@ def test_a_probe_counts_only_if_its_path_leads_to_the_workload(route, path):
     workload["spec"] = {"template": {"metadata": {"labels": {"app": "db"}}}}
     found = probe_of_workloads(Probe("HTTP", path="/", host="shop.test"), route, [workload], service)
     assert (found and found.path) == path
+
+
+@pytest.mark.parametrize("has_serving_peer", [False, True])
+def test_the_node_of_a_claim_that_only_jobs_use_does_not_take_a_serving_group_down(has_serving_peer):
+    claims = {"reports": Claim({"metadata": {}, "spec": {}}, "node-0", ())}
+    declared = Declared(required=frozenset(claims), has_serving_peer=has_serving_peer)
+    found = node_losses(Inventory(claims, (), (), {"node-0": True}), [], declared)
+    assert (len(found.dead), len(found.missing)) == ((0, 1) if has_serving_peer else (1, 0))

@@ -3,10 +3,10 @@
 import pytest
 
 from federation.errors import WrongInputError
+from federation.failover.definition.objects import policy_object, schedule_object, unprotected_spec
+from federation.failover.definition.settings import BASIS
 from federation.host.protection.claims import ClaimPlan
-from federation.host.protection.objects import policy_object, schedule_object, unprotected_spec
 from federation.host.protection.options import Options
-from federation.host.protection.settings import BASIS
 from federation.host.protection.sites import Presence, choose_standbys
 from federation.host.protection.snapshots import snapshot_limits
 

@@ -140,3 +140,11 @@ def test_an_explained_problem_neither_opens_nor_ends_an_incident():
     explained = timeline("xxxxxx", msgspec.structs.replace(LOST, is_explained=True))
     assert messages_of(explained) == []
     assert [message[:2] for message in messages_of(timeline("x") + explained)] == [(0, False)]
+
+
+def test_the_loss_that_a_failover_would_cause_is_not_reported_during_one():
+    behind = {"measurements": {"lossObjective": 10, "point": "2026-12-30T11:59:00Z", "pointSource": "backups"}}
+    failover = {"operation": {"name": "db-failover", "uid": "1", "type": "Failover"}}
+    assert "ObjectiveMissed" in problems(placements=[schedule(**behind)])[0]
+    assert "ObjectiveMissed" not in problems("Unreachable", [schedule(**behind)])[0]
+    assert "ObjectiveMissed" not in problems(placements=[schedule(**behind, **failover)])[0]

@@ -12,6 +12,7 @@ from cluster.fencing.bucket import BucketError
 from cluster.machinery.objects import Object
 from cluster.waiting import Wait
 from federation.errors import FederateError
+from federation.failover.definition.objects import own_object
 from federation.host.protection.keys import plan, trials
 from federation.host.protection.keys.choice import secret_values
 from federation.host.protection.keys.handover import Handover
@@ -29,7 +30,6 @@ from federation.host.protection.keys.holders import (
     sharing_warning,
 )
 from federation.host.protection.keys.plan import Change
-from federation.host.protection.objects import own_object
 from federation.host.protection.options import rejected
 from federation.migration.progress import Unfinished
 

@@ -17,8 +17,8 @@ from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.status_errors import Forbidden, Invalid
 from federation.api.resources import PLACEMENTS, PROPAGATION_POLICIES
 from federation.errors import WrongInputError
+from federation.failover.definition.settings import BASIS
 from federation.host.protection.options import Options
-from federation.host.protection.settings import BASIS
 from federation.membership.storage_classes import provide_class
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests

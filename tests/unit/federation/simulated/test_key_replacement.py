@@ -10,10 +10,10 @@ from cluster.backups.kinds import SCHEDULES
 from cluster.backups.repository import KEY_ID, SECRET_KEY
 from cluster.client.rest import get_or_none
 from federation.errors import FederateError, WrongInputError
+from federation.failover.definition.objects import secret_name
 from federation.host.deletions import find_deletion, restore
 from federation.host.protection.keys.holders import DEFAULT, encoded, key_warnings, read_holders, values_of
 from federation.host.protection.keys.replacement import KeyReplacer
-from federation.host.protection.objects import secret_name
 from federation.placement.tenancy import allowed_clusters
 from tests.federations.simulated import data_applications as manifests, data_restic
 from tests.federations.simulated.data_protection import protect

@@ -56,8 +56,7 @@ async def test_copies_meet_the_lowest_limit_and_beyond_it_only_a_person_fails_ov
     await asyncio.sleep(30)
     assert (status["holds"][0]["reason"], app.writers()) == ("BackupTooOld", [])
 
-    assert "raise that limit" in status["holds"][0]["message"]
-    assert "make sure that the application has stopped in west" in status["holds"][0]["message"]
+    assert status["holds"][0]["command"] == f"federate data restore {NAMESPACE} -n {NAMESPACE} --waive loss-limit"
     raised = {"spec": {"failover": {"data": {"maxAgeSeconds": 3600}}}}
     await app.api.patch(PROPAGATION_POLICIES, NAMESPACE, raised, namespace=NAMESPACE)
     assert (await app.runs_in(app.east, status))["lastRestore"]["copyTime"]

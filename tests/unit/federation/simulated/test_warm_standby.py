@@ -108,7 +108,8 @@ async def test_a_failover_starts_from_the_copy_and_the_way_back_sends_only_the_d
         await until_true(lambda: f"{CLAIM}-standby" not in west.claims(), "its claim is deleted")
         assert f"{CLAIM}-standby" not in east.claims()
         assert not any(site.member.get(SECRETS, f"{NAME}-standby", NAMESPACE) for site in (east, west))
-        assert not history.bucket.instant_copies[east.claim()["spec"]["volumeName"]]
+        copies = history.bucket.instant_copies[east.claim()["spec"]["volumeName"]]
+        assert [name for name in copies if not name.startswith("backup-")] == []  # a backup may be running
 
 
 @pytest.mark.parametrize(

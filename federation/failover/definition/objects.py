@@ -4,16 +4,14 @@ from collections.abc import Iterable, Sequence
 
 from cluster.api.resources import Resource
 from cluster.backups.kinds import RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
-from cluster.backups.workloads import pod_of
-from cluster.machinery.objects import Object, copy_object, labels_of, name_of
+from cluster.machinery.objects import Object, copy_object, labels_of
 from federation.api.resources import PROPAGATION_POLICIES
-from federation.host.protection import settings
-from federation.host.protection.options import Options, rejected
-from federation.host.protection.settings import Basis, recorded_basis
+from federation.failover.definition import settings
+from federation.failover.definition.settings import Basis, Choices, recorded_basis
 from federation.placement.policies import EVERYTHING
 
 PROTECTION = "federation.hanse.io/protection"
-"""Label of the objects that `federate protect` has written."""
+"""Label of the objects that `federate protect`, or the federation for a ProtectedApplication, has written."""
 _RETENTION = {"last": 12, "hourly": 24, "daily": 7, "weekly": 4, "monthly": 6}
 WEEKLY = "0 3 * * 0"
 
@@ -47,8 +45,19 @@ def set_group(data: Object, namespaces: Sequence[str]) -> None:
         data.pop("group", None)
 
 
+def affinities_for(clusters: Sequence[str]) -> list[Object]:
+    names = ["primary", "standby", *(f"standby-{number}" for number in range(2, len(clusters)))]
+    return [{"affinityName": name, "clusterNames": [each]} for name, each in zip(names, clusters, strict=True)]
+
+
+def priority_above(stored: Object | None, lower: Iterable[Object]) -> int:
+    """Return the priority with which the protection's policy takes precedence over these."""
+    own = stored["spec"].get("priority", 0) if stored else 1
+    return int(max([own, *(policy["spec"].get("priority", 0) + 1 for policy in lower)]))
+
+
 def policy_object(
-    options: Options,
+    options: Choices,
     stored: Object | None,
     clusters: Sequence[str],
     priority: int,
@@ -60,9 +69,7 @@ def policy_object(
     """`clusters` begins with the primary. If it is empty, the stored policy keeps its own."""
     spec: Object = copy_object(stored["spec"]) if stored else {"resourceSelectors": [dict(EVERYTHING)]}
     if clusters:
-        names = ["primary", "standby", *(f"standby-{number}" for number in range(2, len(clusters)))]
-        groups = [{"affinityName": name, "clusterNames": [each]} for name, each in zip(names, clusters, strict=True)]
-        spec["placement"] = {"clusterAffinities": groups}
+        spec["placement"] = {"clusterAffinities": affinities_for(clusters)}
     if priority > spec.get("priority", 0):
         spec["priority"] = priority
     data = spec.setdefault("failover", {}).setdefault("data", {"backupSchedule": options.namespace})
@@ -74,12 +81,13 @@ def policy_object(
     if is_warm and "replication" not in data:
         data.setdefault("warmStandby", {})
     before = recorded_basis(stored, data_of(stored)) if stored and data_of(stored) else None
-    limit = options.loss_seconds or (before.max_loss_seconds if before else 0)
+    limit = options.loss_seconds or (before.max_loss_seconds if before and not options.drops_loss_limit else 0)
+    downtime = before.max_downtime_seconds if before and not options.drops_downtime_limit else 0
     basis = Basis(
         warm=is_warm and not (limit and "replication" in data),  # beside replicas, the limit applies to the backups
         fencing=bool(data.get("fencing")),
         max_loss_seconds=limit,
-        max_downtime_seconds=options.recovery_seconds or (before.max_downtime_seconds if before else 0),
+        max_downtime_seconds=options.recovery_seconds or downtime,
         # A repeated command must not raise the possible loss of a namespace that is already protected.
         snapshots=takes_snapshots and (before is None or before.snapshots),
     )
@@ -94,6 +102,15 @@ def basis_of(policy: Object) -> Basis:
     return recorded_basis(policy, data_of(policy))
 
 
+def why_limit_is_unattainable(policy: Object) -> str:
+    """Name a limit that the data would always exceed, because then no failover would start by itself."""
+    basis, limit = basis_of(policy), data_of(policy).get("maxAgeSeconds")
+    what = "a warm standby's copies" if basis.warm else "backups without a warm standby"
+    return (
+        f"{what} cannot keep the loss within {limit} s" if limit == basis.max_loss_seconds < basis.minimum_loss else ""
+    )
+
+
 def unprotected_spec(stored: Object, cluster: str) -> Object:
     """Without a policy, the workloads would spread over all members, and start there on empty claims."""
     spec = {field: value for field, value in stored["spec"].items() if field != "failover"}
@@ -102,7 +119,7 @@ def unprotected_spec(stored: Object, cluster: str) -> Object:
 
 
 def schedule_object(
-    options: Options,
+    options: Choices,
     stored: Object | None,
     policies: tuple[Object | None, Object],
     url: str,
@@ -129,30 +146,6 @@ def schedule_object(
     if not stored:  # for an existing schedule, this would be the consent to delete older backups
         schedule["metadata"]["annotations"][RETENTION_SCOPE] = WHOLE_HISTORY
     return schedule
-
-
-def check_container(options: Options, workloads: Sequence[Object], stored: Object | None) -> Object | None:
-    """Return the drill's check, if the options have one. `stored` is the schedule. Raises WrongInputError."""
-    if not options.check:
-        return None
-    container: Object = {"image": options.check_image}
-    if not (options.check_image or options.check_from):
-        if not stored or not (earlier := (stored["spec"].get("drill") or {}).get("check")):
-            raise rejected("the first --check needs --check-from or --check-image", "Add one of them.")
-        container = {field: value for field, value in earlier.items() if field != "args"}
-    if options.check_from:
-        titles = {f"{workload['kind'].lower()}/{name_of(workload)}": workload for workload in workloads}
-        if (pod := pod_of(titles[key]) if (key := options.check_from.lower()) in titles else None) is None:
-            known = f"Name one of {', '.join(sorted(titles))}." if titles else "Use --check-image instead."
-            raise rejected(f"namespace {options.namespace} has no workload {options.check_from}", known)
-        first, user = pod["spec"]["containers"][0], pod["spec"].get("securityContext") or {}
-        container = {field: first[field] for field in ("image", "env", "envFrom") if field in first}
-        shared = ("runAsUser", "runAsGroup", "runAsNonRoot", "seccompProfile")
-        if context := {field: user[field] for field in shared if field in user} | first.get("securityContext", {}):
-            container["securityContext"] = context
-        container["image"] = options.check_image or container["image"]
-    # The kubelet would otherwise expand $(NAME) and reduce $$.
-    return {**copy_object(container), "command": ["sh", "-ec", options.check.replace("$", "$$")]}
 
 
 def for_repository(obj: Object) -> Object:

@@ -5,6 +5,8 @@ Each object records the basis of its settings. A value that differs from what th
 so a later run can change the others. Pure.
 """
 
+from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 import msgspec
@@ -22,6 +24,21 @@ _WARM_BACKUP_SECONDS = 900
 _SNAPSHOT_LOSS_SECONDS = 3 * 3600
 """Gives one backup an hour. Each creates a snapshot and a disk, which providers limit, and reads every file."""
 _DEFAULT_TOLERATION = 30
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Choices:
+    """What a user asks for in one namespace. An empty value keeps the earlier one, or else has its default."""
+
+    namespace: str
+    group: Sequence[str] = ()
+    """The namespaces that form one application with it. A plan's options have all, also its own."""
+    loss_seconds: int = 0
+    recovery_seconds: int = 0
+    drops_loss_limit: bool = False
+    drops_downtime_limit: bool = False
+    consistency: str = ""
+    drills: bool | None = None
 
 
 class Basis(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -79,7 +96,7 @@ def recorded_basis(obj: Object, data: Object) -> Basis:
         return Basis(warm="warmStandby" in data, fencing=bool(data.get("fencing")))
 
 
-def _set(fields: Object, name: str, value: object) -> None:
+def set_field(fields: Object, name: str, value: object) -> None:
     if value is None:
         fields.pop(name, None)
     else:
@@ -95,7 +112,7 @@ def set_loss(data: Object, before: Basis | None, basis: Basis, *, is_given: bool
         (data.get("warmStandby", {}), "intervalSeconds", old.copy_interval, new.copy_interval),
     ):
         if is_given or fields.get(name) == chosen:
-            _set(fields, name, wanted)
+            set_field(fields, name, wanted)
 
 
 def set_timers(failover: Object, before: Basis | None, basis: Basis, *, is_given: bool) -> None:
@@ -104,8 +121,8 @@ def set_timers(failover: Object, before: Basis | None, basis: Basis, *, is_given
     objectives, toleration = data.setdefault("objectives", {}), failover.get("tolerationSeconds", _DEFAULT_TOLERATION)
     present = objectives.get("recoverySeconds"), data.get("timers"), toleration
     if is_given or present == (old.recovery, old.timers, _DEFAULT_TOLERATION):
-        _set(objectives, "recoverySeconds", new.recovery)
-        _set(data, "timers", new.timers)
+        set_field(objectives, "recoverySeconds", new.recovery)
+        set_field(data, "timers", new.timers)
         if toleration != _DEFAULT_TOLERATION:
             del failover["tolerationSeconds"]
 
