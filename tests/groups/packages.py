@@ -6,7 +6,8 @@ has no entry, or if a group is in none.
 """
 
 _API = "quick-apiserver apiserver properties invalid-manifests long-lists fuzzing"
-_COPIES = "instant-copies instant-backups volume-space full-claims power-cuts-of-data power-cuts-of-data-conversion"
+_CUTS_OF_DATA = "power-cuts-of-data power-cuts-of-data-backup power-cuts-of-data-conversion"
+_COPIES = f"instant-copies instant-backups volume-space full-claims {_CUTS_OF_DATA}"
 _FEDERATION = "quick-federation federation simulated-federations"
 _LEASES = "simulated-leases simulated-data fencing lease-guard guest-lease-guard short-timers operator-fencing"
 _NODE = "quick-node node-comparison node-services"
@@ -40,7 +41,7 @@ _GROUPS = {
     "cluster/net/": "quick-apiserver streams proxy",
     "cluster/node_autoscaler/": "quick-histories properties autoscaling",
     "cluster/notifications/": "quick-histories services",
-    "cluster/pki/": "certificates runbooks power-cuts-of-hosts",
+    "cluster/pki/": "certificates runbooks power-cuts-of-hosts-renewal",
     "cluster/process/": "quick-apiserver quick-node services",
     "cluster/scheduler/": "properties node-comparison scale",
     "cluster/shares/": "fair-shares",

@@ -335,9 +335,9 @@ POOL = {
     # Hosts with their own kernel. The first of these groups that runs also builds that kernel.
     "guest-cluster": _guests(25, "cluster", "guest"),
     "guest-lease-guard": replace(_soak(20, "lease_guard", on_hosts=True), environment={"HANSE_TEST_GUESTS": "1"}),
-    "nfs": _guests(5, "nfs"),
-    **_divided("power-cuts-of-hosts", _guests(25, "power_cuts_of_hosts"), upgrade=25),
-    **_divided("power-cuts-of-data", _guests(25, "power_cuts_of_data"), conversion=25),
+    "nfs": _guests(8, "nfs"),
+    **_divided("power-cuts-of-hosts", _guests(25, "power_cuts_of_hosts"), upgrade=30, renewal=20),
+    **_divided("power-cuts-of-data", _guests(20, "power_cuts_of_data"), backup=20, conversion=25),
 }
 
 TOO_SLOW = ("libvirt",)
