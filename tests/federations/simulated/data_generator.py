@@ -126,7 +126,8 @@ class Generator(Faults):
         self._windows = [Window(self._sites[name]) for name in NAMES[:2]]
         for window in self._windows:
             window.open()
-            self._run(f"the window of {window.site.name}", maintain(window))
+            self._tell(f"* the window of {window.site.name} opens")
+            self._faults.append(asyncio.create_task(maintain(window)))  # unlike a command, it outlasts the federation
 
     async def idle(self, seconds: str = "") -> None:
         site = self._sites[self._properties.owner]
