@@ -116,6 +116,13 @@ def test_an_application_survives_an_emptied_bucket(shape, script):
     run_disaster(0, script, shape)
 
 
+def test_an_application_whose_object_was_deleted_survives_its_site():
+    story = run_disaster(
+        0, ["switch_over", "wait 40", "delete_application", "wait 5", "lose_site"], Shape(copy_seconds=10)
+    )
+    assert not [line for line in story if "protectedapplication` failed" in line]
+
+
 def test_a_replica_can_take_over_after_its_policy_was_deleted_and_restored():
     collect_garbage_rarely()
     run_disaster(0, ["undo_deletion policy 20", "wait 70", "lose_site"], Shape(is_replicated=True))

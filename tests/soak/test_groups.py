@@ -108,6 +108,7 @@ def test_both_are_protected_after_one_drill(guestbook: Guestbook) -> None:
     )  # fmt: skip
 
     assert containers(east) == before
+    guestbook.federation.kubectl("-n", FRONT, "wait", f"protectedapplication/{FRONT}", "--for=condition=Protected")
     for namespace in (FRONT, DATA):
         summary = guestbook.summary(namespace)
         assert (summary["group"], bool(summary["drills"][0]["lastRecovery"])) == ([DATA, FRONT], True)

@@ -21,6 +21,7 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Key
 from cluster.machinery.timestamps import format_time
 from cluster.process.environment import collect_garbage_rarely
+from federation.api.resources import PROTECTED_APPLICATIONS
 from federation.host.data import operate
 from tests.fakes import virtual_time
 from tests.fakes.member.controllers import STATEFUL_SETS
@@ -39,7 +40,7 @@ from tests.federations.simulated.stack import background
 
 CHANGES = {
     "scale": 4, "add_workload": 3, "remove_workload": 1, "expand": 2, "switch_over": 2, "go_back": 3,
-    "undo_deletion": 5, "limit_history": 1, "replace_key": 2,
+    "undo_deletion": 5, "limit_history": 1, "replace_key": 2, "delete_application": 1,
 }  # fmt: skip
 FAULTS = {
     "replace_claim": 4, "dead_node": 3, "cordon": 3, "drain": 2, "cut_route": 5, "partition": 1, "power_loss": 1,
@@ -252,6 +253,11 @@ class Disasters(BucketEvents, Deletions):
             case _:
                 (site := self._site(name)).has_peers = False
                 self._for_a_while(f"{site.name} without replication", seconds, lambda: setattr(site, "has_peers", True))
+
+    async def delete_application(self) -> None:
+        """A GitOps tool prunes the ProtectedApplication, which must change nothing."""
+        deleting = self._history.stack.api.delete(PROTECTED_APPLICATIONS, self._history.schedule, namespace=NAMESPACE)
+        await self._run("kubectl delete protectedapplication", deleting)
 
     async def take_name(self) -> None:
         """Someone creates another StatefulSet with the database's name in the standby."""
