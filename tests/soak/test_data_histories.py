@@ -20,7 +20,7 @@ SAFEGUARDS = {
         "no copy has the writes",
         ["federation_outage 40", "lose_volume", "wait 35"],
     ),
-    "federation.host.retained._with_unmerged": (lambda objects, _: objects, "names no protected copy", PARTITION),
+    "federation.host.retained._with_unmerged": (lambda objects, *_: objects, "names no protected copy", PARTITION),
     "federation.failover.choice.transitions._with_unmerged": (lambda state, *_: state, "does not cover", PARTITION),
     "cluster.fencing.lease.Lease.is_valid": (lambda *_: True, "despite fencing", PARTITION),
     "federation.failover.operations.decider.Decider.gate": (
