@@ -14,10 +14,20 @@ from cluster.kubelet.volumes import differences, local_directories, local_usage,
 from cluster.kubelet.volumes.btrfs.pool import Pool
 from cluster.kubelet.volumes.local_copies import RESERVATIONS
 from cluster.kubelet.volumes.local_directories import LocalDirectories, NoSpace
-from cluster.kubelet.volumes.mounts import bind, kernel_lacks, mounts_below, unmount
+from cluster.kubelet.volumes.mounts import bind, kernel_lacks, mounts_below
 from cluster.kubelet.volumes.volume import VolumeError
 
 MIB = 2**20
+
+
+def unmount_below(directory: Path) -> None:
+    """
+    Detach the mounts without requiring that they are idle.
+
+    A pool's loop device keeps its disk busy while a parallel test has the device open, or has a copy of its mount.
+    """
+    for point in mounts_below(directory):
+        subprocess.run(["umount", "--lazy", point], check=True)
 
 
 class Host:
@@ -35,8 +45,7 @@ class Host:
         bind(self.top / disk, self.root, options)
 
     def unmount(self) -> None:
-        for point in mounts_below(self.root):
-            unmount(Path(point))
+        unmount_below(self.root)
 
     async def make(self, *names: str, **how: bool) -> None:
         for name in names:
@@ -74,8 +83,7 @@ def host(tmp_path, monkeypatch):
     monkeypatch.setattr(local_directories, "RESERVED_SHARE", 0)
     monkeypatch.setattr(local_usage, "_MAX_MARGIN", 0)
     yield Host(tmp_path)
-    for point in mounts_below(tmp_path):
-        unmount(Path(point))
+    unmount_below(tmp_path)
 
 
 async def test_a_node_that_boots_without_its_disk_creates_nothing_until_it_returns(host):
