@@ -43,7 +43,7 @@ class Environment:
     data: Callable[[Key], DataState | None]
     """Returns the state of a BackupSchedule's data, from the cache."""
     written: Callable[[Object], None]
-    """Is told each new version of an operation, so that the next decision on its application has its order."""
+    """Caches each new version of an operation, so that the controller's next decision uses its latest order."""
     decide: Callable[[Key], Awaitable[None]]
     """Lets the controller of a BackupSchedule's application carry out the orders, and returns when that is stored."""
     toleration: Callable[[Key], int]
