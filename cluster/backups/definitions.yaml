@@ -213,6 +213,7 @@ spec:
                     type: object
                     description: The identity of each claim's contents.
                     additionalProperties: {type: string}
+                  broken: {type: array, items: {type: string}, description: The claims that do not continue the last good backup.}
               currentLine:
                 type: object
                 description: Which origin is current, as the repository said at the last backup.

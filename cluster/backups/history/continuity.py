@@ -44,8 +44,9 @@ def describe_breaks(breaks: Mapping[str, Break]) -> str:
     return ", ".join(f"claim {claim} {_WORDS[why]}" for claim, why in sorted(breaks.items()))
 
 
+@for_releases_until("0.5.0")
 def is_described_as_broken(claim: str, message: str) -> bool:
-    """Return whether the message of the condition Continuous names the claim. Members report that in no field."""
+    """Return whether the message of the condition Continuous names the claim."""
     return any(describe_breaks({claim: why}) in message for why in Break)
 
 

@@ -228,8 +228,8 @@ class ScheduleRun(Run):
 
     async def _succeed(self, taken: Taken, scope: str | None) -> None:
         """`scope` is None if retention was not applied."""
-        backup, unrelated = taken.backup, taken.unrelated
-        fields: Object = {"unrelatedBackup": unrelated and summary(unrelated, unrelated.claims)}
+        backup, unrelated, broken = taken.backup, taken.unrelated, {"broken": sorted(taken.breaks)}
+        fields: Object = {"unrelatedBackup": unrelated and summary(unrelated, unrelated.claims) | broken}
         fields |= {"lastBackup": summary(backup, backup.claims)} if backup.is_good else {}
         if taken.confirmed_at:
             fields["lastBackup"]["time"] = format_time(taken.confirmed_at)

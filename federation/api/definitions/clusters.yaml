@@ -351,6 +351,7 @@ spec:
                     outdated: {type: boolean, description: A node was removed during this term.}
                     short: {type: boolean, description: The nodes enforce a short lease.}
                     guarded: {type: boolean, description: The nodes enforce the lease without their kubelets too.}
+                    pending: {type: boolean, description: The only problem is that nodes which are ready have not reported the term yet.}
               confirmation: {type: string, maxLength: 32, description: Changes before each confirmation of a short lease.}
               agentConditions:
                 type: array

@@ -20,13 +20,20 @@ USER_AGENT = "hanse-dns-probe"
 _OWN_SHORTAGES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
 
+class Rejection(str):
+    """The error for a status from 400 to 499. The server runs, but asks for a login, for example."""
+
+    __slots__ = ()
+
+
 async def attempt(probe: Probe) -> str:
     """Return a short error, or an empty string on success. Raises OSError if this host lacks resources."""
     try:
         async with asyncio.timeout(probe.timeout):
             if probe.protocol != "TCP":
                 status = await _get(probe)
-                return "" if 200 <= status < 400 else f"HTTP status {status}"
+                result = "" if 200 <= status < 400 else f"HTTP status {status}"
+                return Rejection(result) if 400 <= status < 500 else result
             loop = asyncio.get_running_loop()
             transport, _ = await loop.create_connection(asyncio.Protocol, probe.address, probe.port)
             transport.close()

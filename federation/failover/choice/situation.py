@@ -7,6 +7,7 @@ from typing import Annotated, NamedTuple
 
 import msgspec
 
+from cluster.backups.history.continuity import is_described_as_broken
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Key, Object
 from cluster.problems import Problem
@@ -327,6 +328,12 @@ class Situation:
 
     def reported(self, name: str) -> ReportedBackup | None:
         return msgspec.convert(self.status[name], ReportedBackup) if self.status.get(name) else None
+
+    @for_releases_until("0.5.0")
+    def described_as_broken(self, claims: Collection[str]) -> list[str]:
+        """Return the broken ones among the claims, for a member that names them only in a message."""
+        message = self.condition("Continuous").get("message", "")
+        return [name for name in claims if is_described_as_broken(name, message)]
 
     def command(self, verb: str, *options: str) -> str:
         return " ".join(("federate data", verb, self.key.name, "-n", self.key.namespace, *options))

@@ -5,8 +5,6 @@ from msgspec.structs import replace
 from federation.failover.choice.situation import Situation
 from federation.failover.records.state import DataState, Standby
 
-_UNAVAILABLE = "the cluster cannot take the application now"
-
 
 def warm_cluster(state: DataState, situation: Situation) -> str:
     """Return the cluster that is to have a current copy, if any. No node is created for it."""
@@ -39,9 +37,10 @@ def next_standby(state: DataState, situation: Situation) -> Standby | None:
         return Standby(state.origin, standby.cluster, message="the policy asks for none") if has_claims else None
     is_needed = not situation.is_whole(state) or bool(situation.acting)
     if standby.origin == state.origin and standby.cluster not in situation.candidates and standby.time and is_needed:
-        return replace(standby, obstacle=_UNAVAILABLE)  # a failover may wait for it
-    if standby.obstacle == _UNAVAILABLE:
-        standby = replace(standby, obstacle="")
+        # A failover may wait for it.
+        return replace(standby, obstacle="the cluster cannot take the application now", is_unavailable=True)
+    if standby.is_unavailable:
+        standby = replace(standby, obstacle="", is_unavailable=False)
     if standby.origin != state.origin or standby.cluster not in situation.candidates:
         standby = Standby(state.origin, standby.cluster)
     if not standby.time and not warm_cluster(state, situation):

@@ -11,7 +11,7 @@ from cluster.machinery.objects import Object, key_of
 from cluster.machinery.timestamps import parse_time
 from federation.api.refs import Ref
 from federation.api.resources import DNS_RECORD_SETS
-from federation.dns.probes.attempt import attempt
+from federation.dns.probes.attempt import Rejection, attempt
 from federation.dns.probes.targets import APPLICATION_PROBES, Probe, is_reserved, probes_of
 from federation.dns.routes import route_of
 from federation.failover.fencing.application import probe_of_workloads, serves
@@ -63,7 +63,7 @@ class Answers:
         answering = [
             probe
             for probe, error in zip(self._probes, errors, strict=True)
-            if not error or error.startswith("HTTP status 4")  # for example, it asks for a login
+            if not error or isinstance(error, Rejection)
         ]
         self._answered |= dict.fromkeys(map(_target, answering), utc_now())
         if answering:

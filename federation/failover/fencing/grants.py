@@ -22,7 +22,6 @@ CONFIRMATION = "confirmation"
 """The field of a Cluster's status that changes before each confirmation of a short lease."""
 SERIAL_DIGITS = 6
 """The end of a term's name. The federation revokes each earlier term whose name differs only in these digits."""
-UNREPORTED = "has not reported the fence yet"
 
 
 class Grant(Stored, frozen=True):
@@ -66,6 +65,8 @@ class FenceReport(Stored, frozen=True):
     """The nodes enforce a short lease, and the member's sync records each confirmation in the Cluster's status."""
     guarded: bool = False
     """The lease guard runs on each node that is ready, and ran on each other one that has one of the Pods."""
+    pending: bool = False
+    """The only problem is that nodes which are ready have not reported the term yet."""
 
 
 def grants_of(cluster: Object | None) -> dict[Key, Grant]:
@@ -96,7 +97,13 @@ def reports_of(cluster: Object | None) -> dict[str, FenceReport]:
     except msgspec.ValidationError as error:
         log.warning("ignoring the fences in the status of a Cluster: %s", error)
         return {}
-    return {report.term: report for report in reports[:MAX_REPORTS]}
+    return {report.term: _with_pending(report) for report in reports[:MAX_REPORTS]}
+
+
+@for_releases_until("0.5.0")
+def _with_pending(report: FenceReport) -> FenceReport:
+    """An earlier agent says that only in the message."""
+    return replace(report, pending=True) if report.problem.endswith("has not reported the fence yet") else report
 
 
 class ClusterVersion:
@@ -143,7 +150,7 @@ def _short_uid(node: Object) -> str:
 
 def report_on(fence: Fence, nodes: Sequence[Object], pods: Iterable[Object]) -> FenceReport:
     """Report whether every node that has one of the Pods, or could get one, enforces the fence."""
-    hosts, problems, errors = fence.hosts(pods), [], []
+    hosts, problems, late, errors = fence.hosts(pods), [], [], []
     for node in sorted(nodes, key=name_of):
         name, terms = name_of(node), enforced_by(node)
         if not is_ready(node):
@@ -152,11 +159,11 @@ def report_on(fence: Fence, nodes: Sequence[Object], pods: Iterable[Object]) -> 
             elif name in hosts and not is_guarded(node):
                 problems.append(f"node {name} has one of the Pods and is not ready, and its lease guard did not run")
         elif fence.term not in terms:
-            problems.append(f"node {name} {UNREPORTED}")
+            late.append(f"node {name} has not reported the fence yet")
         elif terms[fence.term]:
             errors.append(f"node {name} cannot renew its lease: {terms[fence.term]}"[:MAX_MESSAGE])
     is_outdated = not {*map(_short_uid, nodes)}.issuperset(fence.nodes)
     relevant = [node for node in nodes if is_ready(node) or name_of(node) in hosts]
-    is_short = fence.timers is SHORT and not problems and all(map(has_short_leases, relevant))
-    problem, warning = next(iter(problems), ""), next(iter(errors), "")
-    return FenceReport(fence.term, problem, warning, is_outdated, is_short, all(map(is_guarded, relevant)))
+    problem, warning, is_pending = next(iter(problems + late), ""), next(iter(errors), ""), bool(late) and not problems
+    is_short = fence.timers is SHORT and not problem and all(map(has_short_leases, relevant))
+    return FenceReport(fence.term, problem, warning, is_outdated, is_short, all(map(is_guarded, relevant)), is_pending)

@@ -14,7 +14,6 @@ from federation.failover.choice.gate import Replacement
 from federation.failover.fencing.caches import Caches
 from federation.failover.fencing.grants import (
     SERIAL_DIGITS,
-    UNREPORTED,
     ClusterVersion,
     FenceReport,
     Grant,
@@ -30,7 +29,7 @@ from federation.membership.remedies import why_data_stays
 
 HANDOVER_SECONDS = 60.0
 """How long the nodes may take to report the next term before the status says that they have not."""
-_UNKNOWN = FenceReport("", f"it {UNREPORTED}")
+_UNKNOWN = FenceReport("", "it has not reported the fence yet", pending=True)
 
 
 @dataclass(slots=True)
@@ -92,7 +91,7 @@ class LeaseState:
         if self.withdrawal is None:
             return monotonic() < self._handover_ends
         is_lost = self.phase == UNREACHABLE and self.withdrawal.began < self._handover_ends
-        return is_lost and self._is_series_enforced and self.report.problem.endswith(UNREPORTED)
+        return is_lost and self._is_series_enforced and self.report.pending
 
     @property
     def maintenance(self) -> str:

@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from cluster.backups.history.continuity import is_described_as_broken
 from cluster.backups.standby.record import StandbyCopy
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
@@ -492,8 +491,8 @@ class Decider:
         known = good.contents if good else {}
         unchanged = (name for name, identity in backup.contents.items() if known.get(name, identity) == identity)
         # After a restore of the federation's store, only the member may know the last good backup.
-        breaks = self.situation.condition("Continuous").get("message", "")
-        intact = [name for name in unchanged if not is_described_as_broken(name, breaks)]
+        broken = backup.broken or self.situation.described_as_broken(backup.contents)
+        intact = [name for name in unchanged if name not in broken]
         if self.waives(Safeguard.LAST_WRITES) or self.operation.goes_back or not intact:
             return DONE
         why = f"restoring the last good backup would set back claim {intact[0]}, which is intact"

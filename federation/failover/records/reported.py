@@ -117,7 +117,7 @@ def _fault(value: object, kind: object) -> str:
                 fault = fault_in_summary(
                     names=[backup.name],
                     origins=[backup.origin, *backup.contents.values()],
-                    claims=[*backup.claims, *backup.contents, *backup.earlier],
+                    claims=[*backup.claims, *backup.contents, *backup.earlier, *backup.broken],
                     times=map(parse_time, (backup.time, *backup.earlier.values())),
                     numbers=[backup.sequence],
                 )

@@ -112,6 +112,8 @@ class ReportedBackup(Stored, frozen=True):
     """The identity of each claim's contents."""
     earlier: dict[str, str] = msgspec.field(default_factory=dict)
     """For each claim that has lost its data: the time of the earlier backup whose files it has instead."""
+    broken: tuple[str, ...] = ()
+    """The claims that do not continue the last good backup. Only an unrelated backup has any."""
 
     @property
     @for_releases_until("0.3.0")
@@ -209,6 +211,8 @@ class Standby(Stored, frozen=True):
     """For each claim that has lost its data: the time of the earlier copy whose files it has instead."""
     obstacle: str = ""
     """Why the application could not start from that copy now."""
+    is_unavailable: bool = False
+    """The obstacle is only that its cluster is no candidate now."""
     until: str = ""
     """That copy has no later write."""
     copy: str = ""

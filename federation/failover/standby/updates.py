@@ -38,7 +38,7 @@ from federation.failover.standby.confirmations import Confirmations
 from federation.failover.standby.leftovers import retire
 from federation.failover.standby.passes import LARGE_BYTES, Lane, stretched, until_next_pass
 from federation.failover.standby.recovery_points import as_point, reduce_to_points, until_of
-from federation.failover.standby.source import describe_missing_backup, sort_claims
+from federation.failover.standby.source import sort_claims
 from federation.failover.standby.transfer import Transfer
 from federation.placement.policies import WarmStandby
 
@@ -70,6 +70,8 @@ class WarmStandbys:
         """What a copy's record and fitness were last compared with, until when that counts, and the copy."""
         self._with_points: dict[Key, set[str]] = defaultdict(set)
         """The clusters that have had recovery points."""
+        self._without_backup: set[Key] = set()
+        """The applications that had no backup when their last update failed."""
         self._sites: dict[Key, tuple[str, str]] = {}
         """The source and the standby of each application, so that its claims can be removed after it."""
 
@@ -109,6 +111,8 @@ class WarmStandbys:
             message = _describe(error)
             if before is None or before.message != message:
                 log.info("cannot update the standby of %s in %s: %s", key, cluster, message)
+            if state.backup is None:
+                self._without_backup.add(key)
             await self._report_fitness(key, cluster, state, message)
             if isinstance(error, ServiceUnavailable | Unreachable):
                 return RETRY
@@ -183,7 +187,8 @@ class WarmStandbys:
             self._report_points(key, cluster, series, last)
         self._series[key] = last.name if last else "", series
         # Other failures are shown until an update succeeds. But this one is known to be over, and a first copy is slow.
-        has_got_backup = known and state.backup and known.message == describe_missing_backup(state)
+        if has_got_backup := state.backup is not None and key in self._without_backup:
+            self._without_backup.remove(key)
         is_unexamined = last and self._fitness.get(key, ("",))[0] != last.name
         if known is None or known.cluster != cluster or is_unexamined or has_got_backup:
             await self._report_fitness(key, cluster, state)
@@ -229,7 +234,8 @@ class WarmStandbys:
         except FAILURES as error:
             known = self._data.checks_of(key).warm or state.standby or cold
             is_same = known.time and (known.origin, known.cluster) == (state.origin, cluster)
-            unread = msgspec.structs.replace(known, message=message, obstacle=f"it cannot be read: {_describe(error)}")
+            why = f"it cannot be read: {_describe(error)}"
+            unread = msgspec.structs.replace(known, message=message, obstacle=why, is_unavailable=False)
             self._fitness.pop(key, None)
             return self._report(key, unread if is_same else cold)
         _, earlier, since = self._fitness.get(key, ("", Fitness(), 0.0))
@@ -359,6 +365,7 @@ class WarmStandbys:
         for known in (self._with_points, self._sites, self._fitness, self._series, self._compared):
             known.pop(key, None)
         self._sent.pop(key, None)
+        self._without_backup.discard(key)
 
 
 def _describe(error: Exception) -> str:

@@ -11,7 +11,7 @@ from cluster.single_process.identity import ensure_identity
 from federation.dns.addresses import node_addresses
 from federation.dns.endpoints import MemberFacts
 from federation.dns.policies import read_policy
-from federation.dns.probes.attempt import attempt
+from federation.dns.probes.attempt import Rejection, attempt
 from federation.dns.probes.exposure import ingress_exposure, route_exposure, service_exposure
 from federation.dns.probes.targets import Exposure, Probe, plan_probes
 from federation.dns.probes.verdicts import without_failed
@@ -111,6 +111,8 @@ async def test_attempts_against_a_server(protocol, tmp_path):
         assert await attempt(probe._replace(protocol="TCP")) == ""
         results = [await attempt(probe._replace(path=path)) for path in ("200 a\r\nb?c=d", "/302", "/503", "/bad")]
         assert results == ["", "", "HTTP status 503", "no valid HTTP response"]
+        errors = [await attempt(probe._replace(path=path)) for path in ("/401", "/499", "/500")]
+        assert [(bool(error), isinstance(error, Rejection)) for error in errors] == [(True, True)] * 2 + [(True, False)]
         assert requests[0].startswith(b"GET /200%20a%0D%0Ab?c=d HTTP/1.1\r\nHost: web.test\r\n")
         assert await attempt(probe._replace(host="a\r\nb")) in (
             "invalid host name",

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from cluster.backups.history.continuity import Break
+from cluster.backups.history.continuity import Break, describe_breaks
 from cluster.backups.standby.record import StandbyCopy
 from cluster.machinery.objects import Key
 from cluster.machinery.timestamps import format_time, parse_time
@@ -289,6 +289,27 @@ def test_lost_claim_comes_from_the_copy_if_that_is_newer_and_its_loss_is_stated(
 def test_unrelated_last_backup_is_no_consent_to_set_an_intact_claim_back(first, event):
     unrelated = replace(BACKUP, contents={"data-db-0": first, "data-db-1": "emptied"})
     assert decider(COLD, op=operation(Type.RESTORE)).after_unrelated(unrelated).event == event
+
+
+def test_a_member_reports_its_broken_claims_in_a_field_and_an_earlier_one_in_a_message():
+    def event(backup, message):
+        status = {"conditions": [{"type": "Continuous", "status": "False", "message": message}]}
+        return (
+            decider(replace(COLD, backup=None), op=operation(Type.RESTORE), status=status).after_unrelated(backup).event
+        )
+
+    names_both = describe_breaks(dict.fromkeys(CLAIMS, Break.EMPTIED))
+    assert event(replace(BACKUP, broken=tuple(CLAIMS)), "in other words") == Event.DONE
+    assert event(replace(BACKUP, broken=("data-db-1",)), names_both) == Event.FAILED
+    assert (event(BACKUP, names_both), event(BACKUP, "")) == (Event.DONE, Event.FAILED)
+
+
+def test_a_copy_is_usable_again_when_its_cluster_returns_whatever_the_stored_obstacle_says():
+    away = next_state(WARM, situation(WARM, "east", "west"))
+    assert away.standby.obstacle
+
+    reworded = replace(away, standby=replace(away.standby, obstacle="in other words"))
+    assert next_state(reworded, situation(reworded, "east")).standby == WARM.standby
 
 
 def test_warnings_name_a_workload_in_the_standby_and_guess_no_consistency():

@@ -329,6 +329,17 @@ def test_every_node_that_has_or_can_get_a_pod_must_report_the_fence():
     assert "no route" in report_on(covering, [node("a", "True", '{"one": "no route"}')], []).warning
 
 
+def test_a_report_is_pending_only_if_the_nodes_just_need_more_time():
+    covering, pods = fence(claims=("data",)), [pod("data", node="b")]
+    late, silent = reporting("a", "other-term"), reporting("b", "other-term", ready="Unknown")
+    assert report_on(covering, [late], pods).pending
+    assert not report_on(covering, [late, silent], pods).pending
+    assert not report_on(covering, [reporting("a", "one")], pods).pending
+
+    of_earlier_agent = {"term": "one", "problem": "node a has not reported the fence yet"}
+    assert reports_of({"status": {"fences": [of_earlier_agent]}})["one"].pending
+
+
 def reporting(name: str, term: str, *, ready: str = "True", is_released: bool = False) -> dict:
     names = ["hanse.io/fences"] if is_released else ["hanse.io/fences", "hanse.io/fence-answers"]
     metadata = {"name": name, "uid": name, "annotations": dict.fromkeys(names, f'{{"{term}": ""}}')}

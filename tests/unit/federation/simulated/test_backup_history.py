@@ -189,6 +189,7 @@ async def test_backups_of_the_other_claims_continue_and_keep_the_last_good_files
 
         good, found = east.status["lastBackup"], east.status["unrelatedBackup"]
         assert (list(good["earlier"]), good["contents"]) == ([SECOND], first["contents"])
+        assert found["broken"] == [SECOND]
         (message,) = [each["message"] for each in east.status["conditions"] if each["type"] == "Continuous"]
         assert f"Backup {good['earlierBackup']} has the last good files, and claim {SECOND}" in message
         assert saved(bucket).keys() == {good["earlierBackup"], good["name"]}
