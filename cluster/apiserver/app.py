@@ -15,6 +15,7 @@ from cluster.apiserver import security, serving_certificate
 from cluster.apiserver.admission import configuration as admission_configuration
 from cluster.apiserver.admission.chain import build_admission
 from cluster.apiserver.admission.plugin import PluginContext
+from cluster.apiserver.admission.pod_ancestors import PodAncestors
 from cluster.apiserver.admission.policies.plugins import MutatingAdmissionPolicy, ValidatingAdmissionPolicy
 from cluster.apiserver.admission.policies.served_kinds import ServedKinds
 from cluster.apiserver.admission.policies.static_manifests import StaticManifests
@@ -141,6 +142,7 @@ class Apiserver:
                 MutatingAdmissionPolicy(plugin_context, kinds, static.plugins),
                 ValidatingAdmissionPolicy(plugin_context, kinds, static.plugins),
                 *self.hooks.plugins,
+                PodAncestors(plugin_context, kinds),
             ],
             more=more_plugins,
             configurations=configurations,

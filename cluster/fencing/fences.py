@@ -5,12 +5,14 @@ See federation/decisions/0036-fencing-and-maintenance.md.
 """
 
 import logging
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Annotated
 
 import msgspec
 
+from cluster.api.quota import is_terminal
 from cluster.earlier_releases import for_releases_until
 from cluster.fencing.timers import Timers, timers_of
 from cluster.machinery.labels import Selector
@@ -30,6 +32,8 @@ GUARDED = "hanse.io/lease-guard"
 """Node annotation that is "true" while the lease guard runs, so that the leases are enforced without the kubelet."""
 PAUSED = "hanse.io/paused-pods"
 """Node annotation: the UIDs of the Pods that are frozen, because their lease has lapsed."""
+ANCESTORS = "hanse.io/ancestors"
+"""Pod annotation: the owners of its owners, as "KIND NAME,KIND NAME", unless the names of its owners show them."""
 _KEY = "fences"
 
 
@@ -60,7 +64,7 @@ class Fence(msgspec.Struct, frozen=True, rename="camel", kw_only=True):
     claims: tuple[str, ...] = ()
     """Names or patterns. A Pod that mounts one belongs to the application, unless it has `exempt_label`."""
     owners: tuple[str, ...] = ()
-    """The owners of the Pods that operators have created, each as "KIND NAME"."""
+    """Each as "KIND NAME". A Pod belongs to the application if it descends from one of these objects."""
     exempt_label: str = ""
     repository: str = ""
     secret_name: str = ""
@@ -91,19 +95,28 @@ class Fence(msgspec.Struct, frozen=True, rename="camel", kw_only=True):
         mounts_claim = any(fnmatchcase(claim["claimName"], name) for claim in volumes if claim for name in self.claims)
         if mounts_claim or any(Selector.parse(selector).matches(labels) for selector in self.selectors):
             return True
-        return any(owner in self.owners for owner in owners_of(pod))
+        return any(owner in self.owners for owner in (*owners_of(pod), *ancestors_of(pod)))
 
     def hosts(self, pods: Iterable[Object]) -> set[str]:
-        """Return the nodes that have a Pod of the application."""
-        return {pod["spec"]["nodeName"] for pod in pods if pod["spec"].get("nodeName") and self.covers(pod)}
+        """Return the nodes that have a Pod of the application which has not ended."""
+        placed = (pod for pod in pods if pod["spec"].get("nodeName") and not is_terminal(pod))
+        return {pod["spec"]["nodeName"] for pod in placed if self.covers(pod)}
 
 
 def owners_of(pod: Object) -> Iterator[str]:
-    """Yield the Pod's owners. A Deployment and a CronJob add one part to the names of their ReplicaSets and Jobs."""
+    """Yield the Pod's owners. A Deployment and a CronJob add a hash or a time to the names of what they create."""
     for owner in pod["metadata"].get("ownerReferences") or ():
-        yield f"{owner['kind']} {owner['name']}"
-        if parent := {"ReplicaSet": "Deployment", "Job": "CronJob"}.get(owner["kind"]):
-            yield f"{parent} {owner['name'].rpartition('-')[0]}"
+        kind, name = owner.get("kind"), owner.get("name", "")
+        yield f"{kind} {name}"
+        parent, _, suffix = name.rpartition("-")
+        if kind == "ReplicaSet" and suffix == labels_of(pod).get("pod-template-hash"):
+            yield f"Deployment {parent}"
+        elif kind == "Job" and re.fullmatch("[0-9]{8}", suffix):
+            yield f"CronJob {parent}"
+
+
+def ancestors_of(pod: Object) -> list[str]:
+    return [each for each in annotations_of(pod).get(ANCESTORS, "").split(",") if each]
 
 
 def fences_in(config_map: Object | None) -> dict[Key, Fence]:

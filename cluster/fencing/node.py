@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 
 from cluster.api import resources
+from cluster.api.quota import is_terminal
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
@@ -115,9 +116,10 @@ class NodeFences(NodeLeases):
 
     def _update_pods(self) -> None:
         by_namespace: dict[str, list[Object]] = {}
-        for pod in self._pods():
+        active = [pod for pod in self._pods() if not is_terminal(pod)]  # a finished Job is no reason to renew a lease
+        for pod in active:
             by_namespace.setdefault(pod["metadata"]["namespace"], []).append(pod)
-        known, now = self._uids(), self._clock()
+        known, now = {pod["metadata"]["uid"] for pod in active}, self._clock()
         for lease in self._leases.values():
             pods = by_namespace.get(lease.fence.namespace, ())
             kept = {uid for uid in lease.pods if uid in known or self._enforcer.has_processes(uid)}

@@ -54,6 +54,20 @@ def write_manifests(folder: pathlib.Path) -> None:
     (folder / "operated.yaml").write_text(yaml.safe_dump_all([*others, database]))
 
 
+def write_jobs(folder: pathlib.Path, database: dict) -> None:
+    """Write two Jobs without labels and claims. `vacuum` belongs to the Database, and `local` to the member."""
+    pod = json.loads((folder / "pod.json").read_text())["spec"]
+    container = {
+        key: value for key, value in pod["containers"][0].items() if key in ("name", "image", "securityContext")
+    }
+    spec = {"containers": [{**container, "command": ["sleep", "600"]}], "restartPolicy": "OnFailure"}
+    spec |= {"securityContext": pod.get("securityContext", {}), "terminationGracePeriodSeconds": 1}
+    job = {"apiVersion": "batch/v1", "kind": "Job", "spec": {"template": {"spec": spec}}}
+    owner = {"apiVersion": "example.com/v1", "kind": "Database", "name": "db", "uid": database["metadata"]["uid"]}
+    jobs = ({**job, "metadata": each} for each in ({"name": "vacuum", "ownerReferences": [owner]}, {"name": "local"}))
+    (folder / "jobs.yaml").write_text(yaml.safe_dump_all(jobs))
+
+
 @pytest.fixture
 def guestbook(operator: Operator, tmp_path: pathlib.Path, request: pytest.FixtureRequest) -> Iterator[Guestbook]:
     with (
@@ -75,6 +89,10 @@ def test_an_operators_pod_is_fenced_in_a_partition_and_continues_in_the_standby(
         reason = "-ojsonpath={.status.containerStatuses[0].state.waiting.reason}"
         return east.try_kubectl("get", "pod/db-0", IN_NAMESPACE, reason).out == "Fenced"
 
+    def state_of(job: str) -> str:
+        state = "-ojsonpath={.items[*].status.containerStatuses[0].state}"
+        return east.kubectl("get", "pods", IN_NAMESPACE, f"--selector=batch.kubernetes.io/job-name={job}", state)
+
     guestbook.deploy(INSTALL)
     with writing(guestbook.tls, east.address, west.address) as writes:
         wait_until(lambda: writes, "the primary accepts writes")
@@ -95,6 +113,11 @@ def test_an_operators_pod_is_fenced_in_a_partition_and_continues_in_the_standby(
     assert last_in_east.acknowledged < parse_time(west.database()["state"]["running"]["startedAt"]).timestamp()
     east.kubectl("delete", "pod/db-0", IN_NAMESPACE)
     wait_until(is_fenced, "the operator's next Pod is fenced too")
+    write_jobs(tmp_path, east.get("databases.example.com/db", IN_NAMESPACE))
+    east.kubectl("create", IN_NAMESPACE, f"--filename={tmp_path}/jobs.yaml")
+    wait_until(lambda: '"Fenced"' in state_of("vacuum"), "a Job that the federation has never seen is fenced")
+    wait_until(lambda: '"running"' in state_of("local"), "the member's own Job runs")
+    east.kubectl("delete", "job/local", IN_NAMESPACE)
 
     guestbook.terminal.run("federate init prod")
     wait_until(lambda: east.try_kubectl("get", "pod/db-0", IN_NAMESPACE).code, "the old Pod is deleted")

@@ -90,6 +90,7 @@ ALWAYS_ON = frozenset(
 _EXTRA_PLUGIN_ORDER = (
     "MutatingAdmissionPolicy",
     "MutatingAdmissionWebhook",
+    "PodAncestors",
     "ValidatingAdmissionPolicy",
     "ValidatingAdmissionWebhook",
 )
@@ -174,7 +175,7 @@ def build_admission(
         reader: The watch cache.
         writer: For plugins that write (ResourceQuota records usage).
         authorizer: For plugins that check permissions (certificates, roles); None allows everything.
-        extra: Webhooks and policies. Unless disabled, they run in upstream's order, before ResourceQuota.
+        extra: Plugins that need more than a PluginContext. Unless disabled, they run before ResourceQuota.
         configurations: The contents of the admission configuration file.
         protected_namespaces: Namespaces that cannot be deleted, in addition to the standard ones.
         more: The profile's plugins, which no flag can disable.

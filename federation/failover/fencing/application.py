@@ -4,16 +4,21 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 
 from cluster.backups.kinds import SESSION
+from cluster.earlier_releases import for_releases_until
 from cluster.fencing.fences import Fence
 from cluster.machinery.labels import Selector, selector_of
-from cluster.machinery.objects import Object, labels_of
+from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest
 from federation.dns.probes.targets import Probe
 from federation.dns.routes import path_rules
 from federation.failover.fencing.grants import Grant
-from federation.failover.inventory.patterns import as_pattern, claims_of
+from federation.failover.inventory.patterns import as_pattern, claims_of, is_opaque, owner_of
 from federation.failover.records.placed_data import PlacedData
 from federation.placement.rollout.traffic import pod_selectors
+from federation.placement.workloads import pod_template
+
+_OF_JOBS = for_releases_until("0.3.0")(",batch.kubernetes.io/job-name")
+"""A CronJob has no selector, and other Pods may have its labels. Later nodes know its Pods by their owners."""
 
 
 def followed_schedule(placement: Object) -> str:
@@ -31,11 +36,15 @@ def fence_for(grant: Grant, schedule: Object, followers: Sequence[Object], state
         term=grant.term,
         selectors=tuple(sorted({selector for template in followers if (selector := pod_selector(template))})),
         claims=tuple(sorted(name[:-1] + "[0-9]*" if name.endswith("-*") else name for name in claims)),
-        owners=state.pod_owners,
+        owners=tuple(sorted({*state.pod_owners, *map(str, map(owner_of, filter(_may_have_pods, followers)))})),
         exempt_label=SESSION,
         repository=schedule["spec"]["repository"]["url"],
         secret_name=schedule["spec"]["repository"].get("secretName") or "",
     )
+
+
+def _may_have_pods(template: Object) -> bool:
+    return is_opaque(template) or pod_template(template) is not None
 
 
 def pod_selector(template: Object) -> str:
@@ -43,7 +52,10 @@ def pod_selector(template: Object) -> str:
     selector, labels = (template.get("spec") or {}).get("selector"), _pod_labels(template)
     try:
         is_structured = labels and isinstance(selector, dict) and selector.keys() & {"matchLabels", "matchExpressions"}
-        return str(selector_of(selector) if is_structured else Selector.parse(str(Selector.from_labels(labels))))
+        if is_structured:
+            return str(selector_of(selector))
+        text = str(Selector.from_labels(labels))
+        return text and str(Selector.parse(text + _OF_JOBS * (template["kind"] == "CronJob")))
     except (BadRequest, ValueError, TypeError, AttributeError):
         return ""  # a custom kind gives these fields another meaning
 
@@ -76,8 +88,6 @@ def probe_of_workloads(
 
 
 def _pod_labels(template: Object) -> dict[str, str]:
-    if template["kind"] == "Pod":
-        return labels_of(template)
     found: object = template
     job = ("spec", "jobTemplate") if template["kind"] == "CronJob" else ()
     for field in (*job, "spec", "template", "metadata", "labels"):

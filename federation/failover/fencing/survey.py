@@ -19,7 +19,7 @@ from federation.api.refs import placement_key, ref_of_template
 from federation.failover.fencing.application import pod_selector
 from federation.failover.fencing.caches import Caches, schedule_ref
 from federation.failover.fencing.grants import MAX_MESSAGE, FenceReport, Grant, report_on, with_nodes
-from federation.failover.inventory.patterns import is_opaque
+from federation.failover.inventory.patterns import is_opaque, owner_of
 from federation.placement.assignments import cluster_assignment, tombstones_of
 
 SURVEY_SECONDS = 15.0
@@ -137,7 +137,8 @@ class FenceSurvey:
         if not is_protected:
             assigned = (p for p in placements if cluster_assignment(p, self._name).assignment is not None)
             staying = [template for each in assigned if (template := self._caches.template(ref_of_template(each)))]
-        if any(pod_selector(template) in fence.selectors for template in staying):
+        built_in = {str(owner_of(template)) for template in staying if not is_opaque(template)}
+        if built_in.intersection(fence.owners) or any(pod_selector(each) in fence.selectors for each in staying):
             return False
         if any(tombstones_of(placement, self._name) for placement in placements):
             return True

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.backups.inventory import Inventory, Owner, Workload
-from cluster.fencing.fences import GUARDED, Fence, fences_in
+from cluster.fencing.fences import ANCESTORS, GUARDED, Fence, fences_in
 from cluster.fencing.lease import Lease
 from cluster.fencing.timers import SHORT, STANDARD
 from cluster.fencing.witness import FIXED_LEASE
@@ -300,9 +300,41 @@ def test_a_fence_covers_the_pods_of_the_workloads_and_all_that_mount_their_claim
     covering = fence_for(Grant("shop", "db", "one"), SCHEDULE, [database, *others], PlacedData())
 
     labels = database["spec"]["selector"]["matchLabels"]
-    assert all(map(covering.covers, (pod(**labels), pod("data-db-12"), pod(job="report"))))
+    of_job = {"batch.kubernetes.io/job-name": "other-1"}
+    assert all(map(covering.covers, (pod(**labels), pod("data-db-12"), pod(job="report", **of_job))))
+    assert not covering.covers(pod(job="report"))
     backup = pod("data-db-0", **{"backup.hanse.io/session": "hanse-backup"})
     assert not any(map(covering.covers, (backup, pod("data-db-admin"), pod(namespace="other", **labels), pod())))
+
+
+def owned_by(kind: str, name: str, **labels: str) -> dict:
+    labels |= {"pod-template-hash": name.rpartition("-")[2]} if kind == "ReplicaSet" and not labels else {}
+    owned = pod(**labels)
+    owned["metadata"]["ownerReferences"] = [{"kind": kind, "name": name}]
+    return owned
+
+
+def test_a_fence_covers_what_descends_from_the_objects_whatever_its_labels():
+    template = {"template": {"spec": {"containers": []}}}
+    followers = [
+        {"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": "shop"}, "spec": spec}
+        for version, kind, name, spec in (
+            ("batch/v1", "Job", "import", template),
+            ("batch/v1", "CronJob", "report", {"jobTemplate": {"spec": template}}),
+            ("apps/v1", "Deployment", "web", template),
+            ("example.com/v1", "Database", "db", {}),
+        )
+    ]
+    grandchild, stranger = owned_by("Job", "vacuum"), owned_by("Job", "vacuum")
+    grandchild["metadata"]["annotations"] = {ANCESTORS: "Database db,Task vacuum"}
+    stranger["metadata"]["annotations"] = {ANCESTORS: "Database blog,Task vacuum"}
+
+    covering = fence_for(Grant("shop", "db", "one"), SCHEDULE, followers, PlacedData())
+
+    owners = ("Job", "import"), ("Job", "report-29982240"), ("ReplicaSet", "web-5f6d"), ("Database", "db")
+    assert all(map(covering.covers, (grandchild, *(owned_by(*owner) for owner in owners))))
+    lookalikes = owned_by("Job", "report-once"), owned_by("Job", "report-2"), owned_by("ReplicaSet", "web-test", a="b")
+    assert not any(map(covering.covers, (pod(), stranger, *lookalikes)))
 
 
 def test_an_ingress_belongs_to_the_application_whose_pods_it_leads_to():
@@ -325,6 +357,7 @@ def test_every_node_that_has_or_can_get_a_pod_must_report_the_fence():
     covering, good, down = fence(claims=("data",)), node("a", "True", '{"one": ""}'), node("b", "Unknown")
     assert report_on(covering, [good, down], [pod("data", node="a")]) == FenceReport("one")
     assert "node b" in report_on(covering, [good, down], [pod("data", node="b")]).problem
+    assert not report_on(covering, [good, down], [pod("data", node="b") | {"status": {"phase": "Succeeded"}}]).problem
     assert "node c" in report_on(covering, [good, node("c", "True", "damaged")], []).problem
     assert "no route" in report_on(covering, [node("a", "True", '{"one": "no route"}')], []).warning
 
@@ -367,9 +400,6 @@ def test_the_silence_of_a_node_without_a_lease_guard_proves_nothing():
 
 
 def test_a_fence_covers_the_pods_of_the_workloads_that_an_operator_has_created():
-    def owned_by(kind: str, name: str) -> dict:
-        return {**pod(), "metadata": {"namespace": "shop", "ownerReferences": [{"kind": kind, "name": name}]}}
-
     pooler, monitor = owned_by("ReplicaSet", "db-pooler-5f6d"), owned_by("PodSet", "db-monitor")
     database = Owner("example.com", "Database", "db")
     workloads = (
