@@ -11,10 +11,10 @@ from cluster.backups import placing
 from cluster.machinery.objects import name_of
 from cluster.process.environment import collect_garbage_rarely
 from federation.failover.choice.gate import Replacement
-from federation.failover.deletions.volumes import Rebound
 from federation.failover.fencing.application import fence_for
 from federation.failover.fencing.lease_state import LeaseState
 from federation.failover.fencing.member_link import MemberLink
+from federation.failover.members.volumes import Rebound
 from federation.failover.operations.losses import loss_of
 from federation.failover.records.placed_data import PlacedData
 from tests.federations.simulated.data_disasters import run_disaster

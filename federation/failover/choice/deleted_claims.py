@@ -30,7 +30,7 @@ def with_deleted_claims(state: DataState, situation: Situation) -> DataState:
     saved, deleted = set(state.saved_contents()), []
     for key, entry in sorted(entries.items()):
         is_wanted = entry.name in ownership.owners and entry.owner.uid not in ownership.pending
-        is_back = is_wanted and source is not None and entry in source.undeleted
+        is_back = is_wanted and source is not None and entry in source.undeleted and not state.is_busy
         if is_back or (not entry.is_gone and key not in saved and state.backup_time > entry.time):
             continue
         is_missing = source is not None and not (source.error or state.is_busy or source.has(*key))
@@ -76,6 +76,13 @@ def _with_acceptance(state: DataState, situation: Situation) -> DataState:
 def without_acceptance(state: DataState) -> DataState:
     """Withdraw the last plan's acceptance of new claims, so that it lasts only as long as its reason."""
     return replace(state, replaces=None) if state.backup and state.replaces == state.backup.name else state
+
+
+def reinstalled_claims(state: DataState, situation: Situation) -> list[DeletedClaim]:
+    """Return the deleted claims that a restore brings back: they are wanted again, and no backup has replaced them."""
+    saved = state.backup.contents if state.backup else {}
+    gone = (each for each in state.deleted if each.is_gone and saved.get(each.name) == each.contents)
+    return [each for each in gone if situation.declared.uses(each.name)]
 
 
 def has_only_deleted_data(state: DataState, situation: Situation) -> bool:

@@ -14,6 +14,7 @@ from cluster.backups.standby.record import StandbyCopy
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
 from federation.failover.choice.availability import NOTICE
+from federation.failover.choice.deleted_claims import reinstalled_claims
 from federation.failover.choice.replicas import RENEWAL
 from federation.failover.choice.situation import Situation
 from federation.failover.inventory.patterns import matches, missing_claims
@@ -89,7 +90,11 @@ def hand_over(state: DataState, situation: Situation, cluster: str) -> Place:
     """Return the place that a source offers by stopping the application. Only its lost claims are older."""
     source, standby, backup = situation.source(state), _standby(state), state.backup
     saved, copied = dict[str, str](), dict[str, str]()
-    for name in {*(source.lost if source else ()), *(backup.earlier if backup else ())}:
+    deleted = {each.name for each in reinstalled_claims(state, situation)}
+    has_others = source is not None and not deleted.issuperset(source.intact)
+    # A volume that is still kept has every write, and comes back before the source saves its claims.
+    unkept = (name for name in deleted if has_others and not matches(name, situation.deleted_claims))
+    for name in {*(source.lost if source else ()), *(backup.earlier if backup else ()), *unkept}:
         identity = standby.contents.get(name) if standby else None
         if standby and identity:
             copied[name] = standby.earlier.get(name, standby.time)

@@ -25,8 +25,8 @@ from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.availability import why_not_started
 from federation.failover.deletions.objects import in_restore_order, is_policy, later_metadata, to_create
 from federation.failover.deletions.record import Application, Deletion, Entry
-from federation.failover.deletions.volumes import end_pods_of, rebind, restore_kept
 from federation.failover.members.access import FAILURES, Members, describe_failure
+from federation.failover.members.volumes import end_pods_of, rebind, restore_kept
 from federation.failover.operations.context import Refusal
 from federation.failover.records.operation import Operation, Result, Spec, Type, operation_of
 from federation.failover.records.state import DataState

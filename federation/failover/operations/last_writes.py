@@ -14,14 +14,16 @@ from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref
 from federation.failover.choice.availability import describe_node
+from federation.failover.choice.deleted_claims import reinstalled_claims
 from federation.failover.choice.points import undoing_cluster
 from federation.failover.members.access import FAILURES, describe_failure
 from federation.failover.members.site import Site
+from federation.failover.members.volumes import bring_back
 from federation.failover.members.workloads import Workloads, why_written, without_stranded
 from federation.failover.operations.decider import Decider
 from federation.failover.operations.decisions import Decisions
 from federation.failover.operations.table import DONE, Event, Outcome
-from federation.failover.records.operation import Safeguard
+from federation.failover.records.operation import Safeguard, Type
 from federation.failover.records.state import Kind, Place, ReportedBackup
 from federation.membership.member_clients import MemberError
 
@@ -33,6 +35,8 @@ UNDO_COPY_SECONDS = 60.0
 """Seconds for a last copy that only serves to undo a restore."""
 OBJECTS_SECONDS = 20.0
 """Seconds for the last backup of a namespace without claims, if the operation may continue without it."""
+REBIND_SECONDS = 60.0
+"""Seconds for each step of giving a claim another volume."""
 RETRY_SECONDS = 10.0
 """A last copy is tried again for this long, which is enough to notice that a cluster has stopped responding."""
 
@@ -87,6 +91,8 @@ class LastWrites:
             return await self._save_reachable_claims(decider, choice)
         if state.is_stateless or decider.situation.has_lost_claims(state) or not operation.status.is_source_stopped:
             return DONE
+        if outcome := await self._bring_back_kept_claims(decider):
+            return outcome
         if choice is not None and choice.uses_copy and (point := operation.copy):
             return await self._save_for_undoing(cluster) if (cluster := undoing_cluster(state, point)) else DONE
         if choice is not None and choice.uses_copy:
@@ -102,6 +108,19 @@ class LastWrites:
             return Outcome(Event.FAILED, f"the last backup in {state.cluster} could not read claim {min(unread)}")
         await self._context.save(final_backup=backup.name)
         return DONE
+
+    async def _bring_back_kept_claims(self, decider: Decider) -> Outcome | None:
+        """Give reinstalled claims their kept volumes, which have later writes than any backup or copy."""
+        state, operation = decider.state, decider.operation
+        if operation.spec.type != Type.RESTORE or operation.goes_back:
+            return None
+        try:
+            for deleted in reinstalled_claims(state, decider.situation):
+                if not operation.spec.claims or deleted.name in operation.spec.claims:
+                    await bring_back(self._context.member(state.cluster), self._key, deleted, REBIND_SECONDS)
+        except FAILURES as error:
+            return _failure(decider, f"in {state.cluster}, {describe_failure(error)}")
+        return None
 
     async def _save_reachable_claims(self, decider: Decider, choice: Place) -> Outcome:
         """Bring the place up to date. The later writes of a restore to a time stay in the old claims."""

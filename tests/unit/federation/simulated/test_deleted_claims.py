@@ -272,3 +272,57 @@ async def test_a_restore_keeps_a_reinstalled_claim_and_the_undo_has_every_write_
     assert new[0] > deleted[-1]
     assert app.east.numbers("files")[: len(new)] == new
     assert deleted in [numbers[: len(deleted)] for name, numbers in app.east.claims().items() if "-before-" in name]
+
+
+async def restore_after_reinstalling(app, seconds):
+    """Restore before a backup has accepted the new claim. Return the writes of the deleted one, and the status."""
+    await asyncio.sleep(60)
+    deleted = app.east.numbers("files")
+    await delete(app, (DEPLOYMENTS, "web"), (CLAIMS, "files"), (STATEFUL_SETS, NAME))
+    await app.history.apply_manifests()
+    await asyncio.sleep(seconds)
+    database = app.east.volume
+
+    await app.operate("Restore")
+
+    status = await app.status()
+    assert app.history.sites[status["cluster"]].volume[: len(database)] == database
+    return deleted, status
+
+
+async def assert_restores_the_kept_claim(app, seconds):
+    deleted, status = await restore_after_reinstalling(app, seconds)
+
+    assert (status["cluster"], app.east.numbers("files")[: len(deleted)]) == ("east", deleted)
+    await app.protected()
+    return deleted, status
+
+
+@protected(*WITH_BOTH, schedule="@daily", warmStandby={})
+async def test_a_restore_takes_a_reinstalled_claim_from_its_kept_volume_and_retains_the_new_files(app, before):
+    deleted, status = await assert_restores_the_kept_claim(app, 8)
+
+    assert "the files from before their deletion: files" in status["message"]
+    (new,) = [name for name, numbers in app.east.claims().items() if "files-" in name and numbers[0] > deleted[-1]]
+    assert is_unmerged(app.east.claim(new))
+    await discard(app.api, await find_deletion(app.api, NAMESPACE))
+    await asyncio.sleep(20)
+    assert app.east.numbers("files")[: len(deleted)] == deleted
+
+
+@long_run
+@protected(*WITH_BOTH, schedule="@daily")
+async def test_the_kept_volume_also_counts_without_a_standby_and_before_the_new_claim_has_one(app, before):
+    await assert_restores_the_kept_claim(app, 0)
+
+    await undo(app)
+    await app.protected()
+
+
+@long_run
+@protected(*WITH_BOTH, schedule="@daily", warmStandby={}, keepDeletedSeconds=0)
+async def test_a_restore_takes_a_reinstalled_claim_from_the_standby_if_its_deletion_is_not_kept(app, before):
+    deleted, status = await restore_after_reinstalling(app, 8)
+
+    assert status["cluster"] == "west"
+    assert len(set(deleted).difference(app.west.numbers("files"))) <= 5

@@ -6,20 +6,24 @@ from typing import NamedTuple
 
 from cluster.api.resources import PODS, SECRETS
 from cluster.api.storage.claims import is_bound_to
-from cluster.backups.claims import VOLUMES, former_name, retained_copy, volume_of
+from cluster.backups.claims import VOLUMES, former_name, retained_copy, set_aside, volume_of
 from cluster.backups.errors import BackupError
+from cluster.backups.history.contents import contents_of
 from cluster.backups.kinds import CLAIMS, FEDERATION
 from cluster.backups.objects import cleaned
 from cluster.backups.rebinding import advance_rebinding, rebindable_volume
 from cluster.backups.saved_objects import SavedObjects, restore_objects, saved_form
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import STANDBY
+from cluster.backups.waiting import wait_until
 from cluster.backups.workloads import mounted_claims
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
+from cluster.machinery.objects import Key, Object, annotations_of, key_of, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, Conflict, NotFound
-from federation.membership.retention.kept_volumes import RECLAIM_POLICY, release_patch
+from federation.failover.records.state import DeletedClaim
+from federation.membership.retention.kept_volumes import RECLAIM_POLICY, kept_objects, release_patch
 from federation.membership.retention.marks import is_managed, is_retained
+from federation.membership.retention.unmerged import mark_unmerged
 
 _WHY = "its deletion was undone"
 
@@ -81,6 +85,25 @@ async def rebind(member: ApiClient, old: Object) -> Rebound:
     if name_of(claim) == name:
         return Rebound(is_bound=True)
     return Rebound(True, f"another claim has the name {name}, so its files are in the retained claim {name_of(claim)}")
+
+
+async def bring_back(member: ApiClient, schedule: Key, deleted: DeletedClaim, seconds: float) -> None:
+    """Put a kept volume in the place of its unused successor, which is retained. Can also raise BackupError."""
+    kept = (obj for obj in await kept_objects(member, [deleted.owner.uid]) if obj["kind"] == CLAIMS.kind)
+    wanted = Key(schedule.namespace, deleted.name), deleted.contents
+    if (old := next((claim for claim in kept if (key_of(claim), contents_of(claim).id) == wanted), None)) is None:
+        return
+
+    async def obstacle() -> str:
+        volume, new = await volume_of(member, old), await get_or_none(member, CLAIMS, deleted.name, schedule.namespace)
+        if volume and is_bound_to(volume, old) and new and new["spec"].get("volumeName") != name_of(volume):
+            await mark_unmerged(member, new, schedule.name)
+            marked = await member.get(CLAIMS, deleted.name, namespace=schedule.namespace)
+            await set_aside(member, marked, "a restore has brought back the deleted claim", seconds)
+        is_bound, note = await rebind(member, old)
+        return "" if is_bound else note or f"claim {deleted.name} is not bound to its kept volume yet"
+
+    await wait_until(obstacle, seconds)
 
 
 async def _provide_claim(member: ApiClient, old: Object) -> Object | None:
