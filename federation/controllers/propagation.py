@@ -128,12 +128,19 @@ def _safeguards(client: ApiClient, sources: Sources, placer: PlacementController
         operations = placer.data.operations.on(schedule_ref(schedule))
         return replacement_of(state, operations, placer.data.checks_of(schedule).silence)
 
+    def target_of(schedule: Key) -> str:
+        if (state := placer.data.state_of(schedule)) is None or (owner := state.operation) is None or owner.switches:
+            return ""
+        operations = placer.data.operations.on(schedule_ref(schedule))
+        return next((each.status.target for each in operations if each.uid == owner.uid), "")
+
     return Safeguards(
         client,
         sources,
         state_of=lambda schedule: placer.data.stored_part(schedule).state,
         lease_of=lease_of,
         replacement=replacement,
+        target_of=target_of,
         changed=placer.data.queue.keys.add,
         started=placer.data.started,
     )

@@ -315,7 +315,7 @@ spec:
                     seconds: {type: integer, minimum: 1, maximum: 3600}
               applications:
                 type: array
-                description: The BackupSchedules whose current data is in this cluster.
+                description: The BackupSchedules whose current data is in this cluster, or is about to be.
                 items:
                   type: object
                   required: [namespace, name]

@@ -20,8 +20,8 @@ class Evidence:
     """The lease has expired, and the nodes have not reached the bucket since the federation last reached them."""
     is_alive: bool = False
     """The cluster became Unreachable only recently, and its nodes renew a short lease. Its API may be restarting."""
-    lacks_fence: bool = False
-    """The policy asks for fencing, and the cluster has not received the fence yet, so Pods would start without it."""
+    target_lacks_fence: bool = False
+    """The cluster that an operation will switch to has not received the fence, so Pods would start without it."""
     cannot_fence: str = ""
     """The policy asks for fencing, and waiting will not show that the application has stopped."""
     cannot_revoke: str = ""

@@ -73,7 +73,6 @@ class ApplicationGuard:
         )
         if not state.grant.term:
             return evidence
-        evidence = replace(evidence, lacks_fence=state.grant.term not in state.member.reports)
         evidence = self._with_withdrawal(evidence, state.withdrawal) if state.withdrawal else self._with_lease(evidence)
         if (problem := state.report.problem or self._why_unguarded()) and not (state.has_left or state.is_handing_over):
             return replace(evidence, cannot_fence=f"{self.cluster} cannot fence the application: {problem}")

@@ -32,6 +32,10 @@ HANDOVER_SECONDS = 60.0
 _UNKNOWN = FenceReport("", "it has not reported the fence yet", pending=True)
 
 
+def new_term(prefix: str, lease: Timers) -> str:
+    return prefix + SHORT_MARK * (lease is SHORT) + secrets.token_hex(6)
+
+
 @dataclass(slots=True)
 class TermChecks:
     """When the objects of one term are due in the bucket. Each term has its own, so a late response delays no other."""
@@ -147,7 +151,7 @@ class LeaseState:
         is_moved = not term.startswith(prefix)
         if not term or (self.withdrawal is None and (is_moved or timers_of(term) is not lease)):
             retiring, self._is_series_enforced = () if is_moved else (*self.grant.retiring, term), False
-            self._begin_term(prefix + SHORT_MARK * (lease is SHORT) + secrets.token_hex(6), retiring)
+            self._begin_term(new_term(prefix, lease), retiring)
         elif self.report.outdated and not (self.withdrawal or self.grant.retiring):
             self.replace_term()
 

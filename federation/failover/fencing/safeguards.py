@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
 from cluster.client.rest import ApiClient
@@ -16,11 +17,14 @@ from federation.api.refs import placement_key, ref_of_template
 from federation.api.resources import CLUSTERS
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement
+from federation.failover.fencing.application import followed_schedule
 from federation.failover.fencing.caches import Caches, schedule_ref
-from federation.failover.fencing.grants import ClusterVersion, Grant
+from federation.failover.fencing.grants import ClusterVersion, Grant, as_stored, term_prefix
 from federation.failover.fencing.guard import ApplicationGuard
-from federation.failover.fencing.lease_state import LeaseState
+from federation.failover.fencing.lease_state import LeaseState, new_term
 from federation.failover.records.state import DataState
+from federation.membership.health import READY
+from federation.placement.assignments import cluster_assignment, tombstones_of
 
 log = logging.getLogger(__name__)
 
@@ -36,6 +40,7 @@ class Safeguards:
         state_of: returns the state of a BackupSchedule's data.
         lease_of: returns the lease that the policy of a BackupSchedule asks for, or None without fencing.
         replacement: returns what the unfinished operation on a schedule's data is about to do.
+        target_of: returns the cluster that this operation has chosen, if any.
         changed: is called for a schedule when the evidence about it changes.
         started: is set once these functions know all policies and operations.
     """
@@ -48,11 +53,15 @@ class Safeguards:
         state_of: Callable[[Key], DataState],
         lease_of: Callable[[Key], Timers | None],
         replacement: Callable[[Key], Replacement],
+        target_of: Callable[[Key], str],
         changed: Callable[[Key], None],
         started: asyncio.Event,
     ) -> None:
         self._client, self._caches, self._started, self._state_of = client, caches, started, state_of
         self._lease_of, self._replacement, self._changed = lease_of, replacement, changed
+        self._target_of = target_of
+        self._early: dict[tuple[Key, str], Grant] = {}
+        """The grants of the targets of operations. The guard that begins with the switch continues their terms."""
         self._guards: dict[Key, tuple[ApplicationGuard, asyncio.Task[None]]] = {}
         self._evidence: dict[Key, Evidence] = {}
         self._has_data = asyncio.Event()
@@ -72,12 +81,20 @@ class Safeguards:
             self._has_data.set()
 
     def evidence(self, schedule: Key) -> Evidence:
-        """Return what is known about the cluster that has the schedule's data."""
+        """Return what is known about the cluster that has the schedule's data, and about its successor."""
+        target, grant = self._early_grant(schedule) or ("", None)
+        member, evidence = self._members.get(target), self._evidence_of_guard(schedule)
+        is_late = (
+            grant is not None and member is not None and member.phase == READY and grant.term not in member.reports
+        )
+        return replace(evidence, target_lacks_fence=True) if is_late else evidence
+
+    def _evidence_of_guard(self, schedule: Key) -> Evidence:
         if not (cluster := self._state_of(schedule).cluster):
             return Evidence()
         if schedule not in self._evidence or (guard := self._guards[schedule][0]).cluster != cluster:
             unknown = f"the federation is checking the application in {cluster}"
-            return Evidence(answers=unknown, not_fenced=unknown, lacks_fence=self._lease_of(schedule) is not None)
+            return Evidence(answers=unknown, not_fenced=unknown)
         return guard.evidence()
 
     async def run(self) -> None:
@@ -90,16 +107,19 @@ class Safeguards:
                 grants = self._update_guards(tasks)
                 wanted = [(each, self._releases(each) | grants.get(name, {})) for name, each in self._members.items()]
                 stored = [await self._store(member, own) for member, own in wanted]
-                if all(stored) and not (self._guards or any(own for _, own in wanted)):
+                has_data = self._caches.placements.by_index(_INDEX, "true")
+                if all(stored) and not (has_data or any(own for _, own in wanted)):
                     await self._has_data.wait()
                 else:
                     await asyncio.sleep(POLL_SECONDS)
 
     def _update_guards(self, tasks: asyncio.TaskGroup) -> dict[str, dict[Key, Grant]]:
         grants: dict[str, dict[Key, Grant]] = {}
-        guards, evidence = {}, {}
+        guards, evidence, early = {}, {}, {}
         for placement in self._caches.placements.by_index(_INDEX, "true"):
             key = Key((ref := ref_of_template(placement)).namespace, ref.name)
+            if found := self._early_grant(key):
+                early[key, found[0]] = grants.setdefault(found[0], {})[key] = found[1]
             if not (cluster := self._state_of(key).cluster) or (schedule := self._caches.template(ref)) is None:
                 continue
             if key in self._guards and self._guards[key][0].cluster == cluster:
@@ -112,10 +132,34 @@ class Safeguards:
             grants.setdefault(cluster, {})[key], evidence[key] = grant, guard.evidence()
         for _, task in self._guards.values():
             task.cancel()
-        before, self._guards, self._evidence = self._evidence, guards, evidence
+        before, self._guards, self._evidence, self._early = self._evidence, guards, evidence, early
         for key in (key for key in evidence if evidence[key] != before.get(key)):
             self._changed(key)
         return grants
+
+    def _early_grant(self, key: Key) -> tuple[str, Grant] | None:
+        """
+        Return the target of the unfinished operation with a grant, so that it has a lease before it has any Pod.
+
+        A cluster that may have Pods already gets none. A replica must not depend on an operation that can be canceled,
+        and the Pods that a failover has left behind must not start again. Their old fence also holds the new Pods.
+        """
+        state, target = self._state_of(key), self._target_of(key)
+        if target in ("", state.cluster) or (lease := self._lease_of(key)) is None:
+            return None
+        if grant := self._early.get((key, target)):
+            return target, grant
+        member, schedule = self._members.get(target), self._caches.template(schedule_ref(key))
+        if member is None or schedule is None:
+            return None
+        prefix, placements = term_prefix(schedule), self._caches.placements.list(key.namespace)
+        own = (each for each in placements if followed_schedule(each) == key.name)
+        may_have_pods = any(cluster_assignment(each, target).assignment or tombstones_of(each, target) for each in own)
+        if may_have_pods or any(term.startswith(prefix) for term in member.reports):
+            return None
+        source = self._members.get(state.cluster)
+        region = source.grants[key].region if source and key in source.grants else ""
+        return target, as_stored(Grant(*key, term=new_term(prefix, lease), region=region))
 
     def _releases(self, member: ClusterVersion) -> dict[Key, Grant]:
         """

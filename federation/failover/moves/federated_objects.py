@@ -5,10 +5,9 @@ from collections.abc import Collection, Iterable, Sequence
 from cluster.backups.kinds import SCHEDULES
 from federation.api.refs import Ref
 from federation.failover.moves import journal
-from federation.failover.moves.fencing import wait_for_fence
 from federation.failover.moves.policies import Move, Mover, PolicyChange, refs_of, subject_of
 from federation.failover.moves.state import MoveState
-from federation.failover.operations.switching import switch
+from federation.failover.operations.switching import switch, wait_for_fence
 from federation.failover.records.orders import Stop, Switch
 from federation.failover.records.state import Proof
 from federation.migration.pinned_policies import clusters_of
@@ -59,8 +58,9 @@ class FederatedObjects:
 
     async def hand_over(self) -> None:
         await self._put(self._move, self._move.workloads, both=False)
+        if why := await wait_for_fence(self._context, self._templates.schedules):
+            await self._state.report(f"Warning: {why}.")
         await self._switch(Switch(self._target, Proof.STOPPED))
-        await wait_for_fence(self._state)
         await self.stop_in(self._source)
 
     async def obstacle(self) -> str:

@@ -3,16 +3,11 @@
 from cluster.backups.waiting import wait_until
 from cluster.fencing.timers import STANDARD
 from cluster.machinery.objects import Key
-from cluster.waiting import Wait
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement, why_not_switch
 from federation.failover.moves.state import MoveState
-from federation.failover.operations.context import POLL_SECONDS
 from federation.failover.records.state import Proof
 from federation.migration.promote import Refused
-
-_FENCE_SECONDS = 20.0
-"""How long a stopped application waits for its fence. If none comes, the status says that the target cannot fence."""
 
 
 def _evidence(state: MoveState) -> list[Evidence]:
@@ -24,15 +19,6 @@ def _evidence(state: MoveState) -> list[Evidence]:
         for key in schedules
         if (data := environment.data(key)) is not None and data.cluster == state.target.name
     ]
-
-
-async def wait_for_fence(state: MoveState) -> None:
-    """Wait until the target has the fence. If it were cut off before that, no revocation would stop its Pods."""
-
-    async def obstacle() -> str:
-        return "the fence is missing" if any(evidence.lacks_fence for evidence in _evidence(state)) else ""
-
-    await Wait(_FENCE_SECONDS, POLL_SECONDS).last_obstacle(obstacle)
 
 
 async def prove_target_stopped(state: MoveState) -> Proof:

@@ -27,7 +27,7 @@ from federation.failover.operations.from_point import FromPoint
 from federation.failover.operations.joint_choice import STAYS, Verdict, decide_together
 from federation.failover.operations.last_writes import LastWrites
 from federation.failover.operations.parts import labeled, run_together
-from federation.failover.operations.switching import switch
+from federation.failover.operations.switching import switch, wait_for_fence
 from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.operation import Stage, Type
 from federation.failover.records.orders import Switch
@@ -125,7 +125,9 @@ class _Steps:
     async def switch(self) -> Outcome:
         """Order all switches in one write, and let nothing end the operation before all have taken effect."""
         active = self._active()
-        for part in active:
+        warnings = await for_each(active, lambda part: wait_for_fence(part.context, [part.decisions.key.name]))
+        for part, warning in zip(active, warnings, strict=True):
+            part.why_target_unfenced = warning
             part.why_unfenced = part.decisions.data.evidence(part.decisions.key).cannot_fence
         switches = {part.context.operation.namespace: part.context.operation.status.order.switch for part in active}
         while not all(switches.values()):
@@ -171,8 +173,8 @@ class _Part:
         )
         self.last_writes, self.continuation = LastWrites(decisions), Continuation(decisions, slots)
         self._points = FromPoint(decisions)
-        self.why_unfenced = ""
-        """What was known about the source just before the switch."""
+        self.why_unfenced = self.why_target_unfenced = ""
+        """What was known about the source and the target just before the switch."""
 
     async def check(self) -> Outcome:
         """Find the point or the backup that was asked for. Raises Refusal."""
@@ -300,7 +302,12 @@ class _Part:
         back_to = status.restored.lost_since if status.restored and context.operation.goes_back else ""
         images = image_warnings(state, back_to) if back_to else ()
         unfenced = "" if status.is_source_stopped else self.why_unfenced
-        parts = (text or f"the claims in {status.target} are the current data", unfenced, *images)
+        parts = (
+            text or f"the claims in {status.target} are the current data",
+            unfenced,
+            self.why_target_unfenced,
+            *images,
+        )
         return Outcome(Event.DONE, "; ".join(filter(None, parts)))
 
     def why_not_started(self, until: dt.datetime, switched: str) -> Outcome | Problem | None:

@@ -5,15 +5,30 @@ Each needs a proof that the application has stopped on the earlier ones, or that
 """
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
 from cluster.machinery.objects import Key
+from cluster.waiting import Wait
 from federation.failover.operations.context import POLL_SECONDS, Context
 from federation.failover.records.operation import Operation, Status
 from federation.failover.records.orders import Switch
 from federation.failover.records.state import Proof
+
+FENCE_SECONDS = 20.0
+"""How long an application that is down waits for the fence. That has usually arrived long before."""
+
+
+async def wait_for_fence(context: Context, schedules: Collection[str]) -> str:
+    """Wait until the target has the fence, without which no revocation would stop its Pods. Return a warning if not."""
+
+    async def warning() -> str:
+        namespace, target = context.operation.namespace, context.operation.status.target
+        is_late = any(context.environment.evidence(Key(namespace, name)).target_lacks_fence for name in schedules)
+        return f"{target} had not received the fence at the switch, so its Pods may run without a lease" * is_late
+
+    return await Wait(FENCE_SECONDS, POLL_SECONDS).last_obstacle(warning)
 
 
 async def switch(context: Context, switches: Mapping[str, Switch]) -> None:

@@ -1,6 +1,7 @@
-"""A fence stops every Pod that would also run in the standby, and no other."""
+"""A fence stops every Pod that would also run in the standby, from its start, and no other."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 
@@ -8,16 +9,20 @@ from cluster.api.resources import CONFIG_MAPS, PODS, SERVICE_ACCOUNTS, named
 from cluster.backups.kinds import DEFINITIONS
 from cluster.client.rest import ApiClient
 from cluster.fencing import fences
+from cluster.fencing.timers import STANDARD
 from cluster.machinery.kubeconfig.client_config import ClientConfig
 from cluster.machinery.objects import key_of, name_of
 from cluster.machinery.status_errors import Invalid, NotFound
-from tests.fakes.member.controllers import JOBS
+from federation.api.resources import DATA_OPERATIONS
+from federation.failover.fencing.survey import FenceSurvey
+from tests.fakes.member.controllers import JOBS, STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_objects import reference
 from tests.federations.simulated.data_scenarios import protected_scenario
-from tests.federations.simulated.data_sites import NAME
+from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.data_workloads import DATABASE_DEFINITION, DATABASES
-from tests.federations.simulated.stack import real_member
+from tests.federations.simulated.stack import background, real_member
+from tests.long_runs import long_run
 from tests.waiting import until
 
 PROGRAMS_MAY_EDIT = {
@@ -67,8 +72,76 @@ async def test_pods_without_labels_and_claims_stop_with_the_lease_and_local_ones
 
     assert await seen_running(east, 70) == {"debug", "local"}
     await app.uplink(east, up=True)
-    await app.until(lambda _: east.member.get(CONFIG_MAPS, fences.NAME, fences.NAMESPACE) is None)
+    await app.until(lambda _: fence_in(east) is None)
     assert await seen_running(east, 10) == {"debug", "local"}
+
+
+def fence_in(site):
+    return site.member.get(CONFIG_MAPS, fences.NAME, fences.NAMESPACE)
+
+
+async def until_it_has_the_workload(site):
+    async with asyncio.timeout(200):
+        while not site.member.get(STATEFUL_SETS, NAME, NAMESPACE):  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+
+
+@pytest.mark.parametrize("is_requested", [False, pytest.param(True, marks=long_run)])
+def test_the_target_has_the_fence_before_the_pods_so_a_partition_at_their_start_stops_them(tmp_path, is_requested):
+    @protected_scenario(manifests.stateful_set(NAME), drills=False)
+    async def live(app, before):
+        async with background(app.operate("Restore", to="west") if is_requested else app.history.lose_power()):
+            await until_it_has_the_workload(app.west)
+            await app.uplink(app.west, up=False)
+
+        assert await seen_running(app.west, int(STANDARD.wait)) == {NAME}
+        assert running(app.west) == set()
+
+    live(tmp_path)
+
+
+@long_run
+@protected_scenario(manifests.stateful_set(NAME), drills=False)
+async def test_a_failover_continues_without_a_fence_that_does_not_arrive_and_says_so(app, before):
+    async def hang(*_):
+        await asyncio.Event().wait()
+
+    with mock.patch.object(FenceSurvey, "run", hang):
+        await app.history.lose_power()
+        await app.runs_in(app.west, before)
+
+        (operation,) = (await app.api.list(DATA_OPERATIONS))["items"]
+        assert "west had not received the fence" in operation["status"]["message"]
+        await app.until(lambda status: "west cannot fence the application" in str(status["holds"]), 10)
+
+
+@long_run
+@protected_scenario(manifests.stateful_set(NAME), drills=False)
+async def test_a_standby_loses_its_fence_when_the_failover_is_not_needed(app, before):
+    app.history.bucket.is_read_only = True
+    await app.east.change(link=False, api=False)
+    await app.until(lambda _: fence_in(app.west))
+
+    app.history.bucket.is_read_only = False
+    await app.east.change(link=True, api=True)
+
+    await app.until(lambda status: status["state"] == "Protected" and not fence_in(app.west))
+    await app.keeps_running(app.east, 40)
+
+
+@long_run
+@protected_scenario(manifests.stateful_set(NAME), drills=False)
+async def test_the_way_back_gives_no_lease_to_the_pods_that_a_failover_has_left_behind(app, before):
+    stays = {"metadata": {"finalizers": ["example.com/stays"]}}
+    await app.history.commands.members["east"].patch(STATEFUL_SETS, NAME, stays, namespace=NAMESPACE)
+    await app.uplink(app.east, up=False)
+    await app.runs_in(app.west, before)
+    await app.uplink(app.east, up=True)
+    await asyncio.sleep(30)
+    assert app.east.member.get(PODS, f"{NAME}-0", NAMESPACE)
+
+    async with background(app.operate("Restore", to="east", force=True)):
+        assert await seen_running(app.east, 40) == set()
 
 
 async def test_a_pod_that_descends_from_an_operators_resource_is_covered_from_its_creation():
