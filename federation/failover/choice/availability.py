@@ -181,6 +181,11 @@ def has_lost_node(state: DataState, situation: Situation) -> bool:
     return is_overdue and state.cluster not in situation.suspended
 
 
+def had_pods(state: DataState, situation: Situation) -> bool:
+    """Return whether the application served when it was last read, and is still meant to."""
+    return state.was_serving and any(workload.wanted for workload in situation.workloads)
+
+
 def needs_failover(state: DataState, situation: Situation) -> bool:
     is_lost = state.cluster in situation.lost or has_lost_node(state, situation)
     return bool(state.cluster) and (is_lost or situation.has_lost_claims(state))

@@ -13,7 +13,6 @@ from cluster.machinery.objects import Key
 from cluster.problems import Problem
 from federation.failover.choice.availability import needs_failover
 from federation.failover.choice.deleted_claims import has_only_deleted_data
-from federation.failover.choice.places import places
 from federation.failover.choice.situation import Known, Peer, Situation
 from federation.failover.records.operation import Operation
 from federation.failover.records.reasons import Reason
@@ -67,25 +66,18 @@ def _with_common_candidates(own: Known, parts: Sequence[Known]) -> Situation:
 
 
 def _as_peer(part: Known) -> Peer:
-    (state, situation), source = part, part.situation.source(part.state)
+    state, situation = part
     return Peer(
         situation.key,
         state.cluster,
-        is_stateless=state.is_stateless,
         warm=_cluster_with_copy(state),
-        usable=_usable(places(state, situation, situation.standbys(state))),
         has_drill="drill" in situation.schedule["spec"],
         is_left_out=is_left_out(state, situation),
-        answers_without_master=source is not None and source.is_published and source.outlasts_master,
     )
 
 
 def _cluster_with_copy(state: DataState) -> str:
     return state.standby.cluster if state.standby and state.standby.time else ""
-
-
-def _usable(listed: Sequence[Place]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(place.cluster for place in listed if place.obstacle is None))
 
 
 def is_left_out(state: DataState, situation: Situation) -> bool:
@@ -109,22 +101,6 @@ def may_begin_in(cluster: str, situation: Situation) -> bool:
 def stake_of(key: Key, state: DataState) -> tuple[bool, bool, Key]:
     """Return the rank of a part in choosing the group's target. One with a copy loses the most by a wrong choice."""
     return state.is_stateless, not _cluster_with_copy(state), key
-
-
-def common_places(state: DataState, situation: Situation, listed: Sequence[Place]) -> list[Place]:
-    """Rule out the places in other clusters than the one in which the whole group would continue."""
-    if situation.group is None:
-        return list(listed)
-    placed = (peer for peer in situation.peers if peer.cluster and not peer.is_left_out)
-    parts = [(stake_of(situation.key, state), _usable(listed))]
-    parts += [((each.is_stateless, not each.warm, each.key), (*each.usable, each.cluster)) for each in placed]
-    target = common_cluster([[name for name in names if name != state.cluster] for _, names in sorted(parts)])
-
-    def restricted(place: Place) -> Place:
-        lacking = [key.namespace for (*_, key), names in parts if place.cluster not in names]
-        return place if place.obstacle or place.cluster == target else outside_group(place, target, lacking)
-
-    return list(map(restricted, listed))
 
 
 def outside_group(place: Place, target: str, lacking: Sequence[str] = ()) -> Place:

@@ -7,6 +7,7 @@ The status prints this answer, and operations carry it out. See federation/decis
 import datetime as dt
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -71,6 +72,14 @@ class Findings:
     has_read_repository: bool = False
     is_predicted: bool = False
     """The operation is only imagined, so it has read nothing, and the state has all that is known."""
+
+
+class Prospect(NamedTuple):
+    """What a failover would do with one namespace."""
+
+    places: Sequence[Place] = ()
+    holds: Sequence[Problem] = ()
+    """Why it would not serve again by itself."""
 
 
 def places(

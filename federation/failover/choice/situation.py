@@ -60,16 +60,11 @@ class Peer(NamedTuple):
 
     key: Key
     cluster: str
-    is_stateless: bool = False
     warm: str = ""
     """The standby that has its copy."""
-    usable: tuple[str, ...] = ()
-    """The standbys that have a usable place for it, the best first."""
     has_drill: bool = False
     is_left_out: bool = False
     """A failover would give it only the data that a user has deleted, so the others fail over without it."""
-    answers_without_master: bool = False
-    """It is published, and has Pods on other nodes than its cluster's only master."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

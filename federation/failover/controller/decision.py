@@ -14,10 +14,10 @@ from cluster.problems import Problem
 from federation.failover.choice.availability import needs_failover, waits_for_node
 from federation.failover.choice.groups import is_left_out, joined
 from federation.failover.choice.objectives import with_measurements
-from federation.failover.choice.risks import with_risks
 from federation.failover.choice.situation import Known
 from federation.failover.choice.transitions import next_state
-from federation.failover.controller.prediction import with_predictions
+from federation.failover.choice.troubles import with_troubles
+from federation.failover.controller.prediction import predict
 from federation.failover.records.operation import Type
 from federation.failover.records.reasons import Reason
 from federation.failover.records.requests import Request, requested, with_requests
@@ -42,8 +42,11 @@ def decide(parts: Sequence[Known]) -> Decision:
         group = tuple(Part(*each.situation.key, (each.state.origin,)) for each in others)
         state, request = requested(state, situation.key, Type.FAILOVER, group=group)
         advanced[failing[0]], requests = Known(state, situation), [request]
-    assessed = with_predictions([Known(with_risks(*each), each.situation) for each in joined(advanced)])
-    states = [with_measurements(before.state, *each) for before, each in zip(parts, assessed, strict=True)]
+    together = joined(advanced)
+    states = [
+        with_measurements(before.state, with_troubles(*part, prospect), part.situation)
+        for before, part, prospect in zip(parts, together, predict(together), strict=True)
+    ]
     return Decision(states, requests)
 
 

@@ -6,67 +6,151 @@ An application is Protected only if none of them would wait for a person.
 
 import dataclasses
 import datetime as dt
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from cluster.machinery.objects import Key
 from cluster.machinery.timestamps import format_time
 from cluster.problems import Problem
-from federation.failover.choice.availability import NODE_WAIT
+from federation.failover.choice.availability import NODE_WAIT, had_pods
 from federation.failover.choice.evidence import Evidence
-from federation.failover.choice.places import Findings
+from federation.failover.choice.groups import is_left_out, outside_group
+from federation.failover.choice.places import Findings, Prospect, first_usable
 from federation.failover.choice.situation import Known
+from federation.failover.inventory.source import Source
 from federation.failover.operations.decider import Decider
-from federation.failover.operations.joint_choice import as_group, decide_together
+from federation.failover.operations.joint_choice import as_group, decide_together, usable_target
 from federation.failover.operations.table import DONE
 from federation.failover.records.operation import Operation, Spec, Stage, Status, Type
-from federation.failover.records.reasons import needs_person
-from federation.failover.records.state import LockOwner
+from federation.failover.records.reasons import Reason, needs_person
+from federation.failover.records.state import LockOwner, Place
 
 _OWNER = LockOwner("predicted", "predicted", type=Type.FAILOVER.value)
 
 
-def with_predictions(parts: Sequence[Known]) -> Sequence[Known]:
-    """Add the first wait that a failover would not get past, unless a hold already says that something is wrong."""
-    if any(state.holds or state.operation or not state.cluster for state, _ in parts):
-        return parts
-    for loss, after in _losses(parts):
-        if waits := _lasting_waits(after):
-            shown = {key: Problem(hold.reason, f"after {loss}, {hold.message}") for key, hold in waits.items()}
-            return [
-                Known(replace(state, holds=(shown[situation.key],)) if situation.key in shown else state, situation)
-                for state, situation in parts
-            ]
-    return parts
+def predict(parts: Sequence[Known]) -> list[Prospect]:
+    """Return what a failover would do with each part. One that an operation has, or that runs nowhere, has none."""
+    idle = [part for part in parts if part.state.cluster and not part.state.operation]
+    together = [part for part in idle if not is_left_out(*part)]
+    found: dict[Key, Prospect] = {}
+    for part in idle:
+        if part.situation.key not in found:
+            failing = [part] if is_left_out(*part) else together
+            found |= _prospects(failing, part.state.cluster)
+    return [found.get(part.situation.key, Prospect()) for part in parts]
 
 
-def _losses(parts: Sequence[Known]) -> Iterator[tuple[str, list[Known]]]:
-    """Yield each loss that needs a failover, with the parts as they would be when every timer has ended."""
+def _prospects(parts: Sequence[Known], cluster: str) -> dict[Key, Prospect]:
+    """Return those of the parts in this cluster. The loss of a node is asked about once that of the site passes."""
+    deciders = _deciders_for([_without_site(part, cluster) for part in parts])
+    usable = {each.situation.key: each.usable_targets() for each in deciders}
+    target, prospects = usable_target(deciders), {}
+    for decider in (each for each in deciders if each.state.cluster == cluster):
+        listed = decider.places()
+        shown = [_in_group(place, target, usable) for place in listed]
+        prospects[decider.situation.key] = Prospect(shown, list(_obstacles(decider, listed, target)))
+    is_sound = all(part.state.cluster == cluster and cluster not in part.situation.silent for part in parts)
+    if (
+        is_sound
+        and not any(part.state.dead_nodes for part in parts)
+        and not any(each.holds for each in prospects.values())
+    ):
+        for key, hold in next(filter(None, _waits_after_losses(parts, deciders)), {}).items():
+            prospects[key] = prospects[key]._replace(holds=[hold])
+    return prospects
+
+
+def _in_group(place: Place, target: str, usable: Mapping[Key, Sequence[str]]) -> Place:
+    """Rule out a place in another cluster than the one in which the whole group would continue."""
+    if place.obstacle or place.cluster == target:
+        return place
+    lacking = [key.namespace for key, names in usable.items() if place.cluster not in names]
+    return outside_group(place, target, lacking) if len(usable) > 1 else place
+
+
+def _obstacles(decider: Decider, listed: Sequence[Place], target: str) -> Iterator[Problem]:
+    """Yield what the failover of a lost site would lack: the end of the lease, a place, or room beside the others."""
+    if hold := decider.gate(switching=True):
+        yield Problem(Reason.CANNOT_FENCE, hold.message)
+    if not decider.targets():
+        yield Problem(Reason.NO_STANDBY, "no standby is available")
+    elif first_usable(listed) is None:
+        yield from (place.obstacle for place in listed if place.obstacle)
+    elif not target and all(other.usable_targets() for other in decider.others):
+        yield Problem(Reason.GROUP_AT_RISK, "no standby could take all namespaces of the group")
+    elif problem := decider.situation.checks.room.get(target):
+        yield problem
+
+
+def _waits_after_losses(parts: Sequence[Known], without_site: Sequence[Decider]) -> Iterator[dict[Key, Problem]]:
+    """Yield the lasting waits after each loss that needs a failover, when every timer has ended."""
     cluster = parts[0].state.cluster
-    yield f"the loss of {cluster}", list(map(_without_site, parts))
-    sources = filter(None, (situation.source(state) for state, situation in parts))
-    for node in sorted({node.name for source in sources for node in source.needed_nodes}):
-        yield f"the loss of node {node} in {cluster}", [_without_node(part, node) for part in parts]
+    if usable_target(without_site) == "":  # the part that lacks a place says so
+        return
+    yield _after(f"the loss of {cluster}", _lasting_waits(without_site))
+    sources = {situation.key: source for state, situation in parts if (source := situation.source(state))}
+    for name in sorted({node.name for source in sources.values() for node in source.needed_nodes}):
+        if any(source.only_master == name for source in sources.values()):
+            is_held = _lasting_waits(_deciders_for(_without_only_master(parts)))
+            yield dict(_claims_on_master(sources, name, cluster)) if is_held else {}
+        else:
+            waits = _lasting_waits(_deciders_for([_without_node(part, name) for part in parts]))
+            yield _after(f"the loss of node {name} in {cluster}", waits)
+
+
+def _after(loss: str, waits: Mapping[Key, Problem]) -> dict[Key, Problem]:
+    return {key: Problem(hold.reason, f"after {loss}, {hold.message}") for key, hold in waits.items()}
+
+
+def _claims_on_master(sources: Mapping[Key, Source], master: str, cluster: str) -> Iterator[tuple[Key, Problem]]:
+    for key, source in sources.items():
+        for node in (node for node in source.needed_nodes if node.name == master):
+            why = (
+                f"claim {', '.join(node.claims)} is on {master}, the only master of {cluster}; if that node is lost, "
+                "the Pods on other nodes keep a failover from starting; add masters, or move the claim to a worker "
+                "that has no other replica"
+            )
+            claims = " ".join(f"{key.namespace}/{claim}" for claim in node.claims)
+            yield key, Problem(Reason.ON_ONLY_MASTER, why, f"provision nodes move-volume CLUSTER {claims} --to WORKER")
 
 
 def _when_silent(evidence: Evidence) -> Evidence:
     """Return the evidence once the probes have failed and the lease has ended, as far as it can."""
-    return Evidence(cannot_fence=evidence.cannot_fence, cannot_revoke=evidence.cannot_revoke)
+    why = evidence.cannot_revoke
+    return Evidence(cannot_fence=evidence.cannot_fence, cannot_revoke=why, not_fenced=why)
 
 
-def _without_site(part: Known) -> Known:
-    (state, situation), lost = part, {part.state.cluster}
+def _without_site(part: Known, cluster: str) -> Known:
+    state, situation = part
     situation = dataclasses.replace(
         situation,
-        candidates=[name for name in situation.candidates if name not in lost],
-        healthy=set(situation.healthy) - lost,
-        reachable=set(situation.reachable) - lost,
-        silent={*situation.silent, *lost},
-        lost=lost,
+        candidates=[name for name in situation.candidates if name != cluster],
+        healthy=set(situation.healthy) - {cluster},
+        reachable=set(situation.reachable) - {cluster},
+        silent={*situation.silent, cluster},
+        lost={cluster},
         evidence=_when_silent(situation.evidence),
     )
     return Known(state, situation)
+
+
+def _without_only_master(parts: Sequence[Known]) -> list[Known]:
+    """
+    Return the parts of a cluster that seems to be lost, while its other nodes still answer and renew the leases.
+
+    All leases are revoked once that of one part has ended with its Pods.
+    """
+    sources = [situation.source(state) or Source(origin="") for state, situation in parts]
+    has_ended = any(had_pods(*part) and not each.outlasts_master for part, each in zip(parts, sources, strict=True))
+    after = []
+    for part, source in zip(parts, sources, strict=True):
+        state, situation = _without_site(part, part.state.cluster)
+        runs = "it runs on other nodes" * source.outlasts_master
+        renews = runs * (situation.has_fencing and not has_ended)
+        evidence = dataclasses.replace(situation.evidence, answers=runs * source.is_published, not_fenced=renews)
+        after.append(Known(state, dataclasses.replace(situation, evidence=evidence)))
+    return after
 
 
 def _without_node(part: Known, name: str) -> Known:
@@ -77,15 +161,19 @@ def _without_node(part: Known, name: str) -> Known:
     return Known(replace(state, dead_nodes=dead), situation)
 
 
-def _lasting_waits(parts: Sequence[Known]) -> dict[Key, Problem]:
+def _lasting_waits(deciders: Sequence[Decider]) -> dict[Key, Problem]:
     """Return what each part's failover would wait for without an end."""
-    deciders = list(map(_decider_for, parts))
     waits = {}
-    for decider, verdict in decide_together([as_group(each, deciders) for each in deciders]):
-        hold = decider.why_not_ready() if verdict == DONE else verdict
+    for decider, verdict in decide_together(deciders):
+        hold = (decider.why_not_ready() or decider.gate(switching=True)) if verdict == DONE else verdict
         if isinstance(hold, Problem) and needs_person(hold):
             waits[decider.situation.key] = hold
     return waits
+
+
+def _deciders_for(parts: Sequence[Known]) -> list[Decider]:
+    deciders = list(map(_decider_for, parts))
+    return [as_group(each, deciders) for each in deciders]
 
 
 def _decider_for(part: Known) -> Decider:

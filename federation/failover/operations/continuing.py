@@ -34,6 +34,7 @@ from federation.failover.operations.decider import Decider
 from federation.failover.operations.decisions import GLANCE_SECONDS, Decisions
 from federation.failover.operations.from_point import FromPoint, continued_by, restored_to
 from federation.failover.operations.from_standby import FromStandby, continued_backup, restored_from
+from federation.failover.operations.handover import revocation_before_switch
 from federation.failover.operations.joint_choice import usable_target
 from federation.failover.operations.losses import restored_from_backup, without_claims
 from federation.failover.operations.table import DONE, Event, Outcome
@@ -185,8 +186,7 @@ class Continuation:
             return Problem(Reason.GROUP_WAITS, f"namespace {late[0]} of the group cannot switch yet")
         if is_stopped:
             return None
-        is_group_fenced = any(other.now().shows_group_down for other in decisions.others)
-        await self._context.save(is_decided=decider.may_revoke, is_group_fenced=is_group_fenced)
+        await self._context.save(**revocation_before_switch(decisions.now())._asdict())
         return decider.gate(switching=True)
 
     async def _save_result(

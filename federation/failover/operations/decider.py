@@ -1,6 +1,7 @@
 """The decisions of a failover, a restore and a declaration. Pure."""
 
 import dataclasses
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -8,7 +9,7 @@ from msgspec.structs import replace
 from cluster.backups.standby.record import StandbyCopy
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
-from federation.failover.choice.availability import needs_failover, node_hold, why_cannot_stop
+from federation.failover.choice.availability import had_pods, needs_failover, node_hold, why_cannot_stop
 from federation.failover.choice.deleted_claims import may_bring_back
 from federation.failover.choice.gate import Replacement, why_not_restore, why_not_switch
 from federation.failover.choice.groups import outside_group, why_splits
@@ -53,10 +54,8 @@ class Decider:
     findings: Findings = field(default_factory=Findings)
     group_target: str = ""
     """The only cluster that a part of a group may continue in."""
-    is_group_down: bool = False
-    """Another part of the group needs the failover."""
-    is_group_stranded: bool = False
-    """Another part of the group has a claim on a node that is not ready."""
+    others: Sequence["Decider"] = ()
+    """Those of the group's other parts."""
 
     def alone(self) -> "Decider":
         """Return the decider that may choose any cluster."""
@@ -68,6 +67,16 @@ class Decider:
         state, situation = self.state, self.situation
         is_back = state.cluster in situation.healthy and situation.source(state) is not None
         return is_back and not needs_failover(state, situation)
+
+    @property
+    def is_group_down(self) -> bool:
+        """Whether another part of the group needs the failover."""
+        return not all(other.is_fine for other in self.others)
+
+    @property
+    def is_group_stranded(self) -> bool:
+        """Whether another part of the group has a claim on a node that is not ready."""
+        return any(other.state.stranded_claims for other in self.others)
 
     @property
     def is_carried(self) -> bool:
@@ -194,8 +203,8 @@ class Decider:
 
         Only nodes with Pods renew a lease. That of a part without any ends whenever its cluster is unreachable.
         """
-        has_pods = self.state.was_serving and any(workload.wanted for workload in self.situation.workloads)
-        return self.has_lost_lease and (has_pods or self.state.cluster in self.situation.reachable)
+        state, situation = self.state, self.situation
+        return self.has_lost_lease and (had_pods(state, situation) or state.cluster in situation.reachable)
 
     def is_last_copy(self, copy: StandbyCopy) -> bool:
         """Return whether the copy was taken after all Pods that the federation can reach had stopped."""
@@ -285,10 +294,10 @@ class Decider:
             usable = [name for name in self.targets() if self._problem_in(name) is None]
             usable = [place.cluster, *usable] if isinstance(place := self._before_stopping(), Place) else usable
         else:
-            usable = [place.cluster for place in self._places() if place.obstacle is None]
+            usable = [place.cluster for place in self.places() if place.obstacle is None]
         return [name for name in ([self.state.cluster] * self.can_stay + usable) if name in possible]
 
-    def _places(self) -> list[Place]:
+    def places(self) -> list[Place]:
         """Return the places. Those outside the group's target are unusable, so a later one is only waited for."""
         if not (target := self.group_target):
             return self._all_places()
@@ -325,12 +334,12 @@ class Decider:
 
     def expected(self) -> Place | None:
         """Return the place that would be taken now."""
-        listed = self._places()
+        listed = self.places()
         return first_usable(listed) or worth_trying(listed, self.findings.failures)
 
     def choose(self) -> Place | Problem | Outcome:
         """Return the place to continue from, or why there is none yet. A source that has stopped starts again."""
-        listed, place = self._places(), self.expected()
+        listed, place = self.places(), self.expected()
         obstacle = place.obstacle if place else next((each.obstacle for each in listed if each.obstacle), NO_STANDBY)
         if self.is_slow(target := self.operation.status.target) and (place is None or place.cluster != target):
             return Problem(Reason.STANDBY_NOT_CHECKED, f"{target} is slow to respond, and the operation waits for it")
@@ -345,7 +354,7 @@ class Decider:
     def before_losing_more(self, time: str, backup: str) -> Problem | None:
         """Return the wait for an unusable place that has later writes than `time`."""
         is_waived, findings, now = self.waives(Safeguard.LOSS_LIMIT), self.findings, self.situation.now
-        wait, better = fallback_wait(self._places(), time)
+        wait, better = fallback_wait(self.places(), time)
         if better is None or better.obstacle is None or is_waived or self.operation.goes_back or self.has_last_writes:
             return None
         if (until := (findings.waiting_since or now) + wait) <= now:
@@ -407,7 +416,7 @@ class Decider:
         if not is_gone or self.is_slow(state.cluster):
             return Problem(Reason.SOURCE_UNDECIDED, f"it is not yet known whether {state.cluster} is lost")
         may_wait = self.is_automatic and not self.waives(Safeguard.LOSS_LIMIT)
-        waits_for_node = may_wait and node_hold(state, situation, self._places())
+        waits_for_node = may_wait and node_hold(state, situation, self.places())
         return self.gate(switching=is_declared) or waits_for_node or self._before_stopping_partly() or DONE
 
     def _before_stopping_partly(self) -> Place | Problem | None:

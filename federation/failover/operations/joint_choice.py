@@ -16,14 +16,8 @@ Verdict = Place | Outcome | Problem
 
 
 def as_group(own: Decider, deciders: Sequence[Decider]) -> Decider:
-    """Return the decider of one part with what it needs to know about the others."""
-    if not (others := [each for each in deciders if each.situation.key != own.situation.key]):
-        return own
-    return dataclasses.replace(
-        own,
-        is_group_down=not all(other.is_fine for other in others),
-        is_group_stranded=any(other.state.stranded_claims for other in others),
-    )
+    """Return the decider of one part with those of the others."""
+    return dataclasses.replace(own, others=[each for each in deciders if each.situation.key != own.situation.key])
 
 
 def usable_target(deciders: Sequence[Decider]) -> str:

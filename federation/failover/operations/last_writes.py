@@ -13,7 +13,6 @@ from cluster.clock import monotonic, utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref
-from federation.failover.choice.availability import describe_node
 from federation.failover.choice.deleted_claims import reinstalled_claims
 from federation.failover.choice.points import undoing_cluster
 from federation.failover.members.access import FAILURES, describe_failure
@@ -22,6 +21,7 @@ from federation.failover.members.volumes import bring_back
 from federation.failover.members.workloads import Workloads, why_written, without_stranded
 from federation.failover.operations.decider import Decider
 from federation.failover.operations.decisions import Decisions
+from federation.failover.operations.handover import after_failed_handover, revocation_while_stopping, without_source
 from federation.failover.operations.table import DONE, Event, Outcome
 from federation.failover.records.operation import Safeguard, Type
 from federation.failover.records.state import Kind, Place, ReportedBackup
@@ -51,19 +51,16 @@ class LastWrites:
         context, deadline = self._context, monotonic() + STOP_SECONDS
         status = context.operation.status
         await context.order(stops_application=True)
-        decider = self._decisions.now()
-        if status.dead_nodes and status.choice and decider.may_revoke_early(status.choice):
-            await context.save(is_decided=decider.may_revoke)
-        elif decider.must_be_fenced:
-            await context.save(is_decided=True, is_group_fenced=True)
-        while not (outcome := _without_source(decider := self._decisions.now())):
+        if revocation := revocation_while_stopping(self._decisions.now()):
+            await context.save(**revocation._asdict())
+        while not (outcome := without_source(decider := self._decisions.now())):
             cluster, why = decider.state.cluster, "" if decider.is_stopped_by_fencing else await self._end_pods(decider)
             if not why and decider.state.stopped:
                 if not status.dead_nodes:
                     await context.save(is_source_stopped=True, last_contact=format_time(utc_now()))
                 return DONE
             if monotonic() > deadline:
-                return _failure(decider, f"in {cluster}, {why}")
+                return after_failed_handover(decider, f"in {cluster}, {why}")
             await self._show_and_pause(None, f"stopping the application in {cluster}" + f": {why}" * bool(why))
         return outcome
 
@@ -141,7 +138,7 @@ class LastWrites:
         before = {} if order.final_backup else self._decisions.now().situation.condition("Ready")
         await context.order(final_backup=token)
         deadline = monotonic() + OBJECTS_SECONDS
-        while not (outcome := _without_source(decider := self._decisions.now())):
+        while not (outcome := without_source(decider := self._decisions.now())):
             situation, cluster = decider.situation, decider.state.cluster
             if (backup := situation.reported("lastBackup")) is not None and backup.request == token:
                 return backup
@@ -149,9 +146,13 @@ class LastWrites:
                 return DONE if decider.may_give_up_writes else decider.after_unrelated(backup)
             ready = situation.condition("Ready")
             if ready.get("status") == "False" and ready.get("observedGeneration") != before.get("observedGeneration"):
-                return _failure(decider, f"the last backup in {cluster} has failed: {ready.get('message')}")
+                return after_failed_handover(
+                    decider, f"the last backup in {cluster} has failed: {ready.get('message')}"
+                )
             if situation.has_no_claims and decider.may_give_up_writes and monotonic() > deadline:
-                return _failure(decider, f"the last backup in {cluster} has not ended within {OBJECTS_SECONDS:.0f} s")
+                return after_failed_handover(
+                    decider, f"the last backup in {cluster} has not ended within {OBJECTS_SECONDS:.0f} s"
+                )
             await self._show_and_pause(None, f"{cluster} is taking a last backup")
         return outcome
 
@@ -177,7 +178,7 @@ class LastWrites:
     async def _send_last_copy(self, cluster: str) -> StandbyCopy | Outcome:
         """Give the standby a copy that the application can start from, and outlast a cluster that is slow."""
         deadline = monotonic() + RETRY_SECONDS
-        while not (outcome := _without_source(decider := self._decisions.now())):
+        while not (outcome := without_source(decider := self._decisions.now())):
             copy, standby = await self._update_standby(decider, cluster), self._data.checks_of(self._key).warm
             why = copy if isinstance(copy, str) else standby and standby.obstacle
             if not isinstance(copy, str) and not why:
@@ -185,7 +186,7 @@ class LastWrites:
             if any(map(self._decisions.now().is_slow, (decider.state.cluster, cluster))):
                 deadline = monotonic() + RETRY_SECONDS
             if monotonic() > deadline:
-                return _failure(decider, f"the last copy to {cluster} has failed: {why}")
+                return after_failed_handover(decider, f"the last copy to {cluster} has failed: {why}")
             await self._show_and_pause(None, f"trying the last copy to {cluster} again: {why}")
         return outcome
 
@@ -202,24 +203,3 @@ class LastWrites:
             return copy
         standby = self._data.checks_of(self._key).warm
         return (standby.message if standby else "") or "the standby has no new copy"
-
-
-def _failure(decider: Decider, why: str) -> Outcome:
-    """End the operation, so that the application starts again, unless it continues without the last writes."""
-    if not decider.may_give_up_writes:
-        return Outcome(Event.FAILED, why)
-    log.warning("%s continues without the last writes: %s", decider.operation.title, why)
-    return Outcome(Event.ABANDONED, f"continuing without the last writes: {why}")
-
-
-def _without_source(decider: Decider) -> Outcome | None:
-    """End a step whose source has changed. After a new dead node, going back to Waiting could repeat forever."""
-    state, is_partial = decider.state, bool(decider.operation.status.dead_nodes)
-    if outcome := decider.interruption():
-        return outcome
-    if decider.is_source_silent or (is_partial and decider.situation.is_whole(state)):
-        return Outcome(Event.SOURCE_LOST)
-    if is_partial or not state.stranded_claims:
-        return None
-    node = next(node for node in (*state.dead_nodes, *state.missing_nodes) if node.claims)
-    return _failure(decider, f"{describe_node(node, state.cluster)}, so no last backup is possible")

@@ -12,11 +12,12 @@ from cluster.machinery.objects import Key
 from cluster.problems import Problem
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.planning import local_secrets, next_following
-from federation.failover.choice.risks import with_risks
 from federation.failover.choice.situation import Checks, Inspection, Kept, Known, Situation
 from federation.failover.choice.stopping import as_stopped, is_stopped, without_stop
 from federation.failover.choice.transitions import next_state, recovered
+from federation.failover.choice.troubles import with_troubles
 from federation.failover.controller.decision import decide
+from federation.failover.controller.prediction import predict
 from federation.failover.inventory.patterns import application_claims, declared_by, may_have_data, required_claims
 from federation.failover.inventory.source import Source, has_lost_data
 from federation.failover.operations.attempts import (
@@ -84,6 +85,10 @@ def summary(state, now=NOW):
 def decided(state, facts):
     [state], requests = decide([Known(state, facts)])
     return state, requests
+
+
+def assessed(state, facts):
+    return with_troubles(state, facts, *predict([Known(state, facts)]))
 
 
 @pytest.mark.parametrize("kind", Type)
@@ -259,7 +264,7 @@ def test_advice_to_waive_fencing_says_when_it_could_leave_two_writers(lost, not_
     hold = Problem("ClaimsNotBackedUp", "a claim is missing", situation().command("restore", option))
     blocked = operation(status=Status(Stage.RESTORING, holds=(hold,)))
     facts = situation(*lost, evidence=Evidence(not_fenced=not_fenced), operations=[blocked])
-    [shown] = with_risks(replace(IN_EAST, operation=LockOwner("op", "uid")), facts).holds
+    [shown] = assessed(replace(IN_EAST, operation=LockOwner("op", "uid")), facts).holds
     assert ("before you waive fencing" in shown.message, shown.command) == (is_warned, hold.command)
 
 
@@ -273,7 +278,7 @@ def test_age_is_measured_at_the_last_contact():
 def test_clock_that_is_ahead_hides_no_loss():
     ahead = ReportedBackup("later", "2099-01-01T00:00:00Z", BACKUP.claims, "east-1", 8)
     facts = situation(status={"lastBackup": ahead.as_json()})
-    state = with_risks(next_state(IN_EAST, facts), facts)
+    state = assessed(next_state(IN_EAST, facts), facts)
     assert (summary(state)["backupAgeSeconds"], state.warnings[0].reason) == (60, "ClockAhead")
     assert next_attempt(decider("east", state=state), "west", state.backup).min_sequence == 8
     assert restored_from_backup(decider("east", state=state), RestoreReport(""), ahead).lost_since == NOON
@@ -289,7 +294,7 @@ def test_backup_without_a_claim_starts_nothing_and_missing_replicas_are_named():
         "data-db-1",
         "data-db-2",
     )
-    assert "data-db-1, data-db-2" in with_risks(IN_EAST, situation(declared=three)).holds[0].message
+    assert "data-db-1, data-db-2" in assessed(IN_EAST, situation(declared=three)).holds[0].message
 
 
 LACKS = Problem("StandbyLacksStorageClass", "it lacks one")
@@ -311,15 +316,15 @@ LACKS = Problem("StandbyLacksStorageClass", "it lacks one")
     ],
 )
 def test_status_names_what_would_prevent_a_failover(changes, reason):
-    assert summary(with_risks(IN_EAST, situation()))["state"] == "Protected"
+    assert summary(assessed(IN_EAST, situation()))["state"] == "Protected"
     facts = situation(**changes)
-    shown = summary(with_risks(next_state(IN_EAST, facts), facts))
+    shown = summary(assessed(next_state(IN_EAST, facts), facts))
     assert (shown["state"], shown["holds"][0]["reason"]) == ("AtRisk", reason)
     assert shown["holds"][0]["message"] in detailed_status(shown)[0]
 
 
 def test_status_warns_of_live_backups_and_of_data_outside_the_first_group():
-    state = with_risks(IN_EAST, situation(schedule=schedule(consistency="Live"), preferred=["west"]))
+    state = assessed(IN_EAST, situation(schedule=schedule(consistency="Live"), preferred=["west"]))
     assert [warning["reason"] for warning in summary(state)["warnings"]] == ["LiveBackups", "NotPreferred"]
 
 

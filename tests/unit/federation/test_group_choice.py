@@ -5,14 +5,17 @@ from msgspec.structs import replace
 
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key
+from cluster.problems import Problem
 from federation.failover.choice.evidence import Evidence
-from federation.failover.choice.groups import common_places, group_holds, joined, linked, may_begin_in, why_splits
-from federation.failover.choice.situation import Known, Peer, Situation
+from federation.failover.choice.groups import group_holds, joined, linked, may_begin_in, why_splits
+from federation.failover.choice.situation import Checks, Known, Peer, Situation
 from federation.failover.controller.decision import parts_to_fail_over
+from federation.failover.controller.prediction import predict
 from federation.failover.operations.table import DONE, advanced
 from federation.failover.records.operation import Operation, Spec, Stage, Status, Type
 from federation.failover.records.orders import Order
-from federation.failover.records.state import DataState, Group, Kind, Part, Place
+from federation.failover.records.reasons import Reason
+from federation.failover.records.state import DataState, Group, Part, ReportedBackup
 
 BLOG, DB, WIKI = (Key(name, name) for name in ("blog", "db", "wiki"))
 BOTH = ("db", "wiki")
@@ -79,11 +82,28 @@ def test_a_part_that_is_down_takes_the_others_along(database, failing):
     assert parts_to_fail_over([database, part(WIKI)]) == []
 
 
-@pytest.mark.parametrize(("usable", "chosen"), [(("north", "west"), ["north"]), (("west",), ["west"]), ((), [])])
-def test_the_status_predicts_only_a_cluster_that_all_parts_can_use(usable, chosen):
-    listed = [Place(Kind.BACKUP, name) for name in ("west", "north")]
-    listed = common_places(DataState("east"), situation(WIKI, peer(DB, usable=usable)), listed)
-    assert [place.cluster for place in listed if place.obstacle is None] == chosen
+def backed_up(key, usable):
+    state = DataState(
+        "east", "east-1", backup=ReportedBackup("b", "2027-01-02T12:00:00Z"), backup_time="2027-01-02T12:00:00Z"
+    )
+    names, lack = ["east", "west", "north"], Problem(Reason.STANDBY_LACKS_SECRET, "it lacks the Secret")
+    checks = Checks(standbys={name: None if name in usable else lack for name in names})
+    return Known(state, situation(key, candidates=names, healthy=names, checks=checks))
+
+
+@pytest.mark.parametrize(
+    ("database", "wiki", "chosen", "reasons"),
+    [
+        (("north",), ("west", "north"), ["north"], []),
+        (("west", "north"), ("west", "north"), ["west"], []),
+        ((), ("west", "north"), [], []),
+        (("north",), ("west",), [], ["GroupAtRisk"]),
+    ],
+)
+def test_the_status_predicts_only_a_cluster_that_all_parts_can_use(database, wiki, chosen, reasons):
+    _, prospect = predict([backed_up(DB, database), backed_up(WIKI, wiki)])
+    assert [place.cluster for place in prospect.places if place.obstacle is None] == chosen
+    assert [hold.reason for hold in prospect.holds] == reasons
 
 
 def test_a_missing_or_distant_part_is_a_hold():

@@ -119,7 +119,7 @@ async def test_a_claim_on_the_only_master_is_at_risk_because_its_loss_would_not_
         await east.patch(NODES, name, {"metadata": {"labels": {CONTROL_PLANE_LABEL: value}}})
 
     await label(node, "")
-    assert "move-volume east" in (await app.held_by("OnOnlyMaster"))["command"]
+    assert "move-volume CLUSTER shop/" in (await app.held_by("OnOnlyMaster"))["command"]
     await label(other, "")
     await app.protected()
     await label(other, None)

@@ -18,7 +18,7 @@ from cluster.machinery.objects import annotations_of, copy_object, labels_of, na
 from federation.api.refs import ref_of
 from federation.api.resources import PROPAGATION_POLICIES
 from federation.errors import FederateError, WrongInputError
-from federation.failover.choice.risks import with_risks
+from federation.failover.choice.troubles import with_troubles
 from federation.host.deletions import find_deletion, restore
 from federation.host.protection.authors import Authors
 from federation.host.protection.options import Options
@@ -392,13 +392,13 @@ async def test_no_status_during_a_takeover_finds_fault_with_a_healthy_applicatio
     reasons = set()
 
     def noting_reasons(*arguments):
-        state = with_risks(*arguments)
+        state = with_troubles(*arguments)
         reasons.update(problem.reason for problem in (*state.holds, *state.warnings))
         return state
 
     files = manifests.with_instant_copies(manifests.claim("files"))
     await install(sites.history, [files, manifests.deployment("web", claims=["files"])])
-    with mock.patch("federation.failover.controller.decision.with_risks", noting_reasons):
+    with mock.patch("federation.failover.controller.decision.with_troubles", noting_reasons):
         await protect(sites.history, drills=False)
     assert "NoBackup" in reasons
     assert reasons & {"ApplicationDown", "NotReady", "RunsInStandby"} == set()

@@ -1,7 +1,7 @@
 """
-Predicts whether an application would survive the loss of its site or of a node, and finds what weakens that. Pure.
+Says what is wrong with an application now, or what its operation waits for. Pure.
 
-An application without holds is Protected.
+What a failover would do is not decided here: see federation/failover/controller/prediction.py.
 """
 
 import datetime as dt
@@ -10,30 +10,29 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from cluster.backups.history.continuity import Break
-from cluster.backups.kinds import EXCLUDE, MAY_BE_EMPTIED
-from cluster.backups.schedules import RETENTION_COMPLETE, failure_of, why_destructible
+from cluster.backups.kinds import EXCLUDE
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
-from federation.failover.choice.availability import describe_node, node_hold, node_warnings, readiness_warnings
+from federation.failover.choice.availability import describe_node, node_hold
 from federation.failover.choice.deleted_claims import deleted_data_hold
 from federation.failover.choice.drills import failed_drills
-from federation.failover.choice.groups import common_places, group_holds
-from federation.failover.choice.places import first_usable, places
+from federation.failover.choice.groups import group_holds
+from federation.failover.choice.places import Prospect
 from federation.failover.choice.refusals import refusal_holds, unapplied_holds
-from federation.failover.choice.replicas import replica_warnings
 from federation.failover.choice.situation import Situation
+from federation.failover.choice.warnings import warnings_for
 from federation.failover.inventory.patterns import missing_claims
-from federation.failover.inventory.source import Source
 from federation.failover.records.operation import Safeguard, Type
 from federation.failover.records.reasons import Reason, importance
-from federation.failover.records.state import DataState, DeadNode, Place
+from federation.failover.records.state import DataState, Place
 
 _MAX_MESSAGE, _MAX_PLACES = 2048, 12
 
 
-def with_risks(state: DataState, situation: Situation) -> DataState:
+def with_troubles(state: DataState, situation: Situation, prospect: Prospect) -> DataState:
+    """Return the state with its holds, its warnings and its places. An application without holds is Protected."""
     operation = next((op for op in situation.operations if state.operation and op.uid == state.operation.uid), None)
-    warnings = list(_warnings(state, situation)) if state.cluster else []
+    warnings = list(warnings_for(state, situation)) if state.cluster else []
     listed: Sequence[Place] = ()
     if operation is not None:
         holds = [_with_advice(hold, state, situation) for hold in operation.status.holds]
@@ -44,9 +43,10 @@ def with_risks(state: DataState, situation: Situation) -> DataState:
     elif not state.cluster:
         holds = [_why_nowhere(state, situation)]
     else:
-        listed = common_places(state, situation, places(state, situation, situation.standbys(state)))
+        listed = prospect.places
         holds = [*_source_risks(state, situation, listed), *_backup_risks(state, situation)]
-        holds += (*_place_risks(state, situation, listed, holds), *failed_drills(state, in_all=True))
+        told = {hold.reason for hold in holds}
+        holds += (*(hold for hold in prospect.holds if hold.reason not in told), *failed_drills(state, in_all=True))
         holds += situation.checks.services
         holds += (*unapplied_holds(state, situation), *refusal_holds(state, situation, listed))
     holds += group_holds(state, situation) if operation is None else ()
@@ -130,8 +130,6 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
     if others := sorted(set(situation.with_claims) - {cluster}):
         why = f"a workload with claims also runs in {', '.join(others)}; move it, or give up those claims"
         yield Problem(Reason.RUNS_ELSEWHERE, why, situation.command("use", "--cluster", cluster))
-    if why := situation.evidence.cannot_fence or situation.evidence.cannot_revoke:
-        yield Problem(Reason.CANNOT_FENCE, why)
     if why := situation.evidence.cannot_renew:
         yield Problem(Reason.FENCING_AT_RISK, why)
     source, continuous = situation.source(state), situation.condition("Continuous")
@@ -148,13 +146,6 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
         continuous = {}
     if source is None and cluster not in situation.silent:
         yield Problem(Reason.CLAIMS_NOT_READ, f"the federation has not yet read the claims in {cluster}")
-    if source is not None and (master := _blocking_master(source, situation)) and cluster not in situation.silent:
-        why = (
-            f"claim {', '.join(master.claims)} is on {master.name}, the only master of {cluster}; "
-            "if that node is lost, the Pods on other nodes keep a failover from starting"
-        )
-        claims = " ".join(f"{situation.key.namespace}/{claim}" for claim in master.claims)
-        yield Problem(Reason.ON_ONLY_MASTER, why, f"provision nodes move-volume {cluster} {claims} --to WORKER")
     if source is not None and source.unmanaged and situation.declared.is_whole_namespace:
         why = (
             f"claim {', '.join(source.unmanaged)} is used in {cluster} by Pods that would not fail over; apply their "
@@ -176,19 +167,6 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
             f"in {cluster}, {problem[:1].lower()}{problem[1:]}; restore their last files, or accept them with `{use}`",
             restore,
         )
-
-
-def _blocking_master(source: Source, situation: Situation) -> DeadNode | None:
-    """
-    Return the cluster's only master if this part needs it, and Pods on other nodes would show life after its loss.
-
-    That loss looks like an outage of the API. Another part of the group counts only if it answers probes, because its
-    lease is revoked when this part's has ended.
-    """
-    is_own = source.outlasts_master and (situation.has_fencing or source.is_published)
-    if not (is_own or any(peer.answers_without_master for peer in situation.peers)):
-        return None
-    return next((node for node in source.needed_nodes if node.name == source.only_master), None)
 
 
 def _node_risk(state: DataState, situation: Situation, listed: Sequence[Place]) -> Problem:
@@ -239,87 +217,3 @@ def _backup_risks(state: DataState, situation: Situation) -> Iterator[Problem]:
     saved = set(state.backup.claims) - state.deleted_in_backup
     if missing := {*missing_claims(situation.required | situation.replicas, saved), *unsaved}:
         yield Problem(Reason.CLAIMS_NOT_BACKED_UP, f"the last backup lacks these claims: {', '.join(sorted(missing))}")
-
-
-def _place_risks(
-    state: DataState, situation: Situation, listed: Sequence[Place], known: Sequence[Problem]
-) -> Iterator[Problem]:
-    if not set(situation.candidates) - {state.cluster}:
-        yield Problem(Reason.NO_STANDBY, "no standby is available")
-    elif chosen := first_usable(listed):
-        yield from filter(None, [situation.checks.room.get(chosen.cluster)])
-    else:
-        told = {hold.reason for hold in known}
-        yield from (place.obstacle for place in listed if place.obstacle and place.obstacle.reason not in told)
-
-
-def _emptied_warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
-    for claim, name in sorted(state.standby.suspected.items() if state.standby else ()):
-        why = f"claim {claim} looks emptied, and a failover would continue with its present files"
-        why += f"; if the application empties it by design, annotate it with {MAY_BE_EMPTIED}=true"
-        point = next((each for each in state.points if each.name == name), None)
-        command = situation.command("restore", "--at", point.until, "--claim", claim) if point else ""
-        why += f"; otherwise restore its earlier files with `{command}`" if command else ""
-        yield Problem(Reason.CLAIM_LOOKS_EMPTIED, why, command)
-
-
-def _warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
-    cluster, spec, source = state.cluster, situation.schedule["spec"], situation.source(state)
-    for results in (situation.checks.standbys, situation.checks.repositories):
-        yield from filter(None, (results.get(name) for name in situation.candidates if name != cluster))
-    for name in situation.candidates:
-        yield from situation.checks.refusals.get(name, ()) if name != cluster else ()
-    for workload, standbys in sorted(situation.strays.items()):
-        why = f"{workload} uses the application, but also runs in {', '.join(standbys)}"
-        yield Problem(Reason.RUNS_IN_STANDBY, f"{why}; add it to the resourceSelectors of the application's policy")
-    if not state.is_busy:
-        yield from node_warnings(state, situation)
-        yield from readiness_warnings(state, situation)
-        yield from _emptied_warnings(state, situation)
-    yield from (*failed_drills(state, in_all=False), *replica_warnings(state))
-    yield from filter(None, [situation.checks.images])
-    if situation.evidence.warning:
-        yield Problem(Reason.FENCING_AT_RISK, situation.evidence.warning)
-    if situation.warm_standby and (standby := state.standby) and (standby.message or standby.obstacle):
-        if standby.time and not standby.obstacle:
-            yield Problem(
-                Reason.STANDBY_BEHIND, f"the warm standby in {standby.cluster} is not updated: {standby.message}"
-            )
-        else:
-            why = standby.obstacle or standby.message
-            yield Problem(Reason.STANDBY_COLD, f"no standby is warm, so a failover restores a backup: {why}")
-    if (spec.get("consistency") or situation.status.get("consistency")) == "Live" and not situation.has_no_claims:
-        yield Problem(Reason.LIVE_BACKUPS, "a database may not start from a backup with the consistency Live")
-    if source is not None and source.error:
-        yield Problem(Reason.CLAIMS_NOT_CHECKED, f"cannot read the claims in {cluster}: {source.error}")
-    if source is not None and source.why_no_last_backup:
-        yield Problem(Reason.OUTDATED_MEMBER, source.why_no_last_backup)
-    if source is not None and source.others:
-        why = f"no backup of the application has these claims in {cluster}: {', '.join(source.others)}"
-        yield Problem(Reason.OTHER_CLAIMS, f"{why}; add them to the schedule's spec.claims if they belong to it")
-    if situation.declared.operated and not (state.claims or state.found_claims):
-        operated = min(situation.declared.operated)
-        why = f"the claims of {operated} are not known, so all that the schedule selects are restored"
-        yield Problem(Reason.UNKNOWN_CLAIMS, f"{why}; name them in its spec.claims or spec.claimTemplates")
-    if situation.local_secrets:
-        why = f"a standby does not get these Secrets: {', '.join(situation.local_secrets)}"
-        yield Problem(
-            Reason.LOCAL_SECRETS, f"{why}; add them to the schedule's spec.secrets if the data depends on them"
-        )
-    if why := why_destructible({"spec": spec, "status": situation.status}):
-        yield Problem(Reason.BACKUPS_DESTRUCTIBLE, why)
-    if why := failure_of({"spec": spec, "status": situation.status}, RETENTION_COMPLETE):
-        yield Problem(Reason.RETENTION_UNDECIDED, why)
-    if state.backup is not None and state.backup.origin == state.origin and state.backup.time != state.backup_time:
-        yield Problem(
-            Reason.CLOCK_AHEAD, f"the clock of {cluster} is ahead: its last backup is dated {state.backup.time}"
-        )
-    if cluster in situation.healthy and cluster not in situation.candidates:
-        yield Problem(
-            Reason.NOT_ELIGIBLE,
-            f"the application stays in {cluster} until you move it with `federate migrate move --with-data`",
-        )
-    elif cluster not in situation.preferred and cluster in situation.healthy:
-        yield Problem(Reason.NOT_PREFERRED, f"the data is in {cluster}, which is not in the policy's first group")
-    if command := situation.keep_deleted_command:
-        yield Problem(Reason.DELETION_NOT_KEPT, f"a deletion cannot be undone; to keep one for 7 days, run `{command}`")
