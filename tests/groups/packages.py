@@ -62,7 +62,7 @@ _GROUPS = {
     "federation/failover/": (
         "simulated-specs simulated-data simulated-changes simulated-takeovers simulated-limits simulated-node-losses "
         "simulated-lost-sites simulated-groups simulated-upgrades simulated-points data-operations adopting-operators "
-        "maintenance-turns data-histories data-disasters protected-histories twin-histories "
+        "maintenance-turns small-worlds data-histories data-disasters protected-histories twin-histories "
         "site-loss site-loss-without-workers data-mishaps several-workers quorum namespace-groups going-back "
         "drills-and-replicas sites-lose-link sites-lose-power upstream-data upgrade-with-data"
     ),

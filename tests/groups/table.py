@@ -276,6 +276,7 @@ POOL = {
     "data-disasters": replace(_soak(10, "data_disasters"), options=("-n2",)),
     "protected-histories": replace(_soak(6, "protected_histories"), options=("-n2",)),
     "twin-histories": replace(_soak(8, "twin_histories"), options=("-n2",)),
+    "small-worlds": replace(_soak(7, "small_worlds"), options=("-n2",)),
     "data-operations": _soak(8, "data_operations", "replicas_and_objectives", "gitops_and_operators"),
     "data-mishaps": _soak(10, "data_mishaps", on_hosts=True),
     "versioned-buckets": _soak(2, "versioned_buckets"),
@@ -346,7 +347,7 @@ TOO_SLOW = ("libvirt",)
 _SIMULATED = tuple(name for name, group in POOL.items() if group.is_simulated)
 _BEFORE_RELEASE = (
     *("site-loss", "data-mishaps", "fencing", "instant-copies", "upgrade-with-data", "upgrade-of-protection"),
-    *("released-upgrade", "upgrade-in-use", "installation", "release", "power-cuts-of-data"),
+    *("released-upgrade", "upgrade-in-use", "installation", "release", "power-cuts-of-data", "small-worlds"),
 )
 """What a release needs besides all quick groups and all simulated groups."""
 

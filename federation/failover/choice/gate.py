@@ -1,12 +1,12 @@
 """Decides whether an application may be replaced by a backup, which loses the writes since then. Pure."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import Enum
 
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.heartbeats import Silence
 from federation.failover.records.operation import Operation, Stage, Type
-from federation.failover.records.state import DataState
+from federation.failover.records.state import DataState, Proof
 
 
 class Replacement(Enum):
@@ -65,3 +65,13 @@ def why_not_switch(evidence: Evidence, replacement: Replacement) -> str:
     if replacement is Replacement.REQUESTED:
         return evidence.not_fenced
     return why_not_restore(evidence, replacement) or evidence.not_fenced or evidence.cannot_fence
+
+
+def proof_of_rollback(evidence: Sequence[Evidence], *, may_run: bool) -> Proof | None:
+    """Return why a move may start its source again, or None while the lease of a target that `may_run` lasts."""
+    if not may_run:
+        return Proof.STOPPED
+    if any(why_not_switch(each, Replacement.REQUESTED) for each in evidence):
+        return None
+    is_fenced = all(each.has_lease_ended and not each.cannot_fence for each in evidence)
+    return Proof.LEASE_ENDED if is_fenced else Proof.WAIVED

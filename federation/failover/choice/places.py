@@ -70,8 +70,8 @@ class Findings:
     last_healthy: dict[str, dt.datetime] = field(default_factory=dict)
     """When the operation has last seen each cluster healthy."""
     has_read_repository: bool = False
-    is_predicted: bool = False
-    """The operation is only imagined, so it has read nothing, and the state has all that is known."""
+    predicted: Sequence[Place] | None = None
+    """Set if the operation is only imagined. It has then read nothing, so the state alone gives its places."""
 
 
 class Prospect(NamedTuple):

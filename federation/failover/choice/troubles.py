@@ -57,12 +57,19 @@ def with_troubles(state: DataState, situation: Situation, prospect: Prospect) ->
 
 
 def _with_advice(hold: Problem, state: DataState, situation: Situation) -> Problem:
-    """Say what a command that waives fencing risks."""
+    """Say what a command that waives fencing risks, and how to overrule a probe."""
+    if hold.reason == Reason.APPLICATION_ANSWERS:
+        return _unless_down(hold, situation)
     may_run = situation.evidence.not_fenced and (state.cluster not in situation.healthy or state.dead_nodes)
     if f"--waive {Safeguard.FENCING.option}" not in hold.command or not may_run:
         return hold
     advice = f"before you waive fencing, make sure that the application has stopped in {state.cluster}"
     return replace(hold, message=f"{hold.message}; {advice}")
+
+
+def _unless_down(hold: Problem, situation: Situation) -> Problem:
+    """The restore is not the hold's command, because it loses writes for no gain if the application runs."""
+    return replace(hold, message=f"{hold.message}; if it is down nevertheless, run `{situation.command('restore')}`")
 
 
 def _ordered(problems: Iterable[Problem]) -> tuple[Problem, ...]:
@@ -170,11 +177,12 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
 
 
 def _node_risk(state: DataState, situation: Situation, listed: Sequence[Place]) -> Problem:
-    """Say what a dead node leads to. While the application answers, a restore would lose writes for no gain."""
+    """Say what a dead node leads to."""
     node, answers = describe_node(state.dead_nodes[0], state.cluster), situation.evidence.answers
     wait = None if state.cluster in situation.suspended else node_hold(state, situation, listed)
     if answers and (wait is None or any(each.answered for each in state.dead_nodes)):
-        return Problem(Reason.APPLICATION_ANSWERS, f"{node}, and no failover begins, because {answers}")
+        why = f"{node}, and no failover begins, because {answers}"
+        return _unless_down(Problem(Reason.APPLICATION_ANSWERS, why), situation)
     wait = wait or Problem(Reason.NODE_LOST, node, situation.command("restore"))
     return replace(wait, command="") if situation.evidence.maintenance else wait
 

@@ -18,6 +18,7 @@ from federation.failover.choice.situation import Known
 from federation.failover.choice.transitions import next_state
 from federation.failover.choice.troubles import with_troubles
 from federation.failover.controller.prediction import predict
+from federation.failover.controller.way_back import with_way_back
 from federation.failover.records.operation import Type
 from federation.failover.records.reasons import Reason
 from federation.failover.records.requests import Request, requested, with_requests
@@ -43,10 +44,10 @@ def decide(parts: Sequence[Known]) -> Decision:
         state, request = requested(state, situation.key, Type.FAILOVER, group=group)
         advanced[failing[0]], requests = Known(state, situation), [request]
     together = joined(advanced)
-    states = [
-        with_measurements(before.state, with_troubles(*part, prospect), part.situation)
-        for before, part, prospect in zip(parts, together, predict(together), strict=True)
-    ]
+    states = []
+    for before, (state, situation), prospect in zip(parts, together, predict(together), strict=True):
+        assessed = with_way_back(with_troubles(state, situation, prospect), situation, together)
+        states.append(with_measurements(before.state, assessed, situation))
     return Decision(states, requests)
 
 

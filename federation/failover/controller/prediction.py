@@ -16,7 +16,7 @@ from cluster.problems import Problem
 from federation.failover.choice.availability import NODE_WAIT, had_pods
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.groups import is_left_out, outside_group
-from federation.failover.choice.places import Findings, Prospect, first_usable
+from federation.failover.choice.places import Findings, Prospect, first_usable, places
 from federation.failover.choice.situation import Known
 from federation.failover.inventory.source import Source
 from federation.failover.operations.decider import Decider
@@ -93,7 +93,7 @@ def _waits_after_losses(parts: Sequence[Known], without_site: Sequence[Decider])
     for name in sorted({node.name for source in sources.values() for node in source.needed_nodes}):
         if any(source.only_master == name for source in sources.values()):
             is_held = _lasting_waits(_deciders_for(_without_only_master(parts)))
-            yield dict(_claims_on_master(sources, name, cluster)) if is_held else {}
+            yield dict(_needs_of_master(sources, name, cluster)) if is_held else {}
         else:
             waits = _lasting_waits(_deciders_for([_without_node(part, name) for part in parts]))
             yield _after(f"the loss of node {name} in {cluster}", waits)
@@ -103,16 +103,22 @@ def _after(loss: str, waits: Mapping[Key, Problem]) -> dict[Key, Problem]:
     return {key: Problem(hold.reason, f"after {loss}, {hold.message}") for key, hold in waits.items()}
 
 
-def _claims_on_master(sources: Mapping[Key, Source], master: str, cluster: str) -> Iterator[tuple[Key, Problem]]:
+def _needs_of_master(sources: Mapping[Key, Source], master: str, cluster: str) -> Iterator[tuple[Key, Problem]]:
+    """Name what only the master has. For a workload without claims, a probe may show that the application is down."""
+    where = (
+        f"on {master}, the only master of {cluster}; if that node is lost, the Pods on other nodes keep a failover "
+        "from starting; add masters, or"
+    )
     for key, source in sources.items():
         for node in (node for node in source.needed_nodes if node.name == master):
-            why = (
-                f"claim {', '.join(node.claims)} is on {master}, the only master of {cluster}; if that node is lost, "
-                "the Pods on other nodes keep a failover from starting; add masters, or move the claim to a worker "
-                "that has no other replica"
-            )
-            claims = " ".join(f"{key.namespace}/{claim}" for claim in node.claims)
-            yield key, Problem(Reason.ON_ONLY_MASTER, why, f"provision nodes move-volume CLUSTER {claims} --to WORKER")
+            if node.claims:
+                why = f"claim {', '.join(node.claims)} is {where} move the claim to a worker that has no other replica"
+                claims = " ".join(f"{key.namespace}/{claim}" for claim in node.claims)
+                move = f"provision nodes move-volume CLUSTER {claims} --to WORKER"
+                yield key, Problem(Reason.ON_ONLY_MASTER, why, move)
+            elif not any(each.is_published for each in sources.values()):
+                why = f"all Pods of {', '.join(node.workloads)} are {where} run one of them on a worker"
+                yield key, Problem(Reason.ON_ONLY_MASTER, why)
 
 
 def _when_silent(evidence: Evidence) -> Evidence:
@@ -181,5 +187,7 @@ def _decider_for(part: Known) -> Decider:
     spec = Spec(Type.FAILOVER, situation.key.name, (state.origin,))
     status = Status(Stage.WAITING, start_time=format_time(situation.now))
     operation = Operation(Key(situation.key.namespace, _OWNER.name), _OWNER.uid, spec, status)
-    findings = Findings(standbys=situation.checks.standbys, is_predicted=True)
+    findings = Findings(
+        standbys=situation.checks.standbys, predicted=places(state, situation, situation.standbys(state))
+    )
     return Decider(operation, replace(state, operation=_OWNER), situation, findings)

@@ -20,7 +20,7 @@ from federation.failover.fencing.lease_state import LeaseState
 from federation.failover.fencing.probing import Probing
 from federation.failover.fencing.silent_nodes import SilentNodes
 from federation.failover.fencing.term_bucket import TermBucket
-from federation.failover.fencing.withdrawal import Withdrawal, must_revoke
+from federation.failover.fencing.withdrawal import Signs, Withdrawal, must_revoke
 from federation.membership.health import READY, UNREACHABLE
 
 ALIVE_SECONDS = 30.0
@@ -60,10 +60,14 @@ class ApplicationGuard:
     def _must_revoke(self, withdrawal: Withdrawal) -> bool:
         if withdrawal.is_revoked or not (replacement := self._replacement()).is_decided:
             return False
-        is_known, is_probed = self._state.phase == READY or self._state.has_left, self._state.grant.probed
-        return must_revoke(
-            replacement, self.evidence(), is_reachable=is_known, is_probed=is_probed, is_lapsed=withdrawal.is_lapsed
+        state = self._state
+        signs = Signs(
+            is_reachable=state.phase == READY or state.has_left,
+            has_dead_nodes=state.has_left or not state.member.has_ready_nodes or bool(state.data().unready_nodes),
+            is_probed=state.grant.probed,
+            is_lapsed=withdrawal.is_lapsed,
         )
+        return must_revoke(replacement, self.evidence(), signs)
 
     def evidence(self) -> Evidence:
         state = self._state

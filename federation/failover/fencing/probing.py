@@ -13,13 +13,12 @@ from cluster.machinery.timestamps import format_time, parse_time
 from federation.failover.choice.gate import Replacement
 from federation.failover.fencing.answers import Answers
 from federation.failover.fencing.lease_state import LeaseState
+from federation.failover.fencing.withdrawal import is_recent_answer
 
 log = logging.getLogger(__name__)
 
 DOUBTED_SECONDS, HEALTHY_SECONDS = 2.0, 15.0
 """Seconds between the probes of an application that may be down, and of any other one with a lease."""
-ANSWER_COUNTS = dt.timedelta(seconds=90)
-"""A probe's silence is evidence if it has succeeded this shortly before a doubt. Noticing a node can take a minute."""
 _STORED_SECONDS = 30
 """The stored time of an answer is rounded down to this, so that one write to a Cluster serves all its applications."""
 
@@ -72,6 +71,6 @@ class Probing:
 
     def _record_answer(self, time: dt.datetime | None) -> None:
         stored = ""
-        if time and self._state.grant.term and time >= (self._doubted_since or utc_now()) - ANSWER_COUNTS:
+        if time and self._state.grant.term and is_recent_answer(time, self._doubted_since or utc_now()):
             stored = format_time(time - dt.timedelta(seconds=time.second % _STORED_SECONDS))
         self._state.grant = replace(self._state.grant, probed=bool(stored), answered=stored)

@@ -1,12 +1,16 @@
 """Decides when every lease of a cluster has expired. Pure. All times are on the federation's own clock."""
 
+import datetime as dt
 import math
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from cluster.fencing.timers import STANDARD
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.gate import Replacement, why_not_restore
 
+ANSWER_COUNTS = dt.timedelta(seconds=90)
+"""Noticing a dead node can take a minute."""
 Sighting = tuple[bytes | None, float]
 """An object in the bucket, and when it was first seen."""
 
@@ -94,15 +98,29 @@ class Withdrawal:
         return f"the lease of {cluster} has not expired yet", ""
 
 
-def must_revoke(
-    replacement: Replacement, evidence: Evidence, *, is_reachable: bool, is_probed: bool, is_lapsed: bool
-) -> bool:
+def is_recent_answer(answered: dt.datetime, doubted: dt.datetime) -> bool:
+    """Return whether a probe has succeeded so shortly before a doubt that its silence since then is evidence."""
+    return answered >= doubted - ANSWER_COUNTS
+
+
+class Signs(NamedTuple):
+    """What can show that an application is down."""
+
+    is_reachable: bool
+    has_dead_nodes: bool
+    """The cluster reports a node of the application, or all its nodes, as not ready."""
+    is_probed: bool
+    is_lapsed: bool
+
+
+def must_revoke(replacement: Replacement, evidence: Evidence, signs: Signs) -> bool:
     """
     Return whether to write the revocation, which also stops nodes that still reach the bucket.
 
     Unless the application has stopped answering, or no node has a lease, an unreachable cluster may have lost only its
-    API server.
+    API server. A reachable one without dead nodes has just returned, and its failover is about to end.
     """
     if replacement is not Replacement.AUTOMATIC:
         return replacement is Replacement.REQUESTED
-    return (is_reachable or is_probed or is_lapsed) and not why_not_restore(evidence, replacement)
+    is_down = signs.has_dead_nodes if signs.is_reachable else signs.is_probed
+    return (is_down or signs.is_lapsed) and not why_not_restore(evidence, replacement)

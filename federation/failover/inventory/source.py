@@ -88,7 +88,7 @@ class Source:
     dead_nodes: tuple[DeadNode, ...] = ()
     missing_nodes: tuple[DeadNode, ...] = ()
     needed_nodes: tuple[DeadNode, ...] = ()
-    """Each node with claims whose loss alone would take the application down, as it would then be recorded."""
+    """Each node whose loss alone would take the application down for good, as it would then be recorded."""
     only_master: str = ""
     """The cluster's master, if it has only one. It is not read for a single namespace whose Pods are on one node."""
     outlasts_master: bool = False
@@ -241,6 +241,16 @@ def needed_nodes(inventory: Inventory, declared: Declared) -> tuple[DeadNode, ..
     serving, nodes = _serving(inventory, declared), {claim.node for claim in inventory.claims.values() if claim.node}
     losses = (node_losses(replace(inventory, dead_nodes={node: True}), serving, declared) for node in sorted(nodes))
     return tuple(node for loss in losses for node in loss.dead if node.claims)
+
+
+def with_only_master(source: Source, inventory: Inventory, declared: Declared, master: str) -> Source:
+    """Add what depends on a cluster's only master. Without its API, not even a Pod without claims is replaced."""
+    if not master:
+        return source
+    lost = node_losses(replace(inventory, dead_nodes={master: True}), _serving(inventory, declared), declared).dead
+    needed = (*(node for node in source.needed_nodes if node.name != master), *lost)
+    outlasts = bool(serving_nodes(inventory, declared) - {master})
+    return replace(source, only_master=master, outlasts_master=outlasts, needed_nodes=needed)
 
 
 def has_lost_data(claim: Object | None, backup: ReportedBackup, schedule: Object) -> bool:

@@ -4,7 +4,7 @@ from cluster.backups.waiting import wait_until
 from cluster.fencing.timers import STANDARD
 from cluster.machinery.objects import Key
 from federation.failover.choice.evidence import Evidence
-from federation.failover.choice.gate import Replacement, why_not_switch
+from federation.failover.choice.gate import Replacement, proof_of_rollback, why_not_switch
 from federation.failover.moves.state import MoveState
 from federation.failover.records.state import Proof
 from federation.migration.promote import Refused
@@ -23,12 +23,9 @@ def _evidence(state: MoveState) -> list[Evidence]:
 
 async def prove_target_stopped(state: MoveState) -> Proof:
     """Return why a rollback may start the source. After a change of the leader, it waits for the lease again."""
-    if not state.context.operation.status.is_decided:
-        return Proof.STOPPED
-    if any(why_not_switch(evidence, Replacement.REQUESTED) for evidence in _evidence(state)):
+    while (proof := proof_of_rollback(_evidence(state), may_run=state.context.operation.status.is_decided)) is None:
         await wait_for_end_of_lease(state)
-    is_fenced = all(evidence.has_lease_ended and not evidence.cannot_fence for evidence in _evidence(state))
-    return Proof.LEASE_ENDED if is_fenced else Proof.WAIVED
+    return proof
 
 
 async def wait_for_end_of_lease(state: MoveState) -> None:

@@ -34,11 +34,10 @@ from federation.failover.operations.decider import Decider
 from federation.failover.operations.decisions import GLANCE_SECONDS, Decisions
 from federation.failover.operations.from_point import FromPoint, continued_by, restored_to
 from federation.failover.operations.from_standby import FromStandby, continued_backup, restored_from
-from federation.failover.operations.handover import revocation_before_switch
-from federation.failover.operations.joint_choice import usable_target
+from federation.failover.operations.handover import is_decided_at_once, revocation_before_switch
+from federation.failover.operations.joint_choice import has_better_target
 from federation.failover.operations.losses import restored_from_backup, without_claims
 from federation.failover.operations.table import DONE, Event, Outcome
-from federation.failover.records.operation import Safeguard
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import Kind, Place, Point, ReportedBackup, Restore, Restored, RestoreReport
 
@@ -77,7 +76,7 @@ class Continuation:
             self._decisions.is_ready &= self._has_asked_to_revoke
             if isinstance(verdict, Outcome):
                 return verdict
-            if (not isinstance(choice, Place) or choice.obstacle) and self._has_better_target(decider):
+            if (not isinstance(choice, Place) or choice.obstacle) and has_better_target(self._decisions.now()):
                 return Outcome(Event.HELD)
             if isinstance(choice, Problem):
                 await context.save(choice=decider.expected())
@@ -88,13 +87,6 @@ class Continuation:
                 self._findings.waiting_since = self._findings.waiting_since or decider.situation.now
                 self._retry_copies()
             await self._decisions.show_and_pause(verdict, doing or "")
-
-    def _has_better_target(self, decider: Decider) -> bool:
-        """Return whether a group that is stuck in its target could continue in another cluster."""
-        if not decider.group_target or decider.is_slow(decider.group_target):
-            return False
-        deciders = [decider, *(other.now() for other in self._decisions.others)]
-        return usable_target(deciders) not in ("", decider.group_target)
 
     def _note_stalled_restore(self, decider: Decider) -> None:
         """Count a restore that makes no progress as a failure of its place, until it makes progress again."""
@@ -120,11 +112,10 @@ class Continuation:
 
     async def _continue_from(self, decider: Decider, place: Place) -> Verdict:
         status, context = decider.operation.status, self._context
-        is_certain = decider.operation.spec.force or (decider.waives(Safeguard.FENCING) and place.obstacle is None)
         await context.save(
             choice=status.choice if decider.has_last_writes else place,
             target=place.cluster,
-            is_decided=status.is_decided or is_certain,
+            is_decided=is_decided_at_once(decider, place),
         )
         if place.cluster != decider.state.cluster:
             await self._end_preview(place.cluster)

@@ -307,6 +307,8 @@ class Decider:
 
     def _all_places(self) -> list[Place]:
         """A restore that has begun keeps its cluster among equally good ones."""
+        if self.findings.predicted is not None:
+            return list(self.findings.predicted)
         operation, state, status = self.operation, self.state, self.operation.status
         contact = status.last_contact or status.start_time
         findings = dataclasses.replace(self.findings, contact=contact, waived=operation.spec.waived)
@@ -322,7 +324,7 @@ class Decider:
             if operation.spec.target in ("", name) and not operation.spec.claims
         )
         clusters = sorted(dict.fromkeys((*self.targets(), *standbys)), key=lambda name: name != begun)
-        listed = places(state, self.situation, clusters, None if findings.is_predicted else findings)
+        listed = places(state, self.situation, clusters, findings)
         if state.is_stateless:
             return listed
         if self.has_last_writes and not status.final_backup:
@@ -444,7 +446,9 @@ class Decider:
         if not isinstance(place := self.choose(), Place):
             return place
         is_stuck = self.situation.evidence.cannot_revoke or not self.may_revoke
-        hold = place.obstacle or self.before_exceeding_loss(self.age_of(place))
+        if place.obstacle:  # unlike a failover, a request stops the rest of the application to try that backup
+            return replace(place.obstacle, command=place.obstacle.command or self.situation.command("restore"))
+        hold = self.before_exceeding_loss(self.age_of(place))
         return hold or (self.gate(switching=True) if is_stuck else None)
 
     def may_revoke_early(self, place: Place) -> bool:
@@ -478,7 +482,7 @@ class Decider:
         if backup := self.operation.backup:
             return Place(Kind.BACKUP, target, backup=backup)
         place = hand_over(state, situation, target)
-        if (self.is_carried or self.must_be_fenced) and self._has_copy_in(target):
+        if (self.is_carried or self.is_group_stranded) and self._has_copy_in(target):
             place = replace(place, uses_copy=True)  # the group is down, and a restore could take hours
         if not place.uses_copy or place.cluster in targets:
             return place

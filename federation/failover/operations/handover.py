@@ -1,10 +1,15 @@
-"""Decides when an operation may revoke the lease of its source, and when it stops waiting for the last writes. Pure."""
+"""Decides when an operation may take the data from another one or from its source, and what it waits for. Pure."""
 
 from typing import NamedTuple
 
-from federation.failover.choice.availability import describe_node
+from cluster.machinery.timestamps import format_time, parse_time
+from cluster.problems import Problem
+from federation.failover.choice.availability import PROBE_TIME, describe_node
 from federation.failover.operations.decider import Decider
 from federation.failover.operations.table import Event, Outcome
+from federation.failover.records.operation import Operation, Safeguard, Stage, Type
+from federation.failover.records.reasons import Reason
+from federation.failover.records.state import DataState, Place
 
 
 class Revocation(NamedTuple):
@@ -12,6 +17,41 @@ class Revocation(NamedTuple):
 
     is_decided: bool
     is_group_fenced: bool = False
+
+
+class Contact(NamedTuple):
+    """The fields of a waiting operation's status that say what is known about the source."""
+
+    last_contact: str
+    is_decided: bool
+
+
+def may_cancel(own: Operation, state: DataState) -> bool:
+    """
+    Return whether the operation may cancel the one that has the data. None cancels a move.
+
+    A failover cancels only one that is starting, and so does an operation on one namespace with that of a group.
+    """
+    if (owner := state.operation) is None or owner.uid == own.uid or owner.type == Type.MOVE:
+        return False
+    is_weaker = own.spec.type == Type.FAILOVER or (owner.namespace and not own.spec.group)
+    return not (is_weaker and state.is_busy)
+
+
+def contact_with_source(decider: Decider, verdict: Place | Outcome | Problem) -> Contact:
+    """Return when the application was last known to run in the source. A declaration revokes a lost one's lease."""
+    status, now = decider.operation.status, decider.situation.now
+    contact = max(status.last_contact, decider.situation.contact(decider.state))
+    has_answered = any(hold.reason == Reason.APPLICATION_ANSWERS for hold in status.holds)
+    if has_answered and verdict not in status.holds and now - parse_time(status.start_time) > PROBE_TIME:
+        contact = format_time(now)
+    return Contact(contact, decider.operation.spec.type == Type.DECLARE and decider.is_source_gone)
+
+
+def is_decided_at_once(decider: Decider, place: Place) -> bool:
+    """Return whether the lease may be revoked before the target has the data, because no switch waits for its end."""
+    is_certain = decider.operation.spec.force or (decider.waives(Safeguard.FENCING) and place.obstacle is None)
+    return decider.operation.status.is_decided or is_certain
 
 
 def revocation_while_stopping(decider: Decider) -> Revocation | None:
@@ -25,6 +65,18 @@ def revocation_while_stopping(decider: Decider) -> Revocation | None:
 def revocation_before_switch(decider: Decider) -> Revocation:
     """Return the revocation once the data of all parts is ready in the target."""
     return Revocation(decider.may_revoke, any(other.shows_group_down for other in decider.others))
+
+
+def instead_of_switch(decider: Decider) -> Outcome | None:
+    """
+    Return the end of an operation that has not ordered its switch yet.
+
+    One that waits for a proof can be canceled, or no other operation could take its place and waive that.
+    """
+    if (outcome := decider.interruption()) and outcome.event == Event.FAILED:
+        return outcome
+    is_waiting = Stage.SWITCHING not in decider.operation.status.skipped and isinstance(decider.proof(), Problem)
+    return Outcome(Event.UNNEEDED, "it was canceled") if is_waiting and decider.operation.is_canceled else None
 
 
 def after_failed_handover(decider: Decider, why: str) -> Outcome:

@@ -25,6 +25,14 @@ def usable_target(deciders: Sequence[Decider]) -> str:
     return common_cluster([each.alone().usable_targets() for each in _by_stake(deciders)])
 
 
+def has_better_target(decider: Decider) -> bool:
+    """Return whether a group that is stuck in its target could continue in another cluster."""
+    if not decider.group_target or decider.is_slow(decider.group_target):
+        return False
+    deciders = [decider, *decider.others]
+    return usable_target([as_group(each, deciders) for each in deciders]) not in ("", decider.group_target)
+
+
 def _by_stake(deciders: Sequence[Decider]) -> list[Decider]:
     def rank(each: Decider) -> tuple[bool, bool, bool, Key]:
         return each.can_stay, *stake_of(each.situation.key, each.state)

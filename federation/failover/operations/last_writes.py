@@ -116,7 +116,7 @@ class LastWrites:
                 if not operation.spec.claims or deleted.name in operation.spec.claims:
                     await bring_back(self._context.member(state.cluster), self._key, deleted, REBIND_SECONDS)
         except FAILURES as error:
-            return _failure(decider, f"in {state.cluster}, {describe_failure(error)}")
+            return after_failed_handover(decider, f"in {state.cluster}, {describe_failure(error)}")
         return None
 
     async def _save_reachable_claims(self, decider: Decider, choice: Place) -> Outcome:

@@ -14,7 +14,7 @@ from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
 from cluster.shares.turns import Slots
 from federation.failover.applications.data import ApplicationData
-from federation.failover.choice.availability import PROBE_TIME, needs_failover, why_not_started
+from federation.failover.choice.availability import needs_failover, why_not_started
 from federation.failover.choice.points import describe_point, image_warnings
 from federation.failover.inventory.patterns import missing_claims
 from federation.failover.members.access import FAILURES, Members, describe_failure
@@ -24,6 +24,7 @@ from federation.failover.operations.continuing import Continuation
 from federation.failover.operations.decider import NO_STANDBY, Decider
 from federation.failover.operations.decisions import POLL_SECONDS, Decisions
 from federation.failover.operations.from_point import FromPoint
+from federation.failover.operations.handover import contact_with_source, instead_of_switch, may_cancel
 from federation.failover.operations.joint_choice import STAYS, Verdict, decide_together
 from federation.failover.operations.last_writes import LastWrites
 from federation.failover.operations.parts import labeled, run_together
@@ -96,7 +97,7 @@ class _Steps:
             decided = decide_together([part.decisions.now() for part in self._parts])
             verdicts = dict(zip(self._parts, decided, strict=True))
             for part, (decider, verdict) in verdicts.items():
-                await part.record_contact(decider, verdict)
+                await part.context.save(**contact_with_source(decider, verdict)._asdict())
             for part, (_, verdict) in verdicts.items():
                 if isinstance(verdict, Outcome) and verdict.event not in (Event.DONE, Event.SOURCE_READY):
                     return labeled(part.context, verdict)
@@ -132,7 +133,7 @@ class _Steps:
         switches = {part.context.operation.namespace: part.context.operation.status.order.switch for part in active}
         while not all(switches.values()):
             for part in self._parts:
-                if (outcome := part.decisions.now().interruption()) and outcome.event == Event.FAILED:
+                if outcome := instead_of_switch(part.decisions.now()):
                     return labeled(part.context, outcome)
             switches = {part.context.operation.namespace: await part.proven_switch() for part in active}
         await switch(self._context, {name: each for name, each in switches.items() if each})
@@ -218,16 +219,7 @@ class _Part:
         await self.context.save(backup=found.backup)
 
     async def _cancel_lock_owner(self) -> None:
-        """
-        Cancel the operation that has the data, unless it is a move.
-
-        A failover cancels only one that is starting, and so does an operation on one namespace with that of a group.
-        """
-        own = self.context.operation
-        while (owner := (state := self.decisions.now().state).operation) is not None and owner.uid != own.uid:
-            is_weaker = own.spec.type == Type.FAILOVER or (owner.namespace and not own.spec.group)
-            if owner.type == Type.MOVE or (is_weaker and state.is_busy):
-                return
+        while (owner := (state := self.decisions.now().state).operation) and may_cancel(self.context.operation, state):
             await self.context.cancel(owner)
             await asyncio.sleep(POLL_SECONDS)
 
@@ -236,15 +228,6 @@ class _Part:
         await context.order(restore=None, final_backup="", stops_application=False)
         await context.save(is_source_stopped=False, dead_nodes=(), final_backup="", final_copy="", is_decided=False)
         await context.save(is_group_fenced=False, skipped=())
-
-    async def record_contact(self, decider: Decider, verdict: Verdict) -> None:
-        """Save when the application was last known to run in the source."""
-        status, is_declared = self.context.operation.status, decider.operation.spec.type == Type.DECLARE
-        contact = max(status.last_contact, decider.situation.contact(decider.state))
-        has_answered = any(hold.reason == Reason.APPLICATION_ANSWERS for hold in status.holds)
-        if has_answered and verdict not in status.holds and utc_now() - parse_time(status.start_time) > PROBE_TIME:
-            contact = format_time(utc_now())
-        await self.context.save(last_contact=contact, is_decided=is_declared and decider.is_source_gone)
 
     async def show_wait(self, decider: Decider, verdict: Verdict) -> None:
         await self.context.save(choice=None if decider.operation.spec.type == Type.DECLARE else decider.expected())

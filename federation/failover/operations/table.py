@@ -26,7 +26,7 @@ class Event(Enum):
     HELD = auto()
     """Something forbids losing the writes since the last backup."""
     UNNEEDED = auto()
-    """The source has its data and is healthy again."""
+    """The source has its data and is healthy again, or the operation was canceled while its switch had no proof."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ _UNDO: Row = {Event.FAILED: Stage.UNDOING, Event.CANCEL: Stage.UNDOING}
 _GIVE_UP: Row = {Event.FAILED: Result.FAILED, Event.CANCEL: Result.CANCELED, Event.UNNEEDED: Result.CANCELED}
 _SOURCE_FAILS: Row = {Event.SOURCE_LOST: Stage.WAITING, Event.ABANDONED: Stage.RESTORING, **_GIVE_UP}
 _SWITCH: Mapping[Stage, Row] = {
-    Stage.SWITCHING: {Event.DONE: Stage.STARTING, Event.FAILED: Result.FAILED},
+    Stage.SWITCHING: {Event.DONE: Stage.STARTING, Event.FAILED: Result.FAILED, Event.UNNEEDED: Result.CANCELED},
     Stage.STARTING: {Event.DONE: Result.SUCCEEDED, Event.FAILED: Result.FAILED, Event.CANCEL: Result.CANCELED},
 }
 

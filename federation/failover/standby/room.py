@@ -2,8 +2,9 @@
 
 import asyncio
 from collections import defaultdict
+from collections.abc import Mapping, Sequence
 
-from cluster.backups.layout import why_not_all_fit
+from cluster.backups.layout import Site, why_not_all_fit
 from cluster.machinery.objects import Key, Object
 from cluster.problems import Problem
 from federation.failover.applications.data import ApplicationData
@@ -20,6 +21,15 @@ def _would_arrive(data: ApplicationData, key: Key, source: str, standby: str) ->
     problem = data.checks_of(key).standbys.get(standby)
     is_chosen = (first_usable(state.places) or state.places[0]).cluster == standby
     return is_chosen and (problem is None or problem.reason in ADVISORY)
+
+
+def lack_of_room(site: Site, arriving: Mapping[Key, Sequence[Object]], source: str, standby: str) -> Problem | None:
+    """Return why the standby's nodes could not run the Pods of all these applications together. Pure."""
+    pods: dict[str, list[Object]] = defaultdict(list)
+    for key, own in arriving.items():
+        pods[key.namespace] += own
+    what = f"standby {standby} has no room for the {len(arriving)} applications that would arrive from {source}"
+    return Problem(Reason.CANNOT_SCHEDULE, f"{what}: {why}") if (why := why_not_all_fit(site, pods)) else None
 
 
 async def check_room(
@@ -39,13 +49,7 @@ async def check_room(
         return
     async with asyncio.timeout(READ_TIMEOUT):
         site = await members.site_reader(standby, cached=cached).read(members.client(standby, cached=cached))
-    pods: dict[str, list[Object]] = defaultdict(list)
-    for key in arriving:
-        pods[key.namespace] += data.essential_pods(key, standby)
-    problem = None
-    if why := why_not_all_fit(site, pods):
-        what = f"standby {standby} has no room for the {len(arriving)} applications that would arrive from {source}"
-        problem = Problem(Reason.CANNOT_SCHEDULE, f"{what}: {why}")
+    problem = lack_of_room(site, {key: data.essential_pods(key, standby) for key in arriving}, source, standby)
     for key in arriving:
         results = data.checks_of(key).room
         is_changed, results[standby] = results.get(standby) != problem, problem

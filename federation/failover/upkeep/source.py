@@ -19,7 +19,7 @@ from federation.failover.choice.pacing import shared_pause
 from federation.failover.choice.situation import Checks, Inspection, Situation
 from federation.failover.inventory.local_pods import claims_of_local_pods
 from federation.failover.inventory.patterns import claims_of, matches, may_have_data
-from federation.failover.inventory.source import Source, assess, serving_nodes, why_outdated
+from federation.failover.inventory.source import Source, assess, serving_nodes, why_outdated, with_only_master
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_failure
 from federation.failover.members.requests import inspect_repository
 from federation.failover.records.state import DataState
@@ -111,7 +111,7 @@ class ReadSource(Job):
         source = replace(source, unmanaged=await self._used_locally(self._without_federated(source.unmanaged)))
         source, nodes = replace(source, is_published=self._is_published()), serving_nodes(inventory, situation.declared)
         master = await self._read_only_master() if len(nodes) > 1 or situation.peers else ""
-        return replace(source, only_master=master, outlasts_master=bool(master and nodes - {master}))
+        return with_only_master(source, inventory, situation.declared, master)
 
     def _without_federated(self, claims: tuple[str, ...]) -> tuple[str, ...]:
         """Leave out the claims of workloads that a user has taken out of the application with another policy."""

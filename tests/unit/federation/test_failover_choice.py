@@ -24,7 +24,7 @@ from federation.failover.inventory.source import Pods, Source
 from federation.failover.operations.decider import Decider
 from federation.failover.operations.losses import restored_from_backup
 from federation.failover.operations.table import DONE, Event
-from federation.failover.records.operation import Operation, Spec, Stage, Status, Type
+from federation.failover.records.operation import Operation, Result, Spec, Stage, Status, Type
 from federation.failover.records.orders import Order
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import (
@@ -431,3 +431,11 @@ def test_a_first_backup_that_came_before_the_claims_is_no_reason_to_restore_them
     reasons = [hold["reason"] for hold in holds]
     assert "NoBackup" in reasons
     assert ("ClaimsChanged" in reasons) is is_changed
+
+
+@pytest.mark.parametrize(("result", "is_advised"), [(Result.FAILED, True), (Result.SUCCEEDED, False)])
+def test_an_application_that_has_not_started_after_a_switch_names_the_way_back(result, is_advised):
+    ended = operation(Type.RESTORE, Status(result=result, source="west", target="east", switch_time=ago(900)))
+    down = Source(origin="east-1", pods=(STUCK,))
+    [hold] = status(WARM, source=down, ended=[ended])["holds"]
+    assert hold["message"].endswith("`federate data restore db -n shop --cluster west`") == is_advised

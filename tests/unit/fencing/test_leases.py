@@ -15,7 +15,7 @@ from federation.failover.choice.gate import Replacement, why_not_restore, why_no
 from federation.failover.fencing.application import fence_for, serves
 from federation.failover.fencing.grants import ClusterVersion, FenceReport, Grant, report_on, reports_of, with_nodes
 from federation.failover.fencing.silent_nodes import SilentNodes
-from federation.failover.fencing.withdrawal import Withdrawal, must_revoke
+from federation.failover.fencing.withdrawal import Signs, Withdrawal, must_revoke
 from federation.failover.inventory.patterns import Declared
 from federation.failover.inventory.source import assess
 from federation.failover.records.placed_data import PlacedData
@@ -24,6 +24,7 @@ from federation.placement.waits import waits_of
 from tests.federations.templates import stateful_set
 
 SCHEDULE = {"spec": {"repository": {"url": "s3:https://s3.example.com/backups", "secretName": "keys"}}}
+SILENT = Signs(is_reachable=False, has_dead_nodes=False, is_probed=False, is_lapsed=False)
 
 
 def fence(renewals: int = 0, **fields) -> Fence:
@@ -280,14 +281,20 @@ def test_only_marked_writes_show_that_the_pods_of_a_silent_node_run():
 )
 def test_the_gate(replacement, evidence, is_probed, restores, revokes, switches):
     assert (not why_not_restore(evidence, replacement)) == restores
-    assert must_revoke(replacement, evidence, is_reachable=False, is_probed=is_probed, is_lapsed=False) == revokes
+    assert must_revoke(replacement, evidence, SILENT._replace(is_probed=is_probed)) == revokes
     assert (not why_not_switch(evidence, replacement)) == switches
 
 
+def test_a_failover_revokes_the_lease_of_a_reachable_cluster_only_for_a_dead_node():
+    back = SILENT._replace(is_reachable=True, is_probed=True)
+    assert not must_revoke(Replacement.AUTOMATIC, Evidence(), back)
+    assert must_revoke(Replacement.AUTOMATIC, Evidence(), back._replace(has_dead_nodes=True))
+
+
 def test_a_lapsed_lease_is_revoked_without_probes_but_not_during_maintenance():
-    facts = {"is_reachable": False, "is_probed": False, "is_lapsed": True}
-    assert must_revoke(Replacement.AUTOMATIC, Evidence(not_fenced="yes"), **facts)
-    assert not must_revoke(Replacement.AUTOMATIC, Evidence(maintenance="yes"), **facts)
+    signs = SILENT._replace(is_lapsed=True)
+    assert must_revoke(Replacement.AUTOMATIC, Evidence(not_fenced="yes"), signs)
+    assert not must_revoke(Replacement.AUTOMATIC, Evidence(maintenance="yes"), signs)
 
 
 def test_a_fence_covers_the_pods_of_the_workloads_and_all_that_mount_their_claims():

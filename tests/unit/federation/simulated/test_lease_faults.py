@@ -10,6 +10,7 @@ from cluster.fencing import fences
 from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
 from federation.errors import FederateError
 from federation.failover.fencing import answers
+from federation.failover.operations import last_writes
 from federation.host.retained import choose_all
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import MOVED, NAMES, starting_application
@@ -263,6 +264,33 @@ async def assert_west_keeps_its_writes(app) -> None:
     assert {write.number for write in app.history.writes if write.site == "west"} <= set(app.west.claims()[CLAIM])
     retained = await app.retained(app.west)
     assert (len(retained), choose_all(retained)) == (1, [])
+
+
+@protected_scenario(DATABASE, drills=False)
+async def test_the_status_names_the_rollback_of_a_move_whose_target_is_lost(app, before):
+    await move_until_west_writes(app)
+    await app.west.change(power=False)
+
+    hold = await app.held_by("MoveStuck")
+
+    assert hold["command"].endswith(f"-n {NAMESPACE} --from east --to west --rollback --leave-data")
+    assert (await app.status())["state"] == "Blocked"
+    await roll_back_leaving_data(app)
+    await app.until(lambda _: app.writers() == ["east"])
+
+
+@protected_scenario(manifests.database(NAME), drills=False)
+async def test_a_waiver_takes_the_place_of_a_switch_that_waits_for_the_bucket(app, before):
+    app.history.bucket.is_down = True
+    with mock.patch.object(last_writes, "STOP_SECONDS", 5):  # only fencing could stop this operator's Pods
+        async with background(app.operate("Declare", to="west", waive=["LastWrites"])):
+            status = await app.until(lambda now: any("--waive fencing" in hold["command"] for hold in now["holds"]))
+            assert status["operation"]["stage"] == "Switching"
+
+        async with background(app.operate("Declare", to="west", waive=["Fencing", "LastWrites"])):
+            await app.until(lambda now: now["cluster"] == "west")
+
+    assert (await app.results())[0] == ("Declare", "Canceled")
 
 
 @protected_scenario(DATABASE, drills=False)
