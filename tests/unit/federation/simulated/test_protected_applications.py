@@ -24,7 +24,7 @@ from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_groups import FRONT, Group, front_end, front_pods, install_in
 from tests.federations.simulated.data_history import CREDENTIALS, SCHEDULE
 from tests.federations.simulated.data_protection import lasting_pods, protector
-from tests.federations.simulated.data_scenarios import protected_scenario
+from tests.federations.simulated.data_scenarios import protected_scenario, scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.stack import Stack, background
 from tests.released import manager
@@ -199,13 +199,45 @@ async def test_an_uninstalled_part_does_not_hold_the_failover_of_the_others(app,
     assert app.west.member.get(CLAIMS, "files", FRONT) is None, "the deleted claim does not come back"
 
 
-@pytest.mark.parametrize("is_moving", [False, True], ids=["at rest", "during a restore"])
-def test_a_group_of_release_0_5_0_keeps_its_pods_and_copies_and_then_survives_its_site(tmp_path, is_moving):
-    start, is_upgraded = Stack.start_manager, asyncio.Event()
+@pytest.fixture
+def is_upgraded(tmp_path):
+    """Until this event is set, each controller manager that starts is that of 0.5.0."""
+    start, event = Stack.start_manager, asyncio.Event()
 
     async def start_manager(stack, *flags):
-        await (start if is_upgraded.is_set() else manager.start_released_manager)(stack, *flags)
+        await (start if event.is_set() else manager.start_released_manager)(stack, *flags)
 
+    with manager.importable(tmp_path, "bcb19b5a"), mock.patch.object(Stack, "start_manager", start_manager):
+        yield event
+
+
+def test_a_handwritten_policy_of_release_0_5_0_keeps_its_pods_and_copy_and_then_survives_its_site(
+    tmp_path, is_upgraded
+):
+    @scenario(fencing=True, warm=True)
+    async def upgrade(app, _):
+        before = await app.until(lambda status: (status["standby"] or {}).get("time"))
+        standby = {"east": app.east, "west": app.west, "north": app.north}[before["standby"]["cluster"]]
+        pods, claims = lasting_pods(app.history), standby.member.objects(CLAIMS, NAMESPACE)
+        is_upgraded.set()
+        await app.history.restart()
+
+        await asyncio.sleep(30)
+        after = await app.protected()
+        [stored] = await list_all(app.api, PROTECTED_APPLICATIONS)
+        assert (condition_in(stored, "Protected")["status"], after["origin"]) == ("True", before["origin"])
+        assert (lasting_pods(app.history), after["standby"]["time"] > before["standby"]["time"]) == (pods, True)
+        assert [each["spec"] for each in standby.member.objects(CLAIMS, NAMESPACE)] == [each["spec"] for each in claims]
+        await app.east.change(power=False)
+        assert (await app.runs_in(standby, after))["lastRestore"]["copyTime"]
+
+    upgrade(tmp_path)
+
+
+@pytest.mark.parametrize("is_moving", [False, True], ids=["at rest", "during a restore"])
+def test_a_group_of_release_0_5_0_keeps_its_pods_and_copies_and_then_survives_its_site(
+    tmp_path, is_upgraded, is_moving
+):
     @protected_scenario(*DATABASE, drills=False)
     async def upgrade(app, _):
         group, source, standby = await join(app, front_end(("files",))), app.east, app.west
@@ -231,8 +263,7 @@ def test_a_group_of_release_0_5_0_keeps_its_pods_and_copies_and_then_survives_it
         await source.change(power=False)
         await group.runs_in(standby)
 
-    with manager.importable(tmp_path, "bcb19b5a"), mock.patch.object(Stack, "start_manager", start_manager):
-        upgrade(tmp_path)
+    upgrade(tmp_path)
 
 
 @protected_scenario(*DATABASE, drills=False, loss_seconds=15)
