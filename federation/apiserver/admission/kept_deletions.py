@@ -130,7 +130,7 @@ class KeptDeletions(Plugin):
         try:
             await self.plugin_context.writer.create(SECRETS, secret)
         except AlreadyExists:  # an earlier attempt was rejected, or is being repeated
-            await self.plugin_context.writer.update(SECRETS, secret)
+            await self.plugin_context.writer.update(SECRETS, entry_secret(entry, obj))  # `secret` now has another UID
 
     def _applications(self, namespace: str, earlier: Sequence[Entry], *, is_ending: bool) -> Iterator[Application]:
         """Yield the protected applications. One whose policy or schedule was deleted first is known from that entry."""

@@ -269,6 +269,23 @@ async def test_only_a_new_policy_keeps_deletions_and_a_rejected_deletion_is_forg
     assert await kept_secrets(app) == []
 
 
+@protected()
+async def test_a_deletion_can_be_repeated_after_it_was_recorded_and_then_rejected(app, before):
+    validate = KeptDeletions.validate
+
+    async def record_and_reject(plugin, request):
+        await validate(plugin, request)
+        if request.operation == "DELETE":
+            raise Forbidden("a webhook has rejected it")
+
+    with mock.patch.object(KeptDeletions, "validate", record_and_reject), pytest.raises(Forbidden):
+        await app.tenant.delete(CLAIMS, "files", namespace=NAMESPACE)
+    await app.tenant.delete(CLAIMS, "files", namespace=NAMESPACE)
+
+    (deletion,) = await list_deletions(app.api)
+    assert [entry.name for entry in deletion.entries] == ["files"]
+
+
 async def undeletes(app):
     return (await app.api.list(DATA_OPERATIONS, namespace=SYSTEM_NAMESPACE))["items"]
 
