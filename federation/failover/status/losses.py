@@ -48,9 +48,8 @@ def describe_restore(restored: Restored) -> str:
     if restored.lossless:
         text += "no write was lost"
     elif restored.lost_claims:
-        text += (
-            f"writes to {', '.join(restored.lost_claims)} after {since} may be missing, and the other claims are whole"
-        )
+        claims = ", ".join(restored.lost_claims)
+        text += f"writes to {claims} after {since} may be missing, and no other claim was set back"
     elif since < restored.copy_time:
         text += f"writes after the copy may be missing, and after {since} in the claims that it has older files of"
     else:

@@ -1,4 +1,4 @@
-"""Going back in time. tests/federations/simulated/data_disasters.py draws such restores at random."""
+"""Going back in time. tests/soak/test_data_histories.py draws such restores at random."""
 
 import asyncio
 import datetime as dt
@@ -100,7 +100,7 @@ async def test_one_claim_goes_back_and_the_application_then_survives_its_site(ap
 
     check_point(app, east, before, at, began, ["files"])
     assert east.claim()["metadata"]["uid"] == identity
-    assert "and the other claims are whole" in operation["status"]["message"]
+    assert "and no other claim was set back" in operation["status"]["message"]
     status = await app.until(is_warm)
     await app.history.lose_power()
     await app.runs_in(app.west, status)
