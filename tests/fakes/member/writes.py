@@ -272,6 +272,7 @@ class Writes:
         )}  # fmt: skip
         metadata = spec["template"].setdefault("metadata", {})
         metadata["labels"] = {**(metadata.get("labels") or {}), **job_labels}
+        job["metadata"]["labels"] = job["metadata"].get("labels") or dict(metadata["labels"])
         spec["selector"] = {"matchLabels": {"batch.kubernetes.io/controller-uid": uid}}
 
     def _allocate(self, spec: Object, before: Object) -> None:
