@@ -18,7 +18,9 @@ _GROUPS = {
     "cluster/acme/": "federation federated-features tutorial-services",
     "cluster/api/": _API,
     "cluster/apiserver/": f"{_API} api-histories fair-shares streams scale memory software applications",
-    "cluster/backups/": f"{_COPIES} buckets backup-requests data-histories data-disasters rebuild-with-data going-back",
+    "cluster/backups/": (
+        f"{_COPIES} buckets backup-requests data-histories data-safeguards rebuild-with-data going-back"
+    ),
     "cluster/backups/drills/": "simulated-protection drills-and-replicas drill-names",
     "cluster/bucket_versions/": "buckets versioned-buckets emptied-bucket",
     "cluster/cli_support/": "quick-provisioner quick-federation",
@@ -62,7 +64,7 @@ _GROUPS = {
     "federation/failover/": (
         "simulated-specs simulated-data simulated-changes simulated-takeovers simulated-limits simulated-node-losses "
         "simulated-lost-sites simulated-groups simulated-upgrades simulated-points data-operations adopting-operators "
-        "maintenance-turns small-worlds data-histories data-disasters protected-histories twin-histories "
+        "maintenance-turns small-worlds data-histories data-safeguards "
         "site-loss site-loss-without-workers data-mishaps several-workers quorum namespace-groups going-back "
         "drills-and-replicas sites-lose-link sites-lose-power upstream-data upgrade-with-data"
     ),
@@ -75,7 +77,7 @@ _GROUPS = {
         "federation-take-over federation-rebuild federation-released move-to-hosts"
     ),
     "federation/host/protection/": (
-        "simulated-protection simulated-keys protected-histories bucket-keys key-replacement upgrade-of-protection"
+        "simulated-protection simulated-keys data-histories bucket-keys key-replacement upgrade-of-protection"
     ),
     "federation/membership/": f"{_FEDERATION} federated-members stolen-member upstream-member",
     "federation/migration/": "quick-federation simulated-moves federation-rebuild",

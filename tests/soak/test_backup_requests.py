@@ -1,6 +1,7 @@
 """What the backups of an idle application ask of a real bucket, and how a failover counts their age."""
 
 import asyncio
+import dataclasses
 import mmap
 
 import pytest
@@ -11,9 +12,11 @@ from cluster.machinery.timestamps import parse_time
 from federation.failover.records.current_copies import current_copies
 from tests.fakes import virtual_time
 from tests.federations.simulated import data_applications as manifests
-from tests.federations.simulated.data_generator import run_data_history
 from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import FILE, NAME, NAMESPACE
+from tests.federations.simulated.generator.histories import History
+from tests.federations.simulated.generator.run import run_history
+from tests.federations.simulated.generator.shapes import SMALL
 from tests.real_schedules import MORNING, counted_store, let_files_settle, scheduled_site
 
 pytestmark = pytest.mark.timeout(600)
@@ -99,4 +102,5 @@ async def test_a_reader_finds_the_confirmation_of_a_copy_that_was_just_replaced(
 
 
 def test_a_history_with_confirmed_backups_holds_all_properties():
-    run_data_history(3, ["idle 200", "wait 50", "lose_volume", "wait 30"])
+    shape = dataclasses.replace(SMALL, fencing=True, copy_seconds=30)
+    run_history(History(["idle 200", "wait 50", "lose_volume", "wait 30", "repair"], shape))

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import dataclasses
 from unittest import mock
 
 import pytest
@@ -25,12 +26,14 @@ from provisioner.actions.os_update.turn import FederationTurn
 from provisioner.errors import ProvisionError
 from tests.fakes.notification_receiver import serving
 from tests.federations.simulated import data_applications as manifests
-from tests.federations.simulated.data_generator import run_window_history
 from tests.federations.simulated.data_groups import FRONT, Group, front_end, install_in
 from tests.federations.simulated.data_history import MOVED as OBJECTS
 from tests.federations.simulated.data_protection import protector
 from tests.federations.simulated.data_scenarios import observed_problems, protected_scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.federations.simulated.generator.histories import draw_history
+from tests.federations.simulated.generator.run import run_history
+from tests.federations.simulated.generator.shapes import SMALL
 from tests.federations.simulated.staged_application import put
 from tests.federations.simulated.windows import Window
 from tests.seeds import seeds
@@ -264,4 +267,6 @@ async def test_a_command_uses_the_turn_of_a_remedy_and_needs_a_running_federatio
 
 @pytest.mark.parametrize("number", seeds(12))
 def test_a_history_with_windows_holds_all_properties(number):
-    run_window_history(number)
+    """Two sites want to reboot, and the application's objective allows no reboot."""
+    shape = dataclasses.replace(SMALL, fencing=True, is_quick=True, copy_seconds=10, has_probes=number % 2 == 0)
+    run_history(draw_history(number, shape, first="windows", ending="repair"))

@@ -24,9 +24,9 @@ _RULE = {"replicas": ".spec.instances", "health": "status.?readyInstances.orValu
 DATABASE_RULE = KIND_RULES, {"spec": {"target": {"group": DATABASES.group, "kind": DATABASES.kind}, **_RULE}}
 
 
-def in_namespace(kind: Resource, manifest: Object) -> Object:
-    """Return the complete object, in the application's namespace."""
-    metadata = {**manifest["metadata"], "namespace": NAMESPACE}
+def in_namespace(kind: Resource, manifest: Object, namespace: str = NAMESPACE) -> Object:
+    """Return the complete object."""
+    metadata = {**manifest["metadata"], "namespace": namespace}
     return copy_object({"apiVersion": kind.api_version, "kind": kind.kind, **manifest, "metadata": metadata})
 
 

@@ -1,37 +1,20 @@
-"""
-Applications in several namespaces: a front end in `wiki`, which uses the database of the other simulations.
-
-`python -m tests.federations.simulated.data_groups SEED...` prints histories of such a group.
-"""
+"""Applications in several namespaces: a front end in `wiki`, which uses the database of the other simulations."""
 
 import asyncio
-import logging
-import random
-import sys
-from dataclasses import dataclass, fields
 
 from cluster.api.resources import NAMESPACES
 from cluster.backups.kinds import CLAIMS, SESSION
 from cluster.backups.selection import list_all
-from cluster.client.informer import Informer
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object, copy_object, labels_of
-from federation.api.resources import DATA_OPERATIONS, PLACEMENTS, PROTECTED_APPLICATIONS
+from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
 from federation.failover.applications.reading import read_states
-from federation.failover.records.application import parts_in
 from federation.failover.status.groups import data_summaries
 from federation.failover.status.text import status_lines
-from federation.host.protection.options import Options
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_applications import Manifest
-from tests.federations.simulated.data_disasters import run_disaster
 from tests.federations.simulated.data_history import DataHistory
-from tests.federations.simulated.data_protection import ProtectedShape, protector
-from tests.federations.simulated.data_shapes import draw_shape
 from tests.federations.simulated.data_sites import FILE, NAME, NAMESPACE, Site, Volume, numbers_on
-from tests.federations.simulated.properties import BINDINGS
-from tests.federations.simulated.stack import TENANT, background
-from tests.federations.simulated.staged_application import put
 
 FRONT = "wiki"
 
@@ -95,49 +78,3 @@ class Group:
 
     def files(self, site: Site) -> Volume:
         return numbers_on(site.folder(site.member.get(CLAIMS, "files", FRONT)))
-
-
-@dataclass
-class GroupShape(ProtectedShape):
-    """The generated application, with a front end in another namespace."""
-
-    front_claims: tuple[str, ...] = ()
-
-    async def start(self, history: DataHistory) -> None:
-        await super().start(history)
-        objects, api = front_end(self.front_claims), history.stack.api
-        await install_in(
-            history, FRONT, list(map(manifests.with_instant_copies, objects)) if self.copy_seconds else objects
-        )
-        await asyncio.sleep(15)
-        await (await protector(history, [])).protect(Options(namespace=FRONT, group=[NAMESPACE], drills=False), 600)
-        role = {"apiGroup": BINDINGS.group, "kind": "ClusterRole", "name": "edit"}
-        await put(api, BINDINGS, FRONT, TENANT, roleRef=role, subjects=[{"kind": "User", "name": TENANT}])
-        self._applications, self._seconds_apart = Informer(api, PROTECTED_APPLICATIONS, last_backoff=0.5), 0
-        await history.watching.enter_async_context(background(self._applications.run()))
-
-    def violation(self, history: DataHistory) -> str:
-        """The namespaces never settle in different sites, have one operation, and the front end never runs twice."""
-        states = [part.state.as_json() for each in self._applications.list() for _, part in parts_in(each)]
-        owners = {state["operation"]["uid"] for state in states if state.get("group") and "operation" in state}
-        is_apart = len({state["cluster"] for state in states if state.get("cluster")}) > 1 and not owners
-        self._seconds_apart = self._seconds_apart + 1 if is_apart or len(owners) > 1 else 0
-        if self._seconds_apart > 3:
-            return f"the group is in different sites, or has several operations: {states}"
-        running = [site.name for site in history.sites.values() if front_pods(site)]
-        return f"the front end runs in {running}" if self.front_claims and len(running) > 1 else ""
-
-
-def run_group(seed: int, script: tuple[str, ...] = ()) -> list[str]:
-    chance = random.Random(f"group {seed}")
-    drawn = draw_shape(chance)
-    shape = GroupShape(**{each.name: getattr(drawn, each.name) for each in fields(drawn)})
-    shape.front_claims, shape.copy_seconds = chance.choice(((), ("files",))), chance.choice((0, 5))
-    shape.fencing, shape.is_replicated, shape.has_north, shape.max_age = True, False, False, 0
-    return run_disaster(seed, script, shape)
-
-
-if __name__ == "__main__":
-    logging.disable(logging.CRITICAL)
-    for argument in sys.argv[1:]:
-        sys.stdout.write("\n".join(run_group(int(argument))) + "\n")

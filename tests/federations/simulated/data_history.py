@@ -79,7 +79,7 @@ MOVED = (f"{STATEFUL_SETS.qualified}/{NAME}",)
 
 
 class DataHistory:
-    """Events for scripted tests. data_generator.py draws its own. `owner` is the site whose writes count."""
+    """Events for scripted tests. generator/ draws its own. `owner` is the site whose writes count."""
 
     def __init__(self, stack: Stack, chance: random.Random, clients: dict[str, ApiClient], bucket: Storage) -> None:
         self.stack, self._chance, self.bucket = stack, chance, bucket
@@ -96,6 +96,7 @@ class DataHistory:
         """Closing it stops the agent of `north`."""
         self.schedule = NAME
         self.clusters: Callable[[], Iterable[Object]] = tuple
+        self.applications: Callable[[], Iterable[Object]] = tuple
         self._leases: Callable[[], Iterable[Object]] = tuple
         self.kubelets: Kubelets | None = None
         self.manifests: list[tuple[Resource, Object]] = []
@@ -108,8 +109,9 @@ class DataHistory:
         """Return what `federate status` shows, or nothing."""
         return self.summary_of(msgspec.convert(self.data, DataState)) if self.data else {}
 
-    def summary_of(self, state: DataState) -> Object:
-        silent, key = silent_controller(next(iter(self._leases()), None), utc_now()), Key(NAMESPACE, self.schedule)
+    def summary_of(self, state: DataState, key: Key | None = None) -> Object:
+        silent = silent_controller(next(iter(self._leases()), None), utc_now())
+        key = key or Key(NAMESPACE, self.schedule)
         return data_summary(key, with_current_copy(state, self.clusters()), utc_now(), silent)
 
     def tell(self, text: str) -> None:
@@ -153,6 +155,8 @@ class DataHistory:
         name = placement_name(SCHEDULES.group, SCHEDULES.kind, self.schedule)
         placements = Informer(self.stack.api, PLACEMENTS, field_selector=f"metadata.name={name}", last_backoff=0.5)
         applications = Informer(self.stack.api, PROTECTED_APPLICATIONS, last_backoff=0.5)
+
+        self.applications = applications.list
 
         def changed(*_: Object) -> None:
             state = states_of(placements.list(), applications.list()).get(Key(NAMESPACE, self.schedule))

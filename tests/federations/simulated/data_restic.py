@@ -131,6 +131,9 @@ class Storage:
     def snapshots(self) -> list[Snapshot]:
         return [snapshot for repository in self.repositories.values() for snapshot in repository.snapshots.values()]
 
+    def revocations(self) -> dict[str, bytes]:
+        return {url: content for url, content in self.objects.items() if url.endswith("/revocation")}
+
     def abandon_lock(self) -> None:
         """Leave the lock of a client that was lost while it pruned."""
         for repository in self.repositories.values():

@@ -40,6 +40,7 @@ from tests.ports import free_port
 NAMESPACE, NAME, CLAIM, FILE = "shop", "db", "data-db-0", "numbers"
 QUORUM = "data-db"
 """In place of a claim: the most recent file of the members of a quorum database."""
+JOURNAL = "journal"
 FEDERATION = "federation"
 COPY_SECONDS = 40
 Volume = tuple[int, ...]
@@ -61,6 +62,11 @@ def returning_member(name: str, behaves: Peculiarities | None = None) -> FakeMem
 def numbers_in(content: bytes) -> Volume:
     """A file that was only partly restored has zero bytes in place of numbers."""
     return tuple(int(word) for word in content.replace(b"\0", b" ").split() if word.isdigit())
+
+
+def workload_of(pod: Object) -> str:
+    """A Pod may have no labels, but its container has the name of its workload."""
+    return pod["spec"]["containers"][0]["name"]
 
 
 def _content(folder: Path) -> bytes:
@@ -153,6 +159,10 @@ class Site:
         self.publishes_pool = False
         self.writes_every_claim = False
         """Otherwise only CLAIM gets numbers."""
+        self.has_journal = False
+        """Whether its Pods also rewrite a small file, which shrinks at each start and twice a minute."""
+        self.namespaces = (NAMESPACE,)
+        """Those of the application."""
         self.is_idle = False
         """Its Pods write nothing."""
         self.started: list[Object] = []
@@ -208,10 +218,16 @@ class Site:
     def processes(self) -> list[Process]:
         """Return those of the application."""
         running = (process for machine in self.machines.values() for process in machine.processes.values())
-        return [process for process in running if _is_application(process.pod)]
+        return [process for process in running if self._is_application(process.pod)]
+
+    def pods(self) -> list[Object]:
+        return list(filter(self._is_application, self.member.objects(PODS)))
+
+    def _is_application(self, pod: Object) -> bool:
+        return pod["metadata"]["namespace"] in self.namespaces and SESSION not in labels_of(pod)
 
     def claim(self, name: str = CLAIM) -> Object | None:
-        return self.member.get(CLAIMS, name, NAMESPACE)
+        return next(filter(None, (self.member.get(CLAIMS, name, namespace) for namespace in self.namespaces)), None)
 
     def folder(self, claim: Object) -> Path:
         return self._storage.volume(claim["spec"]["volumeName"])
@@ -229,7 +245,8 @@ class Site:
         return numbers_on(self.folder(claim)) if claim and claim["status"].get("phase") == "Bound" else ()
 
     def claims(self) -> dict[str, Volume]:
-        bound = [claim for claim in self.member.objects(CLAIMS, NAMESPACE) if claim["status"].get("phase") == "Bound"]
+        claims = (claim for namespace in self.namespaces for claim in self.member.objects(CLAIMS, namespace))
+        bound = (claim for claim in claims if claim["status"].get("phase") == "Bound")
         return {name_of(claim): numbers_on(self.folder(claim)) for claim in bound}
 
     def volumes(self) -> list[Volume]:
@@ -262,7 +279,7 @@ class Site:
         for machine in self.machines.values():
             if machine.has_power:
                 started = machine.tick(has_api=self.has_api and machine.is_connected)
-                self.started += [process.pod for process in started if _is_application(process.pod)]
+                self.started += [process.pod for process in started if self._is_application(process.pod)]
         if self.has_api:
             self._start_programs()
             if self.publishes_pool and int(asyncio.get_running_loop().time()) % 60 == 0:
@@ -274,6 +291,8 @@ class Site:
                 self._writes.append(write := Write(len(self._writes), self.name, time.time(), claim))
                 with (folder / FILE).open("a") as file:
                     file.write(f"{write.number}\n")
+                if self.has_journal:
+                    (folder / JOURNAL).write_bytes(b"." * 100 * (process.seconds % 30))
 
     def _write_together(self, folders: list[Path]) -> None:
         """The members of a quorum database catch up with the one that has the latest write, and add the next."""
@@ -355,10 +374,11 @@ class Site:
     def destroy_volume(self, name: str = CLAIM) -> None:
         """Lose the disk of a claim, and delete the claim and its Pods as an administrator then would."""
         if (claim := self.claim(name)) and claim["spec"].get("volumeName"):
-            (self.folder(claim) / FILE).unlink(missing_ok=True)
+            for file in (FILE, JOURNAL):
+                (self.folder(claim) / file).unlink(missing_ok=True)
             self._storage.instant_copies.pop(claim["spec"]["volumeName"], None)
             self.nodes.delete(CLAIMS, claim)
-            for pod in self.member.objects(PODS, NAMESPACE):
+            for pod in self.member.objects(PODS, claim["metadata"]["namespace"]):
                 if any(mounted.startswith(name) for mounted in mounted_claims(pod).values()):
                     for machine in self.machines.values():
                         machine.forget(pod)
@@ -404,7 +424,3 @@ class Site:
             await client.close()
             if not task.cancelled():
                 task.result()
-
-
-def _is_application(pod: Object) -> bool:
-    return pod["metadata"]["namespace"] == NAMESPACE and SESSION not in labels_of(pod)

@@ -78,12 +78,12 @@ def test_every_group_is_in_the_set_of_a_package():
     assert in_sets.isdisjoint(TOO_SLOW)
 
 
-def test_a_release_needs_every_simulation_and_the_generators_of_data():
+def test_a_release_needs_every_simulation_and_the_generator_of_data():
     needed = [POOL[name] for name in SETS["before-release"]]
     simulations = {str(file.relative_to(ROOT)) for file in ROOT.glob("tests/unit/federation/simulated/test_*.py")}
 
     assert simulations <= files_of(group for group in needed if "HANSE_LONG" in group.environment)
-    assert {"data-disasters", "twin-histories", "protected-histories"} <= set(SETS["before-release"])
+    assert {"data-histories", "data-safeguards"} <= set(SETS["before-release"])
 
 
 def test_every_command_runs_on_real_hosts_in_some_group():

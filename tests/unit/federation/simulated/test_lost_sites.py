@@ -19,7 +19,9 @@ from tests.fakes import virtual_time
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_groups import Group, install_in
 from tests.federations.simulated.data_history import NAMES, starting_application
-from tests.federations.simulated.data_protection import BUCKET, protector, run_protected
+from tests.federations.simulated.data_protection import BUCKET, protector
+from tests.federations.simulated.generator.histories import draw_history
+from tests.federations.simulated.generator.run import run_history
 from tests.federations.simulated.platform_history import START
 from tests.federations.simulated.repeatable import repeatable
 from tests.federations.simulated.stack import background
@@ -132,4 +134,4 @@ def test_each_application_runs_once_if_the_site_returns_during_the_failovers(tmp
 @pytest.mark.timeout(600)
 def test_generated_histories_hold_for_one_application_among_fifty(seed):
     with among_fifty():
-        assert run_protected(seed)
+        assert run_history(draw_history(seed, ending="lose_site"))

@@ -1,0 +1,125 @@
+"""Starts the sites of a history, and installs and protects its application."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from cluster.api.resources import CONFIG_MAPS, NAMESPACES
+from cluster.api.storage.classes import STORAGE_CLASSES
+from cluster.backups.kinds import DEFINITIONS
+from cluster.machinery.objects import copy_object
+from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
+from federation.host.protection.options import Options
+from tests.federations.simulated.data_applications import in_namespace
+from tests.federations.simulated.data_copies import CLASS, DEFAULT_CLASS
+from tests.federations.simulated.data_groups import FRONT, install_in
+from tests.federations.simulated.data_history import NAMES, DataHistory, starting_application
+from tests.federations.simulated.data_protection import create_notebook, install, lasting_pods, protect, protector
+from tests.federations.simulated.data_restic import Storage
+from tests.federations.simulated.data_sites import NAMESPACE, Site, returning_member
+from tests.federations.simulated.data_workloads import DATABASE_DEFINITION
+from tests.federations.simulated.generator.shapes import Shape
+from tests.federations.simulated.properties import BINDINGS
+from tests.federations.simulated.stack import TENANT
+from tests.federations.simulated.staged_application import put
+
+_STATE = {"position": "100"}
+"""What the database's program keeps in ConfigMaps."""
+
+
+@contextlib.asynccontextmanager
+async def installed(
+    home: Path, seed: int, shape: Shape, *, has_twin: bool, has_names: bool
+) -> AsyncIterator[DataHistory]:
+    """After the block, check that the database has its ConfigMaps wherever it has its data."""
+    settings = {"names": NAMES[: 2 + shape.has_north], "pulls": shape.pulls, "warm": bool(shape.copy_seconds)}
+    settings |= {"nodes": dict.fromkeys(NAMES[: 2 - shape.has_idle_standby], shape.nodes), "has_names": has_names}
+    settings |= {"has_probes": shape.has_probes, "manifests": shape.rules() if shape.deployed else shape.manifests()}
+    async with (
+        starting_application(home, seed, is_checked=False, every_claim=True, **settings) as history,
+        _running_twin(history, shape) if has_twin else contextlib.nullcontext(),
+    ):
+        east, has_state = history.sites["east"], shape.deployed == "in a member" and not has_twin
+        for site in filter(None, (*history.sites.values(), east.twin)):
+            site.namespaces, site.has_journal = (NAMESPACE, FRONT), shape.has_journal
+        east.nodes.has_twin = has_twin or bool(shape.front)
+        if shape.deployed:
+            await _deploy(history, shape)
+            if has_state:
+                member = history.commands.members["east"]
+                await member.create(CONFIG_MAPS, {"metadata": {"name": "cursor"}, "data": _STATE}, namespace=NAMESPACE)
+                await member.patch(CONFIG_MAPS, "settings", {"data": _STATE}, namespace=NAMESPACE)
+            await _protect(history, shape)
+        first_write = east.volume[:1]
+        yield history
+        for site in history.sites.values():
+            for name in ("cursor", "settings") if has_state and site.has_database else ():
+                data = (site.member.get(CONFIG_MAPS, name, NAMESPACE) or {}).get("data", {})
+                is_right = data.items() >= _STATE.items() or site.volume[:1] != first_write
+                assert is_right, f"WRONG: {site.name} has the data without ConfigMap {name}: {data}"
+
+
+async def _deploy(history: DataHistory, shape: Shape) -> None:
+    history.manifests, api = shape.manifests(), history.stack.api
+    if shape.has_operator:
+        await history.install_operator()
+    if shape.deployed == "in a member":
+        if shape.is_group:
+            await install_in(history, FRONT, shape.objects(FRONT))
+        await install(history, shape.objects())
+    elif shape.deployed == "before":
+        await api.patch(CLUSTERS, "west", {"spec": {"unschedulable": True}})
+        await history.apply_manifests()
+        await asyncio.sleep(15)
+        await api.patch(CLUSTERS, "west", {"spec": {"unschedulable": False}})
+    else:
+        await protect(history, cluster="east")
+        await history.apply_manifests()
+        await asyncio.sleep(15)
+
+
+async def _protect(history: DataHistory, shape: Shape) -> None:
+    api, before = history.stack.api, lasting_pods(history)
+    options = {"loss_seconds": shape.accepted_loss, "drills": False if shape.front else None}
+    lines = await protect(history, privileged=shape.tunes_kernel, **options)
+    assert lines[-1] == f"Namespace {NAMESPACE} is Protected.", lines
+    if shape.is_group:
+        await (await protector(history, [])).protect(Options(namespace=FRONT, group=[NAMESPACE], **options), 600)
+        role = {"apiGroup": BINDINGS.group, "kind": "ClusterRole", "name": "edit"}
+        await put(api, BINDINGS, FRONT, TENANT, roleRef=role, subjects=[{"kind": "User", "name": TENANT}])
+    if shape.accepted_loss or shape.max_age:
+        limit = {"spec": {"failover": {"data": {"maxAgeSeconds": shape.max_age or None}}}}
+        for namespace in (NAMESPACE, *[FRONT] * shape.is_group):
+            await api.patch(PROPAGATION_POLICIES, namespace, limit, namespace=namespace)
+    assert before and lasting_pods(history) == before, "a Pod has restarted"  # noqa: PT018 - one property
+    if shape.has_notebook:
+        await create_notebook(history, "east", is_warm=bool(shape.copy_seconds), has_labels=not shape.lacks_labels)
+        await asyncio.sleep(30)
+
+
+@contextlib.asynccontextmanager
+async def _running_twin(history: DataHistory, shape: Shape) -> AsyncIterator[None]:
+    """Run the application in a site like `east`, with its own disks, that the federation does not know."""
+    east = history.sites["east"]
+    async with returning_member(east.name) as member:
+        twin = Site(member, Storage(history.bucket.folder / "twin"), [])
+        async with twin.running():
+            twin.writes_every_claim = twin.nodes.has_twin = True
+            for kind, obj in (
+                (STORAGE_CLASSES, CLASS),
+                (STORAGE_CLASSES, DEFAULT_CLASS),
+                (DEFINITIONS, DATABASE_DEFINITION),
+            ):
+                member.put(kind, copy_object(obj))
+            for name in east.machines:
+                twin.nodes.add_node(name)
+            for namespace in (FRONT, NAMESPACE):
+                twin.nodes.create(NAMESPACES, {"name": namespace})
+                for kind, manifest in shape.objects(namespace):
+                    member.put(kind, in_namespace(kind, manifest, namespace))
+            east.twin = twin
+            try:
+                yield
+            finally:
+                east.twin = None

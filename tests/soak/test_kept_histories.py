@@ -1,0 +1,125 @@
+"""Histories with explicit events. Most have once failed."""
+
+from dataclasses import replace
+from unittest import mock
+
+import pytest
+
+from cluster.backups import placing
+from cluster.machinery.objects import name_of
+from federation.failover.fencing.lease_state import LeaseState
+from federation.failover.fencing.member_link import MemberLink
+from tests.federations.simulated.generator.histories import History
+from tests.federations.simulated.generator.run import run_history
+from tests.federations.simulated.generator.shapes import SMALL, Shape
+
+pytestmark = pytest.mark.timeout(600)
+
+DAILY = "@every 24h"
+OPERATED = Shape(has_operator=True, has_kind_rule=True)
+WARM_OPERATED = replace(OPERATED, replicas=2, copy_seconds=10, fencing=True, max_age=150, has_probes=True)
+NOTEBOOK = Shape(deployed="in a member", accepted_loss=180, has_notebook=True)
+HISTORIES = {
+    "an emptied bucket waits for the rewind": History(
+        ["limit_history", "lose_bucket_and_site 0"], Shape(schedule=DAILY, fencing=True)
+    ),
+    "an emptied bucket has a new repository": History(["lose_bucket_and_site 70"], Shape(fencing=True)),
+    "an emptied bucket leaves the copy": History(
+        ["wait 30", "limit_history", "lose_bucket_and_site 0"], Shape(copy_seconds=10)
+    ),
+    "a replica takes over after its policy was deleted and restored": History(
+        ["undo_deletion policy 20", "wait 70", "lose_site"], Shape(is_replicated=True)
+    ),
+    "larger volumes": History(["expand", "wait 20", "lose_site"], Shape(copy_seconds=10, fencing=True, replicas=2)),
+    "a larger shared claim": History(
+        ["expand", "wait 20", "lose_site"], Shape(web="anywhere", files="1Gi", shares_files=True)
+    ),
+    "the first backup after going back does not replace a later copy": History(
+        ["wait 60", "go_back 30 all", "wait 10", "go_back 30 all", "lose_site"], WARM_OPERATED
+    ),
+    "a program's claim comes back after a deletion": History(
+        ["undo_deletion namespace 20", "isolate_site bucket"], replace(NOTEBOOK, copy_seconds=5)
+    ),
+    "a program's claim goes back in time": History(["go_back 10 all", "lose_site"], NOTEBOOK),
+    "a lost volume is restored as advised after a restore of the store": History(
+        ["restore_store restore 30", "lose_volume", "wait 10", "repair"], SMALL
+    ),
+    "one of two replicas is no majority": History(
+        ["slow_bucket 100 4", "wait 3", "reboot data-db-1 70", "calm"],
+        Shape(replicas=2, is_spread=True, deployed="in a member", copy_seconds=5),
+    ),
+    "retention forgets the origin from before an undone deletion": History(
+        ["undo_deletion policy 3", "wait 2", "scale", "wait 55", "limit_history", "lose_site"],
+        Shape(when_scaled="Delete", web="anywhere", files="1Gi", has_cron_job=True, fencing=True),
+    ),
+}
+
+
+@pytest.mark.parametrize("name", HISTORIES)
+def test_a_history_holds_all_properties(name):
+    run_history(HISTORIES[name])
+
+
+def told(lines, shape):
+    return "\n".join(run_history(History(lines, shape)))
+
+
+def test_an_application_whose_object_was_deleted_survives_its_site():
+    story = told(["switch_over", "wait 40", "delete_application", "wait 5", "lose_site"], Shape(copy_seconds=10))
+    assert "protectedapplication` failed" not in story
+
+
+def test_a_replica_that_first_copies_an_emptied_primary_is_not_promoted():
+    shape = Shape(is_spread=True, has_cron_job=True, is_replicated=True, fencing=True, has_probes=True)
+    assert "restored backup" in told(["lose_volume", "wait 40", "lose_site"], shape)
+
+
+def test_the_last_backup_of_a_stopped_operator_still_places_its_pods():
+    with mock.patch.object(placing, "find_layout", wraps=placing.find_layout) as find_layout:
+        story = told(["wait 20", "lose_node cache"], replace(OPERATED, cache="apart", nodes=3))
+    assert "is taking a last backup" in story
+    assert {name_of(pod) for pod in find_layout.call_args.args[2]} == {"cache-0", "db-0"}
+
+
+def test_a_chart_with_the_new_key_is_upgraded_after_the_old_one_was_revoked():
+    lines = ["wait 20", "replace_key", "wait 90", "scale", "wait 30", "lose_site"]
+    assert "is revoked" in told(lines, Shape(fencing=True))
+
+
+@pytest.mark.parametrize(
+    "shape",
+    [Shape(when_scaled="Delete", schedule=DAILY, copy_seconds=30), replace(OPERATED, schedule=DAILY, copy_seconds=20)],
+    ids=["StatefulSet", "operator"],
+)
+def test_an_application_goes_back_to_before_a_scale_up(shape):
+    assert "data-db-1-before-" in told(["scale", "go_back 10 all", "go_back 30 all", "lose_site"], shape)
+
+
+def test_a_restore_of_one_claim_names_the_later_claim_of_its_operator_that_it_sets_aside():
+    shape = replace(OPERATED, web="anywhere", files="1Gi", schedule="@every 5m")
+    story = told(["wait 20", "scale", "wait 10", "go_back 20 data-db-0", "lose_site"], shape)
+    assert "began empty: data-db-1" in story
+    assert "--claim data-db-0 --claim data-db-1" in story
+
+
+def test_a_restore_of_one_claim_does_not_call_a_lost_claim_whole():
+    lines = ["replace_claim east data-db-1 nothing", "wait 8", "go_back 3 data-db-0", "wait 20", "repair"]
+    story = told(lines, Shape(replicas=2, schedule=DAILY, copy_seconds=30))
+    assert any(
+        "no other claim was set back" in line and "lost their data: data-db-1" in line for line in story.split("\n")
+    )
+
+
+@pytest.mark.parametrize("disaster", ["lose_site", "isolate_site no"])
+def test_a_site_that_is_lost_just_after_a_canceled_failover_fails_over(disaster, monkeypatch):
+    """The first failover has revoked the term, and the site has not reported the next one."""
+    report = MemberLink._report_fences
+
+    async def report_until_replaced(link):
+        if link._name != "east" or not replaced.called:
+            await report(link)
+
+    monkeypatch.setattr(MemberLink, "_report_fences", report_until_replaced)
+    with mock.patch.object(LeaseState, "replace_term", autospec=True, side_effect=LeaseState.replace_term) as replaced:
+        told(["power_loss east 25", "wait 35", disaster], WARM_OPERATED)
+    assert replaced.called
