@@ -45,6 +45,10 @@ class DataPlacing:
         if self.data.policies.confined(info.ref, info.template, info.policy, before) is not None:
             return None
         if not info.policy.failover.backup_schedule:
+            placed, key = before and before.data, Key(info.ref.namespace, info.ref.name)
+            if placed and placed.cluster in self.data.fleet.members and self.data.deleted_claims(key):
+                # Otherwise every member would get the schedule, and back up its own empty namespace.
+                return Following(key.name, placed.origin, placed.cluster)
             # Removing the policy must not send the application back to older data.
             if before is None or before.follows is None or before.follows.cluster not in self.data.fleet.members:
                 return None

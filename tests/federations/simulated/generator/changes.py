@@ -165,11 +165,13 @@ async def limit_history(world: World) -> None:
     metadata, spec = {"annotations": {RETENTION_SCOPE: WHOLE_HISTORY}}, {"retention": {"last": 1}}
     await patch_schedule(world, "keep the last backup of the whole history", metadata=metadata, spec=spec)
     await asyncio.sleep(5)
-    origins, claims = set(backups(world).values()), len(world.owner.claims())
+    origins, claims = set(backups(world).values()), len((owner := world.owner).claims())
     await switch_over(world)
     if world.story.has_faults or not await world.until(lambda: set(backups(world).values()) - origins, 60):
         return
     await asyncio.sleep(5)
+    # While its policy is deleted, a schedule has the origin of its namespace, whose backups stay for 35 days.
+    origins.discard(owner.member.get(NAMESPACES, NAMESPACE)["metadata"]["uid"])
     left = [name for name, origin in backups(world).items() if origin in origins]
     world.tell(f"  earlier origins have the backups {left}")
     # Files that a move has copied completely need no backup. Claims that were given up have not been copied.

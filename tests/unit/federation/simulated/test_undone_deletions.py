@@ -220,6 +220,17 @@ async def test_a_password_and_a_policy_that_were_deleted_long_before_come_back_t
     assert json.loads(gzip.decompress(base64.b64decode(base64.b64decode(release))))["info"]["status"] == "deployed"
 
 
+@protected()
+async def test_the_schedule_of_a_deleted_policy_stays_with_the_data(app, before):
+    await app.tenant.delete(PROPAGATION_POLICIES, NAME, namespace=NAMESPACE)
+    await asyncio.sleep(10)
+    assert [site.name for site in (app.east, app.west) if site.member.objects(SCHEDULES)] == ["east"]
+
+    assert await undo(app) == ()
+
+    await assert_continues(app, app.east)
+
+
 @protected(warmStandby={})
 async def test_discarding_frees_the_volumes_even_of_a_member_that_was_away(app, before):
     await app.until(lambda status: (status["standby"] or {}).get("time"))
