@@ -24,7 +24,6 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object, copy_object
 from federation.api.refs import Ref, placement_key
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES, PROTECTED_APPLICATIONS, placement_name
-from federation.caches.effective_policy import REBALANCE
 from federation.dns.probes.targets import NETWORKS
 from federation.failover.records.application import states_of
 from federation.failover.records.current_copies import with_current_copy
@@ -286,16 +285,6 @@ class DataHistory:
     async def break_backups(self) -> None:
         self.bucket.failing_schedules = set(NAMES) - {self.owner.name}
 
-    async def taint(self) -> None:
-        name = self.owner.member.name
-        for taints in ([{"key": "maintenance", "effect": "NoExecute"}], None):
-            await self.stack.api.patch(CLUSTERS, name, {"spec": {"taints": taints}})
-            await asyncio.sleep(5)
-
-    async def rebalance(self) -> None:
-        patch = {"metadata": {"annotations": {REBALANCE: str(len(self._story))}}}
-        await self.stack.tenant.patch(STATEFUL_SETS, NAME, patch, namespace=NAMESPACE)
-
     async def lose_policy(self) -> None:
         """For a while, the policy has no `failover.data`, and would fail back."""
         await self.reconnect()
@@ -306,13 +295,6 @@ class DataHistory:
     async def restart(self) -> None:
         await self.stack.stop_manager()
         await self.stack.start_manager()
-
-    async def move(self) -> None:
-        await self.calm_down()
-        source = self.owner.name
-        target = self._chance.choice([name for name in NAMES if name != source])
-        await self.commands.command(source, target, objects=MOVED).move()
-        self.expect(self.owner is self.sites[target], "the move has not taken place")
 
     async def restore_store(self) -> None:
         """Return the federation's store to before a failover, and recover."""

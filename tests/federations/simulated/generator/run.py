@@ -50,7 +50,7 @@ async def _live(history: History, home: Path) -> World:
         try:
             async with background(world.observe()):
                 await expect_protected(world)
-                await world.until(lambda: False, 15)
+                await world.until(lambda: False, 12)
                 for event, line in zip(history.events, history.lines, strict=True):
                     # An event makes the same choices when the shrinker has removed others.
                     world.chance = random.Random(f"{history.seed} {line}")

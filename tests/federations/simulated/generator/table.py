@@ -9,7 +9,7 @@ from functools import partial
 from tests.federations.simulated.data_sites import CLAIM
 from tests.federations.simulated.generator import changes, commands, endings, faults
 from tests.federations.simulated.generator.shapes import Shape
-from tests.federations.simulated.generator.world import LASTING, World
+from tests.federations.simulated.generator.world import LASTING
 
 CHANGE, FAULT, ENDING = "change", "fault", "ending"
 
@@ -43,11 +43,6 @@ def _cut_off(site: str, bucket: str) -> Callable[..., Awaitable[None]]:
     return lambda world, seconds: faults.partition(world, site, seconds, bucket)
 
 
-async def _wait(world: World, seconds: str) -> None:
-    await world.until(lambda: False, int(float(seconds)))
-    await asyncio.sleep(float(seconds) % 1)
-
-
 def _has_one_writer(shape: Shape) -> bool:
     return not shape.is_quorum
 
@@ -70,7 +65,7 @@ _KILLED_AFTER = "1000 1000 1000 1000 1000 1000 2 5 9 14 22 33"
 _ROUTES = "federation-site site-bucket federation-bucket node-api node-bucket site-site"
 
 EVENTS = {
-    "wait": _change(0, _wait, "10", is_harmless=True),
+    "wait": _change(0, lambda _, seconds: asyncio.sleep(float(seconds)), "10", is_harmless=True),
     # The owner.
     "scale": _change(4, changes.scale, "delete keep", applies=_has_one_writer),
     "add_workload": _change(3, changes.add_workload),
