@@ -18,6 +18,7 @@ pytestmark = pytest.mark.timeout(600)
 DAILY = "@every 24h"
 OPERATED = Shape(has_operator=True, has_kind_rule=True)
 WARM_OPERATED = replace(OPERATED, replicas=2, copy_seconds=10, fencing=True, max_age=150, has_probes=True)
+BESIDE_OPERATOR = replace(OPERATED, cache="anywhere", web="anywhere", files="1Gi", deployed="before", copy_seconds=5)
 NOTEBOOK = Shape(deployed="in a member", accepted_loss=180, has_notebook=True)
 HISTORIES = {
     "an emptied bucket waits for the rewind": History(
@@ -43,6 +44,12 @@ HISTORIES = {
     "a program's claim goes back in time": History(["go_back 10 all", "lose_site"], NOTEBOOK),
     "a lost volume is restored as advised after a restore of the store": History(
         ["restore_store restore 30", "lose_volume", "wait 10", "repair"], SMALL
+    ),
+    "a claim beside an operator is not created empty during a restore": History(
+        ["go_back 10 all", "wait 45", "undo_deletion workloads 20", "lose_site"], BESIDE_OPERATOR
+    ),
+    "a claim beside an operator begins empty after a reinstall": History(
+        ["reinstall delete 10", "calm"], replace(BESIDE_OPERATOR, deployed="in a member", nodes=1)
     ),
     "one of two replicas is no majority": History(
         ["slow_bucket 100 4", "wait 3", "reboot data-db-1 70", "calm"],

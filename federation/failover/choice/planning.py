@@ -110,7 +110,7 @@ def next_following(
         return f"{conflict}; confirm or correct that with `federate data use`"
     has_moved = state.restored is not None or (old is not None and (old.has_moved or old.cluster != state.cluster))
     has_moved = has_moved or bool(given_up & running_clusters(before))
-    own = own.intersection(state.claims if state.backup is not None else ())
+    own = own.intersection(state.claims or own)  # with an operator, all that the schedule selects may count
     saved = own.difference(
         missing_claims(own, set(state.backup.claims if state.backup else ()) - state.deleted_in_backup)
     )
