@@ -461,6 +461,9 @@ async def _read(client: ApiClient, request: BackupRequest, report: Report) -> tu
         # After a move, the schedule can begin before the workload has taken its claim into use.
         was_moved = any(copied == WHOLE for _, copied in contents_of(claim).ancestors[:1])
         is_named = name in request.claims and bool(request.final or was_moved)
+        if request.final and not request.claims and not is_scaled_away(name, application.objects):
+            # A stop marks a StatefulSet's claims as retained, and the schedule of an operator may name no claim.
+            is_named = any(replica_claims(obj, [name]) for obj in application.objects)
         is_needed = is_named or any(is_using(pod, [name]) for pod in application.pods)
         if not request.claims.includes(name) or (is_retained(claim) and not is_needed):
             left_out.add(name)

@@ -51,6 +51,9 @@ HISTORIES = {
     "a claim beside an operator begins empty after a reinstall": History(
         ["reinstall delete 10", "calm"], replace(BESIDE_OPERATOR, deployed="in a member", nodes=1)
     ),
+    "the last backup has the claim of a StatefulSet next to an operator": History(
+        ["wait 5", "switch_over", "repair"], replace(BESIDE_OPERATOR, web="", files="")
+    ),
     "one of two replicas is no majority": History(
         ["slow_bucket 100 4", "wait 3", "reboot data-db-1 70", "calm"],
         Shape(replicas=2, is_spread=True, deployed="in a member", copy_seconds=5),
