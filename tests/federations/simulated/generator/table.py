@@ -53,7 +53,9 @@ def _is_copied(shape: Shape) -> bool:
 
 
 def _can_drill(shape: Shape) -> bool:
-    return bool(shape.copy_seconds) and not shape.tunes_kernel
+    """A drill runs without the operator's custom resource, so it needs another workload."""
+    has_workload = not shape.has_operator or shape.cache or shape.web
+    return bool(shape.copy_seconds and has_workload) and not shape.tunes_kernel
 
 
 _change, _fault, _ending = partial(_event, CHANGE), partial(_event, FAULT), partial(_event, ENDING)
