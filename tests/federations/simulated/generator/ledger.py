@@ -151,7 +151,8 @@ class Ledger:
         ):
             return
         self._copy_time, time = standby["time"], seconds_of(standby["time"])
-        if self.has_lost_volume and story.status["claims"][1:]:
+        nodes = {claim["name"]: claim["node"] for claim in story.status["claims"]}
+        if len(nodes) > 1 and (self.has_lost_volume or nodes.get(CLAIM) in story.bucket.silent_nodes):
             return  # the standby keeps its last good copy of this claim, and updates the others
         if time > unix_time() - COPY_SECONDS and not story.status["operation"] and self._emptied[story.owner] < time:
             current = self._volume
