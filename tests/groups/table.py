@@ -123,7 +123,7 @@ _ONLY_IN_POOL = {
     "simulated-specs": _simulated(2, "protected_applications"),
     "simulated-keys": _simulated(2, "key_replacement"),
     "simulated-windows": _simulated(3, "window_controller drains"),
-    "simulated-leases": _simulated(3, "lease_faults"),
+    "simulated-leases": _simulated(6, "lease_faults fenced_pods"),
     "simulated-move-to-hosts": _simulated(1, "move_to_hosts"),
     "simulated-upgrades": _simulated(5, "released_operations"),
 }

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from cluster.fencing.lease import Lease
 from federation.failover.choice.gate import Replacement
 from federation.failover.choice.situation import Inspection
-from federation.failover.deletions.volumes import Rebound
 from federation.failover.fencing.application import fence_for
+from federation.failover.members.volumes import Rebound
 from federation.failover.operations.losses import loss_of
 from federation.failover.records.placed_data import PlacedData
 from tests.federations.simulated.generator.histories import History

@@ -27,6 +27,7 @@ from cluster.controller_manager.backups.controller import BackupController
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
 from cluster.machinery.objects import Object, labels_of, name_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
+from federation.dns.probes.attempt import Rejection
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities
 from tests.fakes.member.requests import NoSuchPath
@@ -206,7 +207,7 @@ class Site:
         if not self.has_power or not any(machine.has_power for machine in self.machines.values()):
             return "timed out"
         if (service := service_at(self.member, NAMESPACE, port, path)) is None:
-            return "HTTP status 404" if port == HTTP_PORT else "connection refused"
+            return Rejection("HTTP status 404") if port == HTTP_PORT else "connection refused"
         ready, majority = endpoints(self.member, service), majority_among(self.processes())
         for process in self.processes():
             # A member without a majority still accepts connections.
