@@ -15,7 +15,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.failover.moves.command import Command
-from federation.failover.moves.record import Request, Settings
+from federation.failover.records.move_request import Request, Settings
 from federation.host.control_plane import client
 from federation.host.fleet import Fleet, fleet
 from federation.host.home import Home

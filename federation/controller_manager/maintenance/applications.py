@@ -7,7 +7,7 @@ from cluster.backups.kinds import SCHEDULES
 from cluster.machinery.objects import Key, Object
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.failover.choice.drills import failed_drills
-from federation.failover.moves.record import Request, Settings, request_of, spec_of
+from federation.failover.records.move_request import Request, Settings, request_of, spec_of
 from federation.failover.records.operation import Operation, Type
 from federation.failover.records.state import DataState, Kind, Part
 

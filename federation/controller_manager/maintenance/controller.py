@@ -24,7 +24,7 @@ from federation.controller_manager.maintenance.windows import answer_window, rea
 from federation.failover.applications.data import ApplicationData
 from federation.failover.inventory.source import needed_nodes
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, Members, describe_failure
-from federation.failover.moves.record import ROLLBACK
+from federation.failover.records.move_request import ROLLBACK
 from federation.failover.records.operation import Operation, Result, operation_of
 from federation.membership.health import LEAVING, READY
 from federation.membership.ownership.mark import is_released

@@ -45,9 +45,9 @@ def decide(parts: Sequence[Known]) -> Decision:
         advanced[failing[0]], requests = Known(state, situation), [request]
     together = joined(advanced)
     states = []
-    for before, (state, situation), prospect in zip(parts, together, predict(together), strict=True):
+    for (before, _), (state, situation), prospect in zip(parts, together, predict(together), strict=True):
         assessed = with_way_back(with_troubles(state, situation, prospect), situation, together)
-        states.append(with_measurements(before.state, assessed, situation))
+        states.append(with_measurements(before, assessed, situation))
     return Decision(states, requests)
 
 

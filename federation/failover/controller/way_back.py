@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from cluster.machinery.timestamps import parse_time
 from cluster.problems import Problem
 from federation.failover.choice.situation import Known, Situation
-from federation.failover.moves.record import ROLLBACK_LEAVING_DATA, request_of, settings_of
+from federation.failover.records.move_request import ROLLBACK_LEAVING_DATA, request_of, settings_of
 from federation.failover.records.operation import Operation, Result, Stage, Type
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import DataState

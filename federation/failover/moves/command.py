@@ -26,20 +26,19 @@ from federation.failover.moves.findings import Findings
 from federation.failover.moves.groups import parts_to_move
 from federation.failover.moves.plan import Plan, plan_move
 from federation.failover.moves.planning import require_undoable
-from federation.failover.moves.record import (
+from federation.failover.moves.record import MoveRecord, record_of
+from federation.failover.moves.services import check_services
+from federation.failover.moves.staging import STAGING
+from federation.failover.records.move_request import (
     ROLLBACK,
     ROLLBACK_LEAVING_DATA,
-    MoveRecord,
     RepositoryRef,
     Request,
     Settings,
-    record_of,
     request_of,
     settings_of,
     spec_of,
 )
-from federation.failover.moves.services import check_services
-from federation.failover.moves.staging import STAGING
 from federation.failover.records.operation import Operation, Result, Stage, Status, Type, objects_of_part, operation_of
 from federation.failover.records.state import Part
 from federation.migration.progress import POLL_SECONDS

@@ -19,7 +19,8 @@ from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, labels_of, name_of
 from federation.api.refs import Ref, ref_of
 from federation.failover.members.site import Site
-from federation.failover.moves.record import MoveRecord, Request
+from federation.failover.moves.record import MoveRecord
+from federation.failover.records.move_request import Request
 from federation.membership.retention.marks import is_managed, is_retained
 from federation.membership.retention.protect import protect_data
 from federation.migration.promote import Refused

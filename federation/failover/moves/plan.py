@@ -28,9 +28,10 @@ from federation.failover.moves.claims import has_volume
 from federation.failover.moves.findings import Findings, check_claims, check_identity, check_source
 from federation.failover.moves.member_objects import MemberObjects, is_default_account, read_moving
 from federation.failover.moves.policies import CHOOSE_DATA, Move, refs_of
-from federation.failover.moves.record import Claims, MoveRecord, Request
+from federation.failover.moves.record import Claims, MoveRecord
 from federation.failover.moves.target_checks import check_target, plan_templates
 from federation.failover.moves.template_plan import TemplatePlanner
+from federation.failover.records.move_request import Request
 from federation.membership.retention.marks import CLAIM, is_managed, is_retained
 from federation.migration.promote import Refused
 from federation.placement.members import Member, member_of

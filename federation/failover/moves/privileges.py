@@ -20,7 +20,8 @@ from federation.api.refs import ref_of
 from federation.failover.members.site import Site
 from federation.failover.moves.findings import Findings
 from federation.failover.moves.member_objects import MemberObjects, is_left_behind
-from federation.failover.moves.record import MoveRecord, Request
+from federation.failover.moves.record import MoveRecord
+from federation.failover.records.move_request import Request
 from federation.migration.promote import Refused
 
 _GRANTS = ("rules", "aggregationRule", "roleRef", "subjects", "webhooks")

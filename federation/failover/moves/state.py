@@ -14,8 +14,9 @@ from cluster.machinery.timestamps import parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.failover.members.site import Site
-from federation.failover.moves.record import MoveRecord, decode_record, request_of, settings_of
+from federation.failover.moves.record import MoveRecord, decode_record
 from federation.failover.operations.context import Context
+from federation.failover.records.move_request import request_of, settings_of
 from federation.membership.isolation.holds import outage_start
 from federation.placement.members import member_of
 from federation.placement.waits import SLOW_MEMBER_SECONDS

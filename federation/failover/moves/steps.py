@@ -38,13 +38,14 @@ from federation.failover.moves.groups import Handover
 from federation.failover.moves.member_objects import MemberObjects, read_moving
 from federation.failover.moves.plan import change_since_plan, require_allowed, why_still_used
 from federation.failover.moves.policies import subject_of
-from federation.failover.moves.record import ROLLBACK_LEAVING_DATA, MoveRecord
+from federation.failover.moves.record import MoveRecord
 from federation.failover.moves.staging import Staging
 from federation.failover.moves.state import MoveState
 from federation.failover.moves.target_checks import check_target
 from federation.failover.operations.context import Context, Refusal, Step
 from federation.failover.operations.parts import run_together
 from federation.failover.operations.table import DONE, Outcome
+from federation.failover.records.move_request import ROLLBACK_LEAVING_DATA
 from federation.failover.records.operation import Stage
 from federation.failover.records.orders import EVERYWHERE
 from federation.membership.member_clients import MemberError

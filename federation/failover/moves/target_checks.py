@@ -24,7 +24,8 @@ from federation.failover.members.site import Site
 from federation.failover.moves.findings import Findings, check_controllers, check_existing, check_nodes, check_volumes
 from federation.failover.moves.member_objects import MemberObjects, is_left_behind, read_existing
 from federation.failover.moves.policies import refs_of
-from federation.failover.moves.record import MoveRecord, Request
+from federation.failover.moves.record import MoveRecord
+from federation.failover.records.move_request import Request
 from federation.migration.progress import read_placement
 from federation.placement.dependencies import dependencies_of
 from federation.placement.dropped_fields import allows_dropped_fields

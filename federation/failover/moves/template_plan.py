@@ -15,7 +15,8 @@ from federation.api.resources import PLACEMENTS
 from federation.failover.applications.reading import read_states
 from federation.failover.moves.findings import Findings
 from federation.failover.moves.policies import CHOOSE_DATA, WORKLOAD_KINDS, Mover, PolicyChange, is_workload, refs_of
-from federation.failover.moves.record import Request, Templates
+from federation.failover.moves.record import Templates
+from federation.failover.records.move_request import Request
 from federation.failover.records.operation import Type
 from federation.failover.records.requests import STOPPED_IN, annotation
 from federation.failover.records.state import DataState

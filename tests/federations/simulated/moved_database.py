@@ -25,9 +25,9 @@ from federation.controllers.member_sync import deletion_brake
 from federation.failover.members.site import Site
 from federation.failover.moves import steps
 from federation.failover.moves.command import Command
-from federation.failover.moves.record import Request, Settings
 from federation.failover.moves.state import MoveState
 from federation.failover.operations.context import Superseded
+from federation.failover.records.move_request import Request, Settings
 from federation.migration.promote import Promoter
 from tests.federations.simulated.data_restic import simulated_restic
 from tests.federations.simulated.stack import background, own_task

@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from federation.failover.moves.record import ROLLBACK_LEAVING_DATA
 from federation.failover.operations.table import DONE, TABLE, Event, Outcome, advanced
+from federation.failover.records.move_request import ROLLBACK_LEAVING_DATA
 from federation.failover.records.operation import Safeguard, Stage, Type
 from tests.federations.small_worlds.clock import text_of
 from tests.federations.small_worlds.federation import Federation

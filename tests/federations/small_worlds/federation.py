@@ -20,7 +20,7 @@ from federation.failover.choice.situation import Checks, Kept, Known, Readiness,
 from federation.failover.controller.decision import decide
 from federation.failover.inventory.patterns import application_claims
 from federation.failover.inventory.source import Source, has_no_claims
-from federation.failover.moves.record import ROLLBACK
+from federation.failover.records.move_request import ROLLBACK
 from federation.failover.records.operation import Operation, Result, Spec, Status
 from federation.failover.records.orders import EVERYWHERE
 from federation.failover.records.state import DataState, Group, Part, ReportedBackup, Standby

@@ -1,8 +1,8 @@
 """The stages of a move that stop, start or switch the application, after federation/failover/moves/steps.py."""
 
 from federation.failover.choice import gate
-from federation.failover.moves.record import ROLLBACK_LEAVING_DATA
 from federation.failover.operations.table import DONE, Event, Outcome
+from federation.failover.records.move_request import ROLLBACK_LEAVING_DATA
 from federation.failover.records.operation import Stage
 from federation.failover.records.orders import EVERYWHERE, Stop, Switch
 from federation.failover.records.state import Proof

@@ -16,7 +16,7 @@ from cluster.backups.kinds import CLAIMS, DRILLS
 from cluster.machinery.objects import name_of
 from federation.failover.members.site import Site
 from federation.failover.moves.claims import create_claims
-from federation.failover.moves.record import Request
+from federation.failover.records.move_request import Request
 from tests.federations.simulated.backup_sites import DECLARED, backup_sites
 from tests.federations.simulated.data_applications import deployment, storage
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE

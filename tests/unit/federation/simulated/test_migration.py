@@ -18,7 +18,7 @@ from federation.api.resources import PROPAGATION_POLICIES
 from federation.errors import FederateError
 from federation.failover.moves.command import Command
 from federation.failover.moves.policies import Mover
-from federation.failover.moves.record import Request, Settings
+from federation.failover.records.move_request import Request, Settings
 from federation.migration.promote import Promoter, Refused
 from federation.placement.rendering.render import MANAGED
 from tests.federations.simulated.data_history import MOVED, running_application
