@@ -50,12 +50,10 @@ def _prospects(parts: Sequence[Known], cluster: str) -> dict[Key, Prospect]:
         listed = decider.places()
         shown = [_in_group(place, target, usable) for place in listed]
         prospects[decider.situation.key] = Prospect(shown, list(_obstacles(decider, listed, target)))
-    is_sound = all(part.state.cluster == cluster and cluster not in part.situation.silent for part in parts)
-    if (
-        is_sound
-        and not any(part.state.dead_nodes for part in parts)
-        and not any(each.holds for each in prospects.values())
-    ):
+    is_sound = all(
+        state.cluster == cluster and not (state.dead_nodes or cluster in each.silent) for state, each in parts
+    )
+    if is_sound and not any(each.holds for each in prospects.values()):
         for key, hold in next(filter(None, _waits_after_losses(parts, deciders)), {}).items():
             prospects[key] = prospects[key]._replace(holds=[hold])
     return prospects

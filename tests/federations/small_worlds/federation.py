@@ -112,7 +112,10 @@ class Federation:
     def could_serve(self) -> bool:
         """Whether a site is whole, and has the claims or can get them."""
         states = [own.state for own in self.namespaces.values()]
-        if not self.has_bucket and any(each.goes_back for each in self.operations):
+        home = self.sites[states[0].cluster]
+        # An earlier time is only in the bucket, and a site that is whole hands over its last writes in a backup.
+        needs_bucket = any(each.goes_back for each in self.operations) or (home.is_whole and not home.can_become_ready)
+        if needs_bucket and not self.has_bucket:
             return False
         return any(
             self.has_bucket
