@@ -21,13 +21,13 @@ from federation.failover.controller.decision import decide
 from federation.failover.inventory.patterns import application_claims
 from federation.failover.inventory.source import Source, has_no_claims
 from federation.failover.records.move_request import ROLLBACK
-from federation.failover.records.operation import Operation, Result, Spec, Status
+from federation.failover.records.operation import Operation, Spec, Status
 from federation.failover.records.orders import EVERYWHERE
 from federation.failover.records.state import DataState, Group, Part, ReportedBackup, Standby
 from federation.membership.health import READY, UNREACHABLE
 from federation.membership.turns import REMEDY, Phase, Turn
 from federation.placement.policies import Failover, Objectives, WarmStandby
-from tests.federations.small_worlds.clock import TICK, text_of, time_of
+from tests.federations.small_worlds.clock import text_of, time_of
 from tests.federations.small_worlds.guards import Guard
 from tests.federations.small_worlds.sites import Site
 from tests.federations.small_worlds.worlds import (
@@ -343,7 +343,7 @@ class Federation:
         return own.copy
 
     def take_backup(self, name: str, request: str = "") -> ReportedBackup | None:
-        """The routine one counts as an hour old, as most backups are when they are needed."""
+        """Take a backup if that is possible. The first one counts as an hour old, as most are when they are needed."""
         own = self.namespaces[name]
         site, before = self.sites[own.state.cluster], own.state.backup
         lost = self._unreadable(name, site)
@@ -399,56 +399,3 @@ class Federation:
         nodes = {"total": len(NODES), "ready": len(NODES) - len(site.noticed_dead)}
         status = {"phase": READY if site.silent_since is None else UNREACHABLE, "nodes": nodes}
         return {"metadata": {"name": site.name}, "spec": {}, "status": status}
-
-    # What tells two states apart.
-
-    def fingerprint(self) -> tuple:
-        """Return all but the names and the exact times. States with the same fingerprint count as one."""
-        turn = self.turn and (self.turn.phase, bool(self.turn.failure), self.turn.is_moving, bool(self.turn.message))
-        attempts = tuple((each.spec.target, each.status.result) for each in self.turn_operations.values())
-        return (
-            tuple(site.fingerprint(self.now) for site in self.sites.values()),
-            tuple(map(self._fingerprint_of, self.namespaces.values())),
-            tuple(_progress_of(part) for operation in self.operations for part in operation.parts()),
-            self.switched is not None
-            and self.switched.status.result != Result.SUCCEEDED
-            and not self.sites[WEST].can_become_ready,
-            (
-                *(tuple(each.failures) for each in self.findings.values() if each.failures),
-                self.has_bucket,
-                self.has_unmarked_writes,
-                self.wants_turn,
-                turn,
-                attempts,
-            ),
-        )
-
-    def _fingerprint_of(self, own: Namespace) -> tuple:
-        state, copied = own.state, own.copy is not None and own.copy.origin == own.state.origin
-        age = copied and self.now - self.seconds_of(own.copy.time)
-        nodes = tuple(
-            (node.name, bool(node.answered), node.since == text_of(self.now), node.since == text_of(self.now - TICK))
-            for node in state.dead_nodes
-        )
-        return (
-            (state.cluster, state.stopped, state.is_incomplete, state.was_serving, bool(state.unmerged), nodes),
-            (bool(state.missing_nodes), bool(state.operation), bool(state.outage), _holds_of(state.holds)),
-            (own.source is not None and own.source.origin == state.origin, copied, age > ACCEPTED_LOSS),
-            (state.backup and state.backup.origin == state.origin, tuple(each.ready for each in own.workloads)),
-            own.guard.fingerprint(self.now),
-        )
-
-
-def _holds_of(holds) -> tuple:
-    return tuple((hold.reason, bool(hold.until), hold.command) for hold in holds)
-
-
-def _progress_of(part: Operation) -> tuple:
-    spec, status, order = part.spec, part.status, part.status.order
-    return (
-        (spec.type, spec.target, spec.waive, spec.cancel, bool(spec.backup), status.stage, status.target),
-        (status.is_decided, status.is_group_fenced, status.is_source_stopped, status.dead_nodes, status.skipped),
-        (bool(status.final_backup), bool(status.final_copy), status.choice and status.choice.source, status.attempts),
-        (order.stops_application, order.stopped, bool(order.restore), order.switch and order.switch.cluster),
-        _holds_of(status.holds),
-    )

@@ -9,6 +9,7 @@ from federation.failover.status.summary import PROTECTED, holds_at, verdict_on
 from tests.federations.small_worlds.clock import TICK, time_of
 from tests.federations.small_worlds.events import Happening, happenings, run_operations
 from tests.federations.small_worlds.federation import Federation
+from tests.federations.small_worlds.fingerprints import fingerprint_of
 
 _WAITS = (TICK, TICK, 300, 700)
 """A state is at rest if none of these waits changes it. Together they outlast every timer."""
@@ -58,15 +59,15 @@ class State:
         if event.name not in self._branches:
             event.apply(federation := self.federation.copy())
             federation.note_writes()
-            self._branches[event.name] = self._find(federation, federation.fingerprint())
+            self._branches[event.name] = self._find(federation, fingerprint_of(federation))
         return self._branches[event.name]
 
     @cached_property
     def following(self) -> tuple["State", int]:
         """The next state that the world reaches by itself, and the seconds until then. At rest, it is this one."""
-        own = self.federation.fingerprint()
+        own = fingerprint_of(self.federation)
         for federation in self._steps(own):
-            if (fingerprint := federation.fingerprint()) != own:
+            if (fingerprint := fingerprint_of(federation)) != own:
                 return self._find(federation, fingerprint), federation.now - self.federation.now
         return self, sum(_WAITS)
 
@@ -76,6 +77,6 @@ class State:
         for seconds in (0, *_WAITS):
             if seconds:
                 federation.wait(seconds)
-            if federation.operations and (not seconds or federation.fingerprint() == own):
+            if federation.operations and (not seconds or fingerprint_of(federation) == own):
                 run_operations(federation)
             yield federation
