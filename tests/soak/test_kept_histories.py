@@ -21,6 +21,12 @@ WARM_OPERATED = replace(OPERATED, replicas=2, copy_seconds=10, fencing=True, max
 BESIDE_OPERATOR = replace(OPERATED, cache="anywhere", web="anywhere", files="1Gi", deployed="before", copy_seconds=5)
 NOTEBOOK = Shape(deployed="in a member", accepted_loss=180, has_notebook=True)
 HISTORIES = {
+    "a copy replaces a program's claim that an operator's application has left behind": History(
+        ["switch_over", "wait 60", "lose_site"],
+        replace(
+            OPERATED, cache="apart", has_notebook=True, deployed="after", accepted_loss=180, copy_seconds=5, nodes=3
+        ),
+    ),
     "an emptied bucket waits for the rewind": History(
         ["limit_history", "lose_bucket_and_site 0"], Shape(schedule=DAILY, fencing=True)
     ),

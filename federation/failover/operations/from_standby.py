@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from cluster.backups.claims import find_stale_claims
 from cluster.backups.errors import BackupError
-from cluster.backups.history.contents import ClaimSet
+from cluster.backups.history.contents import ClaimSet, contents_of
 from cluster.backups.kinds import CLAIMS, RESTORES
 from cluster.backups.operated_claims import is_operated_by
 from cluster.backups.selection import list_all
@@ -91,7 +91,10 @@ async def _replaced_claims(decider: Decider, cluster: str, member: ApiClient, co
     present = [claim for claim in listed if claim["spec"].get("volumeName") not in copy.volumes.values()]
     old = [each for each in present if name_of(each) in copy.claims or matches(name_of(each), chosen or state.claims)]
     for claim in () if state.claims or cluster == state.cluster else old:
-        if not (is_retained(claim) or is_unmerged(claim) or is_operated_by(claim, situation.declared.operated)):
+        copied = copy.contents.get(name_of(claim))
+        is_earlier = copied is not None and copied.has(contents_of(claim).id, 0)  # the application has run on it
+        is_marked = is_retained(claim) or is_unmerged(claim)
+        if not (is_earlier or is_marked or is_operated_by(claim, situation.declared.operated)):
             raise BackupError(f"nothing shows that claim {name_of(claim)} belongs to this application")
     if chosen or not situation.declared.operated:
         return old
