@@ -53,7 +53,8 @@ def _prospects(parts: Sequence[Known], cluster: str) -> dict[Key, Prospect]:
     is_sound = all(
         state.cluster == cluster and not (state.dead_nodes or cluster in each.silent) for state, each in parts
     )
-    if is_sound and not any(each.holds for each in prospects.values()):
+    # Without a target, the part that lacks a place already says so.
+    if target and is_sound and not any(each.holds for each in prospects.values()):
         for key, hold in next(filter(None, _waits_after_losses(parts, deciders)), {}).items():
             prospects[key] = prospects[key]._replace(holds=[hold])
     return prospects
@@ -84,8 +85,6 @@ def _obstacles(decider: Decider, listed: Sequence[Place], target: str) -> Iterat
 def _waits_after_losses(parts: Sequence[Known], without_site: Sequence[Decider]) -> Iterator[dict[Key, Problem]]:
     """Yield the lasting waits after each loss that needs a failover, when every timer has ended."""
     cluster = parts[0].state.cluster
-    if usable_target(without_site) == "":  # the part that lacks a place says so
-        return
     yield _after(f"the loss of {cluster}", _lasting_waits(without_site))
     sources = {situation.key: source for state, situation in parts if (source := situation.source(state))}
     for name in sorted({node.name for source in sources.values() for node in source.needed_nodes}):

@@ -42,9 +42,8 @@ def _why_stuck(move: Operation, parts: Sequence[Known]) -> Problem | None:
     rollback = f"federate migrate move {request_of(move).subject} --rollback"
     is_lost = any(target in situation.lost or state.stranded_claims for state, situation in parts)
     # Before its timeout, an error more likely means that a cluster is about to be found silent.
-    is_late = (parts[0].situation.now - parse_time(move.status.start_time)).total_seconds() >= settings_of(
-        move
-    ).timeout_seconds
+    elapsed = parts[0].situation.now - parse_time(move.status.start_time)
+    is_late = elapsed.total_seconds() >= settings_of(move).timeout_seconds
     has_failed = is_late and any(part.status.attempts for part in move.parts())
     if is_lost or (has_failed and stage == Stage.RETURNING):
         what = f"{target} or one of its nodes" if is_lost else f"the files to be copied back to {source}"

@@ -34,7 +34,7 @@ from federation.failover.operations.decider import Decider
 from federation.failover.operations.decisions import GLANCE_SECONDS, Decisions
 from federation.failover.operations.from_point import FromPoint, continued_by, restored_to
 from federation.failover.operations.from_standby import FromStandby, continued_backup, restored_from
-from federation.failover.operations.handover import is_decided_at_once, revocation_before_switch
+from federation.failover.operations.handover import is_decided_immediately, revocation_before_switch
 from federation.failover.operations.joint_choice import has_better_target
 from federation.failover.operations.losses import restored_from_backup, without_claims
 from federation.failover.operations.table import DONE, Event, Outcome
@@ -115,7 +115,7 @@ class Continuation:
         await context.save(
             choice=status.choice if decider.has_last_writes else place,
             target=place.cluster,
-            is_decided=is_decided_at_once(decider, place),
+            is_decided=is_decided_immediately(decider, place),
         )
         if place.cluster != decider.state.cluster:
             await self._end_preview(place.cluster)

@@ -48,7 +48,7 @@ def contact_with_source(decider: Decider, verdict: Place | Outcome | Problem) ->
     return Contact(contact, decider.operation.spec.type == Type.DECLARE and decider.is_source_gone)
 
 
-def is_decided_at_once(decider: Decider, place: Place) -> bool:
+def is_decided_immediately(decider: Decider, place: Place) -> bool:
     """Return whether the lease may be revoked before the target has the data, because no switch waits for its end."""
     is_certain = decider.operation.spec.force or (decider.waives(Safeguard.FENCING) and place.obstacle is None)
     return decider.operation.status.is_decided or is_certain

@@ -252,7 +252,7 @@ class Replacing(Progress):
                 decider.findings.waiting_since = decider.findings.waiting_since or decider.situation.now
             return place
         choice = status.choice if decider.has_last_writes else place
-        self.save(name, choice=choice, target=place.cluster, is_decided=handover.is_decided_at_once(decider, place))
+        self.save(name, choice=choice, target=place.cluster, is_decided=handover.is_decided_immediately(decider, place))
         newest = federation.namespaces[name].backup
         decider, target, backup = self._decider(name), federation.sites[place.cluster], state.backup
         backup = newest if decider.operation.backup or (state.is_stateless and not backup) else backup
