@@ -104,6 +104,7 @@ class ServerPool:
         self._streams: set[aiohttp.ClientResponse] = set()
         self._watch_starts = Pacer()
         self._in_flight = 0
+        self._has_exited = False
         self._connect_wait = CONNECT_TIMEOUT
         self._warned_at = -REQUEST_TIMEOUT
         self._server = 0
@@ -124,16 +125,29 @@ class ServerPool:
         return client
 
     async def __aenter__(self) -> Self:
+        self._has_exited = False
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        self._has_exited = True
         await self.close()
 
     async def close(self) -> None:
         sessions, self._sessions = self._sessions, {}  # reset first: a concurrent request starts a new session
-        await asyncio.gather(*(session.close() for session in sessions.values()))
+        async with contextlib.AsyncExitStack() as stack:  # unlike tasks, its callbacks also run after a cancellation
+            for session in sessions.values():
+                stack.push_async_callback(session.close)
+
+    async def _close_after_exit(self) -> None:
+        """
+        Close the connections of the last request that has outlived `async with`, because nobody else will.
+
+        For example, `asyncio.gather` raises the error of one request, and the others continue.
+        """
+        if self._has_exited and not (self._in_flight or self._streams):
+            await self.close()
 
     async def use(self, config: ClientConfig) -> None:
         """Switch to new credentials. Existing connections and the requests on them are closed."""
@@ -211,6 +225,7 @@ class ServerPool:
                 request_metrics.count(method, address, began, status)
                 if queued:
                     self._warn_if_slow(method, path, began)
+                await self._close_after_exit()
             if (
                 error.http_code == HTTPStatus.UNAUTHORIZED
                 and self._credentials.uses_exec_plugin

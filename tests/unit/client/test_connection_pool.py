@@ -13,6 +13,7 @@ from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import Gone, ServiceUnavailable
 from tests.fakes import virtual_time
+from tests.waiting import until
 
 
 async def test_an_expired_watch_and_its_relist_share_one_connection(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -57,6 +58,31 @@ async def test_a_watch_fails_when_the_client_gets_new_credentials() -> None:
             with pytest.raises(ServiceUnavailable):
                 await waiting
         ended.set()
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_requests_that_outlive_the_client_leave_no_connection_open(is_cancelled: bool) -> None:
+    arrivals, may_answer = asyncio.Queue(), asyncio.Event()
+
+    async def respond(request: web.BaseRequest) -> web.Response:
+        arrivals.put_nowait(request.transport)
+        await may_answer.wait()
+        return web.Response(text="{}")
+
+    async with RawTestServer(respond) as server:
+        async with ApiClient(ClientConfig(servers=(f"http://127.0.0.1:{server.port}",))) as client:
+            requests = asyncio.gather(*(client.list(resources.NODES) for _ in range(3)), return_exceptions=True)
+            for _ in range(3):
+                await arrivals.get()
+        retries = [await arrivals.get() for _ in range(3)]
+        if is_cancelled:
+            requests.cancel()
+        else:
+            may_answer.set()
+        await asyncio.gather(requests, return_exceptions=True)
+        may_answer.set()
+        assert not client._sessions
+        await until(lambda: all(each.is_closing() for each in retries), "the connections are closed")
 
 
 async def test_queued_requests_are_logged_once(

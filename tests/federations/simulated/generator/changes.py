@@ -57,6 +57,7 @@ async def scale(world: World, by_hand: str) -> None:
             predictions.gives_up(claims)
             for claim in filter(None, map(world.owner.claim, claims)):
                 world.owner.nodes.delete(CLAIMS, claim)
+            await asyncio.sleep(20)  # a claim that returns before the next backup counts as lost, as in `replace_claim`
 
 
 async def add_workload(world: World) -> None:
