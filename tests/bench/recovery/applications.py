@@ -6,6 +6,7 @@ HANSE_APPLICATIONS has the numbers, by default "1 5 50".
 """
 
 import concurrent.futures
+import itertools
 import json
 import os
 import statistics
@@ -48,6 +49,26 @@ def _manifest(namespace: str) -> str:
     return json.dumps({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec})
 
 
+def _protection(namespace: str, sites: Sites) -> list[dict]:
+    """Return what docs/federation/protected-applications.md applies before the workloads."""
+    clusters = {"cluster": sites.east.name, "standbys": [sites.west.name]}
+    return [
+        {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}},
+        {
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"name": f"{namespace}-repository", "namespace": namespace},
+            "stringData": {**ENVIRONMENT, "RESTIC_PASSWORD": "not-a-secret"},
+        },
+        {
+            "apiVersion": "federation.hanse.io/v1beta1",
+            "kind": "ProtectedApplication",
+            "metadata": {"name": namespace, "namespace": namespace},
+            "spec": {**clusters, "bucket": {"url": f"{sites.repository}/{namespace}"}},
+        },
+    ]
+
+
 def measure(figures: Figures) -> None:
     """A cost is the difference from the same Pods before they were protected."""
     counts, done = sorted(map(int, os.environ.get("HANSE_APPLICATIONS", "1 5 50").split())), 0
@@ -77,17 +98,31 @@ class Applications:
         self.sites, self.namespaces, self._options = sites, [], [] if has_drills else ["--no-drill"]
         self.source, self.standby = sites.east, sites.west
         os.environ.update(ENVIRONMENT)
-        self.deploy(count)
+        self._numbers = itertools.count()
+        self._deploy(self._add_names(count))
 
-    def deploy(self, count: int) -> list[str]:
-        """Start more applications beside the others, and return their namespaces."""
-        names = [f"app-{len(self.namespaces) + number}" for number in range(count)]
-        self.namespaces += names
+    def _add_names(self, count: int) -> list[str]:
+        self.namespaces += (names := [f"app-{next(self._numbers)}" for _ in range(count)])
+        return names
+
+    def apply_protected(self, count: int) -> list[str]:
+        """Create more applications with their protection in one command, and return their namespaces."""
+        names = self._add_names(count)
+        manifests = (
+            each for name in names for each in (*map(json.dumps, _protection(name, self.sites)), _manifest(name))
+        )
+        self.sites.federation.kubectl("apply", "-f-", stdin="\n".join(manifests), timeout=600)
+        return names
+
+    def delete_unprotected(self) -> None:
+        self.source.kubectl("delete", "namespaces", *self.namespaces, timeout=600)
+        self.namespaces.clear()
+
+    def _deploy(self, names: Sequence[str]) -> None:
         namespaces = ({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": each}} for each in names)
         for manifests in (map(json.dumps, namespaces), map(_manifest, names)):
             self.source.kubectl("create", "-f-", stdin="\n".join(manifests))
         self._wait_for_pods(self.source)
-        return names
 
     def containers(self, site: Site) -> list[dict]:
         """Return the status of each running container, without those of drills."""
@@ -114,10 +149,10 @@ class Applications:
         east.kubectl("create", "-f-", stdin="\n".join(map(_manifest, self.namespaces)))
         return max(self._wait_for_pods(east)) - began
 
-    def protect(self, namespaces: Sequence[str], *options: str) -> None:
+    def protect(self, namespaces: Sequence[str]) -> None:
         def protect(namespace: str) -> None:
             bucket = f"--bucket={self.sites.repository}"
-            self.sites.federate("protect", namespace, bucket, f"--federation={NAME}", *self._options, *options)
+            self.sites.federate("protect", namespace, bucket, f"--federation={NAME}", *self._options)
 
         protect(namespaces[0])
         with concurrent.futures.ThreadPoolExecutor(4) as pool:

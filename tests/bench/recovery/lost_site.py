@@ -1,5 +1,5 @@
 """
-Benchmark the protection of twenty applications, the loss of a site with fifty, and its return, three times each.
+Benchmark the protection of twenty applications, and three times the loss of a site with fifty and its return.
 
 One pair of clusters serves all runs: the sites are lost in turns. Each figure comes with the CPU time of the programs.
 """
@@ -24,15 +24,14 @@ _PROGRAMS = 12
 def measure(figures: Figures) -> None:
     with running_sites() as sites:
         applications = Applications(sites, APPLICATIONS, has_drills=True)
-        names = applications.namespaces
         with profiled(figures, "Pods alone"):
-            figures.add(f"{len(names)} Pods start by themselves", applications.restart(), "s")
+            figures.add(f"{APPLICATIONS} Pods start by themselves", applications.restart(), "s")
+        applications.delete_unprotected()
         for first in range(0, APPLICATIONS, PROTECTED_TOGETHER):
-            protect(figures, applications, names[first : first + PROTECTED_TOGETHER])
+            protect(figures, applications, min(PROTECTED_TOGETHER, APPLICATIONS - first))
         for _ in range(RUNS):
             lose_site(figures, applications)
             bring_back(figures, applications)
-        protect(figures, applications, applications.deploy(PROTECTED_TOGETHER))
 
 
 @contextlib.contextmanager
@@ -57,12 +56,11 @@ def _wait_until_protected(sites: Sites, namespaces: Sequence[str]) -> None:
     wait_for(lambda: are_protected() or time.sleep(3), f"{len(namespaces)} are Protected")
 
 
-def protect(figures: Figures, applications: Applications, namespaces: Sequence[str]) -> None:
+def protect(figures: Figures, applications: Applications, count: int) -> None:
     with profiled(figures, "protect"):
         began = time.monotonic()
-        applications.protect(namespaces, "--timeout=0")
-        _wait_until_protected(applications.sites, namespaces)
-        figures.add(f"from the first command until {len(namespaces)} are Protected", time.monotonic() - began, "s")
+        _wait_until_protected(applications.sites, applications.apply_protected(count))
+        figures.add(f"from `kubectl apply` until {count} are Protected", time.monotonic() - began, "s")
     _wait_for_checks(applications)
 
 

@@ -152,7 +152,8 @@ class Ledger:
             return
         self._copy_time, time = standby["time"], seconds_of(standby["time"])
         nodes = {claim["name"]: claim["node"] for claim in story.status["claims"]}
-        if len(nodes) > 1 and (self.has_lost_volume or nodes.get(CLAIM) in story.bucket.silent_nodes):
+        not_ready = story.bucket.silent_nodes | self._sites[story.owner].nodes.without_runtime
+        if len(nodes) > 1 and (self.has_lost_volume or nodes.get(CLAIM) in not_ready):
             return  # the standby keeps its last good copy of this claim, and updates the others
         if time > unix_time() - COPY_SECONDS and not story.status["operation"] and self._emptied[story.owner] < time:
             current = self._volume
