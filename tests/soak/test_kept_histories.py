@@ -68,6 +68,24 @@ HISTORIES = {
         ["undo_deletion policy 3", "wait 2", "scale", "wait 55", "limit_history", "lose_site"],
         Shape(when_scaled="Delete", web="anywhere", files="1Gi", has_cron_job=True, fencing=True),
     ),
+    "a front end that starts first leaves the node of the restored volume": History(
+        ["cordon any lasting", "wait 36", "lose_bucket_and_site 70"],
+        Shape(
+            has_replaced_volume=True,
+            when_scaled="Delete",
+            is_spread=True,
+            cache="apart",
+            web="apart",
+            lacks_labels=True,
+            cpus=2,
+            has_journal=True,
+            is_replicated=True,
+            schedule="@every 1h",
+            names_cluster=True,
+            nodes=3,
+        ),
+        seed=1020113,
+    ),
 }
 
 

@@ -16,6 +16,7 @@ from cluster.backups.copying.choice import choose_copier, clean_up
 from cluster.backups.copying.copier import Copier, watched
 from cluster.backups.copying.ends import End
 from cluster.backups.copying.restic import ResticCopier
+from cluster.backups.crowding import Crowding
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.expected_pods import expected_pods
 from cluster.backups.instant.copies import Unreachable
@@ -418,7 +419,10 @@ class _Move:
         await federated.hand_over()
         await member_objects.create_all(target, self._objects or await self._read_objects(), self._record)
 
+        crowding = Crowding(target.namespace)
+
         async def obstacle() -> str:
+            await crowding.relieve(target.client)
             why = (await self._observe(target)).why_unready(awaited)
             return await federated.obstacle() or (why and f"in {target.name}, {why}")
 

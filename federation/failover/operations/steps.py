@@ -7,6 +7,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from functools import partial
 
+from cluster.backups.crowding import Crowding
 from cluster.backups.waiting import for_each
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.status_errors import ApiError
@@ -42,8 +43,7 @@ log = logging.getLogger(__name__)
 
 START_TIME = dt.timedelta(minutes=15)
 """How long the application has to become ready. A database may have a long log to replay."""
-
-
+_CROWDING_SECONDS = 5.0
 _SAVING = (Stage.STOPPING, Stage.BACKING_UP)
 
 
@@ -159,6 +159,7 @@ class _Steps:
                 for part in self._parts:
                     await part.context.save(holds=(waits[part],) if part in waits else ())
             await self._context.save(message=switched)
+            await for_each(waits, _Part.relieve_crowding)
             await asyncio.sleep(POLL_SECONDS)
 
 
@@ -173,7 +174,7 @@ class _Part:
             decisions.key,
         )
         self.last_writes, self.continuation = LastWrites(decisions), Continuation(decisions, slots)
-        self._points = FromPoint(decisions)
+        self._points, self._crowding = FromPoint(decisions), Crowding(decisions.key.namespace)
         self.why_unfenced = self.why_target_unfenced = ""
         """What was known about the source and the target just before the switch."""
 
@@ -292,6 +293,13 @@ class _Part:
             *images,
         )
         return Outcome(Event.DONE, "; ".join(filter(None, parts)))
+
+    async def relieve_crowding(self) -> None:
+        try:
+            async with asyncio.timeout(_CROWDING_SECONDS):
+                await self._crowding.relieve(self.context.member(self.context.operation.status.target))
+        except FAILURES as error:  # the wait shows why the application has not started
+            log.info("cannot make room for the Pods of %s: %s", self._key, describe_failure(error))
 
     def why_not_started(self, until: dt.datetime, switched: str) -> Outcome | Problem | None:
         """Return the end of the operation, or what it waits for. `switched` is the message of the switch."""

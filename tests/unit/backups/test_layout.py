@@ -6,6 +6,7 @@ import random
 import pytest
 
 from cluster.backups.claim_groups import WORKLOAD, claim_groups, without_layout
+from cluster.backups.crowding import pods_in_the_way
 from cluster.backups.layout import Site, Storage, find_layout, possible_nodes
 from cluster.machinery.objects import name_of
 
@@ -188,3 +189,32 @@ def test_without_a_layout_the_copy_pods_of_a_shared_local_claim_follow_one_of_th
     ]
     assert (placed[first].scheduling, placed[2]) == (groups[first].scheduling, groups[2])
     assert without_layout(groups, pods, set(names) - {"files"}, bound) == groups
+
+
+def owned(each, kind="ReplicaSet"):
+    each["metadata"]["ownerReferences"] = [{"kind": kind, "name": "owner", "controller": True}]
+    return each
+
+
+def in_the_way(nodes, *running, cpu="0"):
+    stuck = pod("db-0", "db", cpu=cpu) | {"status": {"conditions": [{"reason": "Unschedulable"}]}}
+    return list(map(name_of, pods_in_the_way(Site(nodes=nodes, pods=[stuck, *running]), "shop", {"db": ["a"]})))
+
+
+def test_a_front_end_that_came_first_leaves_the_node_of_the_volume():
+    web, other = owned(pod("web-1", apart=["db"], nodeName="a")), owned(pod("mail-1", nodeName="a"))
+    assert in_the_way(TWO, other, web) == ["web-1"]
+    large = [owned(pod(f"{name}-1", cpu="2", nodeName="a")) for name in ("web", "mail")]
+    assert in_the_way(TWO, *large, cpu="2") == ["web-1"]
+    assert in_the_way(TWO, *large, cpu="3") == ["web-1", "mail-1"]
+
+
+def test_no_pod_is_deleted_in_vain_or_for_good():
+    web = owned(pod("web-1", apart=["db"], nodeName="a"))
+    assert in_the_way(TWO[:1], web) == []
+    assert in_the_way([node("a", unschedulable=True), node("b")], web) == []
+    assert in_the_way(TWO, owned(pod("mail-1", nodeName="a"))) == []
+    assert in_the_way(TWO, pod("web-1", apart=["db"], nodeName="a")) == []
+    assert in_the_way(TWO, owned(pod("web-1", apart=["db"], nodeName="a"), "Job")) == []
+    assert in_the_way(TWO, owned(pod("web-1", "files", apart=["db"], nodeName="a"))) == []
+    assert in_the_way(TWO, web | {"metadata": web["metadata"] | {"namespace": "other"}}) == []
