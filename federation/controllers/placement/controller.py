@@ -270,6 +270,8 @@ class PlacementController:
 
     async def reconcile(self, ref: Ref) -> float | None:
         """Reconcile one Placement. Return the seconds until it must be replanned even without an event."""
+        if self.store.get(ref) is None and (new := self.template(ref)) is not None:
+            await self._planning.data.learn_of_protection(new)
         template = self.template(ref)
         if template is None or template["metadata"].get("deletionTimestamp"):
             if (last := self.store.get(ref)) is not None and "rollout" in last["spec"]:

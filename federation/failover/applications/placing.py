@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 import msgspec
 
 from cluster.backups.kinds import SCHEDULES
-from cluster.machinery.objects import Key
+from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import format_micro_time
 from federation.caches.effective_policy import rebalance_request
 from federation.failover.applications.data import ApplicationData, has_pods, with_created_only
@@ -84,6 +84,11 @@ class DataPlacing:
         data = self.data.state_of(_schedule_key(info)) if follows_data else None
         operations = self.data.operations.in_namespace(info.ref.namespace)
         return stopped_clusters(info.ref, info.template, assigned, operations, data)
+
+    async def learn_of_protection(self, template: Object) -> None:
+        """Before the first plan of an object with data, find a ProtectedApplication that was applied with it."""
+        if may_have_data(template):
+            await self.data.applications.catch_up_with(template)
 
     def awaits_policy(self, info: TemplateInfo) -> bool:
         """

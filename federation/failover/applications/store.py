@@ -35,6 +35,8 @@ class ApplicationStore:
         """The entries of deleted objects. They count until another object has them, so a deletion loses no fact."""
         self._awaited: dict[Key, Collection[str]] = {}
         """The namespaces of each object whose first spec has not been applied."""
+        self._complete_version = 0
+        """Every object that is older than this resourceVersion has been seen."""
         self._listener: Listener = lambda *_: None
 
     async def start(self, listener: Listener) -> None:
@@ -59,6 +61,15 @@ class ApplicationStore:
         """Return the entry that counts for a BackupSchedule whose Placement has this data."""
         candidates = (*self._entries.get(schedule, {}).values(), *filter(None, [self._homeless.get(schedule)]))
         return current_part(candidates, placed)
+
+    async def catch_up_with(self, other: Object) -> None:
+        """Read the objects that were created before this one of another kind, and that the watch has not brought."""
+        if self._informer is None or _version(other) <= self._complete_version:
+            return
+        listed = await self._client.list(PROTECTED_APPLICATIONS, metadata_only=True)
+        for home in set(map(key_of, listed["items"] or ())) - self._objects.keys():
+            await self._read(home)
+        self._complete_version = max(self._complete_version, _version(other), _version(listed))
 
     def awaits_first_spec(self, namespace: str) -> bool:
         return any(namespace in names for names in self._awaited.values())

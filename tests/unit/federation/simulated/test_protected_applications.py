@@ -11,6 +11,7 @@ from cluster.acme.conditions import condition_in
 from cluster.api.resources import DEPLOYMENTS, NAMESPACES, NODES, SECRETS
 from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.backups.selection import list_all
+from cluster.client.informer import Informer
 from cluster.client.rest import get_or_none
 from cluster.machinery.objects import Key, annotations_of, key_of
 from cluster.machinery.status_errors import Forbidden
@@ -90,6 +91,26 @@ async def test_one_apply_protects_a_new_application_and_its_spec_can_change(app,
     await app.east.change(power=False)
     await Group(app.history).runs_in(app.west)
     assert (await read_data_state(api, Key(FRONT, FRONT))).proof == "LeaseEnded"
+
+
+@protected_scenario(*DATABASE, drills=False)
+async def test_a_workload_whose_event_overtakes_its_application_waits_for_the_policy(app, before):
+    put, late = Informer._put, []
+
+    def put_or_delay(informer, *event):
+        if informer.resource == PROTECTED_APPLICATIONS:
+            late.append(event)
+        else:
+            put(informer, *event)
+
+    with mock.patch.object(Informer, "_put", put_or_delay):
+        await apply(app.api, NAMESPACES, "", FRONT)
+        await apply(app.api, PROTECTED_APPLICATIONS, FRONT, FRONT, spec=SPEC)
+        for kind, obj in front_end(("files",), host="elsewhere"):
+            await apply(app.api, kind, FRONT, obj["metadata"]["name"], spec=obj["spec"])
+        await asyncio.sleep(10)
+    assert late
+    assert await list_all(app.api, PLACEMENTS, FRONT) == []
 
 
 @protected_scenario(*DATABASE, drills=False, loss_seconds=120)
