@@ -5,6 +5,7 @@ Commands run in bash on the operator's machine. Their output is displayed but no
 """
 
 import asyncio
+import contextlib
 import os
 import re
 import shutil
@@ -157,7 +158,8 @@ async def _run(
                 on_line(line.decode(errors="replace"))
         exit_code = await process.wait()
     except asyncio.CancelledError:
-        os.killpg(process.pid, signal.SIGTERM)
+        with contextlib.suppress(ProcessLookupError):  # it has just ended
+            os.killpg(process.pid, signal.SIGTERM)
         await process.wait()
         raise
     return CommandResult(exit_code, output.decode(errors="replace"), "")

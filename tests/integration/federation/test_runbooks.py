@@ -18,7 +18,7 @@ from tests.integration.federation.processes import Endpoint
 from tests.integration.federation.terminal import member, operator as operator
 from tests.kubectl import needs_kubectl
 
-pytestmark = [needs_kubectl, pytest.mark.timeout(240)]
+pytestmark = [needs_kubectl, pytest.mark.timeout(600)]  # it runs seven runbooks on three members
 FEDERATION = {"FEDERATION": "prod"}
 
 
