@@ -190,7 +190,7 @@ def _unfinished(world: World) -> str:
         return "the lost volume was not restored"
     if any(not kept["until"] for kept in status["unmergedWrites"]):
         return "a former cluster was not seen to stop"
-    if status["standby"] and status["standby"]["message"]:
+    if world.shape.copy_seconds and status["standby"]["message"]:
         return f"the standby is not warm: {status['standby']['message']}"
     is_held = _reasons(world) - _HOLDS_AFTER_REPAIR or status["operation"]
     return "; ".join(part["message"] for part in world.story.parts.values()) if is_held else ""
