@@ -10,6 +10,7 @@ from cluster.machinery.objects import Object
 from federation.failover.status.liveness import LEASE_SECONDS
 from tests.fakes.member.controllers import JOBS
 from tests.federations.simulated.data_nodes import GRACE_SECONDS
+from tests.federations.simulated.data_protection import HOME
 from tests.federations.simulated.data_restic import is_among
 from tests.federations.simulated.data_sites import NAME, NAMESPACE, Site, Write, workload_of
 from tests.federations.simulated.generator.story import Story, ranges, seconds_of
@@ -157,6 +158,8 @@ class Predictions:
             is_asked, lost = at and (claim in named or not named), self._lost(claim)
             self._expect(story.has_faults or is_asked or not lost, f"without a fault, {claim} has lost {ranges(lost)}")
             later = [story.writes[number] for number in self._present(claim)]
+            if claim == HOME and all(write.time > since for write in later):
+                continue  # a program has created it since
             later = [write for write in later if is_asked and at < write.time < switched]
             self._expect(not later, f"after going back, {claim} has later writes: {ranges(later)}")
         self.accepts_claims(claims)

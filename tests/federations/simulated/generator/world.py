@@ -235,5 +235,7 @@ class World:
 
     @property
     def reaches_pods(self) -> bool:
-        """Whether a change at the federation reaches every node."""
+        """Whether a change at the federation reaches every node without delay."""
+        if self.owner.member.behaves.latency:
+            return False
         return self.story.has_federation and self.story.has_credential and not (self.outages or self._node_faults)
