@@ -87,7 +87,15 @@ async def delete_all_retained(world: World) -> None:
 
 async def drill(world: World) -> None:
     world.has_drills, request = True, str(len(world.commands))
-    await patch_schedule(world, "a drill", spec={"drill": {"schedule": "@every 1m", "request": request}})
+    await set_drill(world, {"schedule": "@every 1m", "request": request})
+
+
+async def set_drill(world: World, drill: dict | None) -> None:
+    """A group is drilled only if each of its namespaces asks for that."""
+    await patch_schedule(world, "a drill" if drill else "no drill", spec={"drill": drill})
+    for namespace in world.story.parts.keys() - {NAMESPACE}:
+        patching = world.stack.tenant.patch(SCHEDULES, namespace, {"spec": {"drill": drill}}, namespace=namespace)
+        await world.run(f"kubectl patch backupschedule -n {namespace}: the same", patching)
 
 
 async def restore(world: World, name: str) -> None:
@@ -153,6 +161,7 @@ async def lose_federation(world: World, with_site: str) -> None:
     world.tell("* the federation is lost")
     if with_site == "site" or world.owner.name not in world.reachable():
         await world.outage(world.owner, "120", "power")
+        world.predictions.is_job_forgotten = True
     await world.history.agent.aclose()
     world.has_snapshot, world.members, world.unrecovered = False, set(), set(world.sites)
     await _restart_federation(world, world.stack.rebuild())

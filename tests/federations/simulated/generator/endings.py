@@ -13,7 +13,7 @@ from federation.membership.turns import turn_of
 from tests.federations.simulated.data_nodes import EVICTION_SECONDS, GRACE_SECONDS
 from tests.federations.simulated.data_sites import NAMESPACE, workload_of
 from tests.federations.simulated.generator import commands
-from tests.federations.simulated.generator.changes import backups, patch_schedule
+from tests.federations.simulated.generator.changes import backups
 from tests.federations.simulated.generator.comparison import FAILOVER_SECONDS
 from tests.federations.simulated.generator.faults import partition
 from tests.federations.simulated.generator.predictions import NOTICE_SECONDS
@@ -210,5 +210,5 @@ async def _end_drills(world: World) -> None:
 
     await commands.drill(world)
     world.expect(await world.until(has_passed, REPAIR_SECONDS), f"no drill passes: {story.status['drills']}")
-    await patch_schedule(world, "no drill", spec={"drill": None})
+    await commands.set_drill(world, None)
     world.expect(await world.until(is_clean, REPAIR_SECONDS), "a drill has left objects behind")

@@ -35,6 +35,8 @@ class Predictions:
         for write in story.writes:
             self._current[write.claim].add(write.number)
         self.given_up: set[str] = set()
+        self.is_job_forgotten = False
+        """Whether the Job was applied to a new federation while the site in which it had run was lost."""
         self.has_hidden_damage = False
         """Whether a backup is damaged. Only a daily check or a restore notices that."""
         self._destroyed: set[str] = set()
@@ -216,7 +218,8 @@ class Predictions:
     def _check_job(self) -> None:
         """Every history waits for the Job before its first event."""
         runs = [site.name for site in self._sites.values() for pod in site.started if workload_of(pod) == "setup"]
-        self._expect(len(runs) == self._shape.has_job, f"the Job has run in {runs}")
+        is_repeated = self.is_job_forgotten and len(runs) > 1
+        self._expect(len(runs) == self._shape.has_job or is_repeated, f"the Job has run in {runs}")
         if runs and self.is_ready:
             self._expect(self._owner.member.get(JOBS, "setup", NAMESPACE), f"{self._owner.name} lacks the Job")
 
