@@ -57,7 +57,12 @@ async def scale(world: World, by_hand: str) -> None:
             predictions.gives_up(claims)
             for claim in filter(None, map(world.owner.claim, claims)):
                 world.owner.nodes.delete(CLAIMS, claim)
-            await asyncio.sleep(20)  # a claim that returns before the next backup counts as lost, as in `replace_claim`
+            await asyncio.sleep(5)
+            known = set(backups(world))
+            if not await world.until(lambda: backups(world).keys() - known, 70):
+                # If the claim returns before the next backup, it counts as lost, and the operator may restore it.
+                world.story.has_faults = True
+                world.ledger.destroys(world.owner, claims[0])
 
 
 async def add_workload(world: World) -> None:
