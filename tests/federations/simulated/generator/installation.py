@@ -81,7 +81,9 @@ async def _deploy(history: DataHistory, shape: Shape) -> None:
 
 async def _protect(history: DataHistory, shape: Shape) -> None:
     api, before = history.stack.api, lasting_pods(history)
-    options = {"loss_seconds": shape.accepted_loss, "drills": False if shape.front else None}
+    # A namespace that was protected while empty has a drill, which cannot start an operator's database.
+    has_only_operator = shape.deployed == "after" and shape.has_operator and not (shape.cache or shape.web)
+    options = {"loss_seconds": shape.accepted_loss, "drills": False if shape.front or has_only_operator else None}
     lines = await protect(history, privileged=shape.tunes_kernel, **options)
     assert lines[-1] == f"Namespace {NAMESPACE} is Protected.", lines
     if shape.is_group:

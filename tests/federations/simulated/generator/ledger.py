@@ -15,6 +15,8 @@ NOTICE_SECONDS = 20
 """How long a probe can be out of date, or a site that has returned can keep its old database running."""
 COPY_SECONDS = 5
 """A status with an older copy of the standby may come from a restored store."""
+PREFERENCE_SECONDS = 15
+"""A failover takes the standby's copy of a lost claim even if a backup is this much newer."""
 
 
 class Loss(NamedTuple):
@@ -214,7 +216,13 @@ class Ledger:
         ]
         # A person who took a backup by hand knows of it, and it never expires.
         by_hand = self._destroyed & self._backed_up(by_hand=True)
-        unnamed = self._without(application, *named, by_hand, self._excused)
+        passed_over = [
+            number
+            for number in self._destroyed
+            for loss in self._restores.values()
+            if loss.since <= self._story.writes[number].time <= loss.since + PREFERENCE_SECONDS
+        ]
+        unnamed = self._without(application, *named, by_hand, passed_over, self._excused)
         self._expect(not unnamed, f"the status names no protected copy of the writes: {ranges(unnamed)}")
         losses = [*self._restores.values(), *self._unmerged.values()]
         unreported = [write for write in self._without(application) if not any(loss.covers(write) for loss in losses)]
