@@ -68,7 +68,7 @@ async def _deploy(history: DataHistory, shape: Shape) -> None:
         if shape.is_group:
             await install_in(history, FRONT, shape.objects(FRONT))
         await install(history, shape.objects())
-    elif shape.deployed == "before":
+    elif shape.deployed == "before" and not shape.has_operator:  # without a policy, every member gets its resource
         await api.patch(CLUSTERS, "west", {"spec": {"unschedulable": True}})
         await history.apply_manifests()
         await asyncio.sleep(15)
@@ -82,7 +82,7 @@ async def _deploy(history: DataHistory, shape: Shape) -> None:
 async def _protect(history: DataHistory, shape: Shape) -> None:
     api, before = history.stack.api, lasting_pods(history)
     # A namespace that was protected while empty has a drill, which cannot start an operator's database.
-    has_only_operator = shape.deployed == "after" and shape.has_operator and not (shape.cache or shape.web)
+    has_only_operator = shape.deployed != "in a member" and shape.has_operator and not (shape.cache or shape.web)
     options = {"loss_seconds": shape.accepted_loss, "drills": False if shape.front or has_only_operator else None}
     lines = await protect(history, privileged=shape.tunes_kernel, **options)
     assert lines[-1] == f"Namespace {NAMESPACE} is Protected.", lines
