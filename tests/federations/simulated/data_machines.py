@@ -162,7 +162,7 @@ class Machine(StoreUser):
                     await asyncio.wait([kubelet])
 
     async def _run_kubelet(self, client: ApiClient, own_file: Path, guard_file: Path) -> None:
-        self._fences = NodeFences(
+        self._fences = fences = NodeFences(
             client,
             self.name,
             own_file,
@@ -173,9 +173,10 @@ class Machine(StoreUser):
             boot_id=str(self._boots),
         )
         try:
-            await self._fences.run()
+            await fences.run()
         finally:
-            self._fences = None
+            if self._fences is fences:  # the next kubelet may have started already
+                self._fences = None
 
     # The cgroups of the Pods.
 

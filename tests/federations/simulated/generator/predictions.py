@@ -47,8 +47,6 @@ class Predictions:
         self._promised: dict[str, set[int]] | None = None
         self._ready_time = self._federation_seen = unix_time()
         self._was_ready, self._seconds_apart = False, 0
-        self._has_expired_probes = False
-        """Whether the site was cut off during a long outage of the federation, so that its probes have expired."""
         self._excused_until = -math.inf
         """Until then, the application may stop for a reason that is not the federation's."""
         self._stopped = ""
@@ -93,8 +91,7 @@ class Predictions:
     def is_ready(self) -> bool:
         """Whether all Pods run, in a site that is not lost. Without probes, one that renews its lease is not."""
         shape, owner = self._shape, self._owner
-        is_probed = shape.is_probed and not self._has_expired_probes
-        renews = shape.is_fenced and not is_probed and owner.name not in self._story.bucket.cut_off_nodes
+        renews = shape.is_fenced and not shape.is_probed and owner.name not in self._story.bucket.cut_off_nodes
         return (owner.is_connected or renews) and self._running(owner) >= self._wanted()
 
     def _running(self, site: Site) -> Counter[str]:
@@ -122,8 +119,6 @@ class Predictions:
         """`parts` has the status of each namespace that has one now."""
         story, now = self._story, unix_time()
         self._was_ready &= story.owner == story.previous_owner
-        is_long_outage = now > self._federation_seen + 60
-        self._has_expired_probes = not self._owner.is_connected and (self._has_expired_probes or is_long_outage)
         self._check_stop()
         for write in () if story.is_recovering else story.new_writes:
             if write.site == story.previous_owner and write.claim not in self.given_up:

@@ -122,7 +122,8 @@ class Shape:
 
     @property
     def is_probed(self) -> bool:
-        return self.has_probes or bool(self.published)
+        """A simulated member gives a Service no endpoints for an operator's Pods, so that Service has no name."""
+        return self.has_probes or self.published == "ingress" or (bool(self.published) and not self.has_operator)
 
     @property
     def can_have_twin(self) -> bool:
