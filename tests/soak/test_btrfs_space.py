@@ -419,3 +419,22 @@ async def test_local_points_never_fail_a_write_and_go_before_a_standbys_points(t
         assert 2 < max(counts) < 14
         assert (await site.names("data"))[-1] == "n15"
         assert await site.names("standby") == ["point"]
+
+
+async def test_inconsistent_quotas_of_a_disk_with_btrfs_are_counted_again(tmp_path):
+    async with running_site(tmp_path / "site", disk=("btrfs", "400M")) as site:
+        files, pool = await site.make("data"), site.store.pool
+        site.kill()
+        sh(f"btrfs quota enable {pool.path}")
+        eventually(lambda: quotas.status(pool.path).is_exact, "the first count has ended")
+        sh(f"head -c 1M /dev/urandom > file; sync -f .; btrfs subvolume snapshot . {pool.path}/other; sync -f .", files)
+        sh(
+            f"btrfs qgroup create 1/1 .; btrfs qgroup assign --no-rescan 0/{subvolumes.id_of(files)} 1/1 . || true",
+            files,
+        )
+        sh("sync -f .", files)
+        assert quotas.status(pool.path).is_inconsistent
+
+        pool.maintain(may_move=False)
+
+        eventually(lambda: sh("sync -f .", files) or quotas.status(pool.path).is_exact, "the limits apply again")

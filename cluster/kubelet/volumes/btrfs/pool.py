@@ -90,16 +90,17 @@ class Pool:
                 fit(device)
 
     def maintain(self, *, may_move: bool) -> None:
-        """Repair what other programs do to the image, and give one that an earlier release made what a new one has."""
-        if not self._image.exists() or not self.open():
+        """Repair what other programs do to the pool, and give an image of an earlier release what a new one has."""
+        if not self.open():
+            return
+        if (status := quotas.status(self.path)).is_inconsistent and not status.is_counting:
+            quotas.count_again(self.path)  # no limit applies until then, also on a disk that has Btrfs itself
+        if not self._image.exists():
             return
         with self._locked():
             self._fill_image()
-            status = quotas.status(self.path)
             if not status.is_enabled:
                 quotas.enable(self.path)
-            elif status.is_inconsistent and not status.is_counting:
-                quotas.count_again(self.path)
             elif status.is_exact:
                 quotas.remove_unused(self.path)
             disk = os.statvfs(self._root)
