@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 
 import orjson
 
-from cluster.api.resources import NAMESPACES, PODS, Resource, named
+from cluster.api.resources import NAMESPACES, PODS, Resource, by_kind, named
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, SESSION, title_of
 from cluster.backups.selection import list_all
 from cluster.backups.waiting import for_each
@@ -38,6 +38,7 @@ QUOTAS, ACCOUNTS = named("resourcequotas"), named("serviceaccounts")
 WEBHOOKS = tuple(
     named(f"{kind}webhookconfigurations.admissionregistration.k8s.io") for kind in ("mutating", "validating")
 )
+_API_SERVICES = named("apiservices.apiregistration.k8s.io")
 _DRY_RUN = {"dryRun": "All"}
 _FIELD_MANAGER = "federation"
 _SUBSTITUTE = "default"
@@ -65,6 +66,8 @@ class _Target:
         self._undiscovered = undiscovered
         self._planned: dict[Ref, Planned] = {}
         self._live: dict[Ref, Object | None] = {}
+        self._aggregated: dict[str, bool] = {}
+        """By the name of an APIService."""
         self._charges: list[Charge] = []
         self._essential: list[Charge] = []
         """Those of the Pods without which the application would not run."""
@@ -106,10 +109,20 @@ class _Target:
             return Refusal(f"would not get {title_of(planned.obj)}: {planned.fault}")
         if (resource := self._resource_of(planned.obj)) is None:
             return self._unserved(planned)
+        if await self._is_aggregated(resource):  # some such servers ignore the option, and store the object
+            return None
         if resource.qualified != PODS.qualified and (refusal := await self._try_object(planned, resource)):
             return refusal
         pod = first_pod(planned.obj)
         return await self._try_pod(planned, pod) if pod else None
+
+    async def _is_aggregated(self, resource: Resource) -> bool:
+        if by_kind(resource.api_version, resource.kind) is not None:
+            return False
+        if (name := f"{resource.version}.{resource.group}") not in self._aggregated:
+            service = await get_or_none(self._client, _API_SERVICES, name) or {}
+            self._aggregated[name] = bool((service.get("spec") or {}).get("service"))
+        return self._aggregated[name]
 
     def _unserved(self, planned: Planned) -> Refusal | None:
         (group, kind, _, _), version = planned.ref, planned.obj["apiVersion"]

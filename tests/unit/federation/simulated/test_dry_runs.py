@@ -10,7 +10,7 @@ import yaml
 
 from cluster.api.resources import NAMESPACES, PODS, SERVICES, named
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.backups.kinds import CLAIMS, DEFINITIONS, SCHEDULES
 from cluster.client.rest import ApiClient
 from cluster.machinery.patches import merge_patch
 from federation.api.refs import Ref
@@ -19,6 +19,7 @@ from federation.failover.dry_runs.prerequisites import copy_prerequisites
 from federation.failover.dry_runs.target import ask
 from federation.migration.progress import read_placement
 from federation.migration.promote import Refused
+from tests.fakes.fake_member import FakeMember
 from tests.federations.simulated.moved_database import SETS, apply, install, running_sites
 from tests.waiting import until
 
@@ -325,3 +326,19 @@ async def test_priority_class_of_an_override_is_a_hold_and_blocks_a_move_until_i
     assert await refused() == []
     await sites.command("east", "west", **what).move()
     await until(lambda: sites.writer == "west", "the database runs in west")
+
+
+async def test_an_aggregated_api_gets_no_dry_run():
+    """Some of these servers store the object."""
+    definitions, note = yaml.safe_load_all(within("default", [definition(text={"type": "string"}), NOTE]))
+    api = {"group": "default.test", "version": "v1", "service": {"namespace": "default", "name": "notes"}}
+    api |= {"groupPriorityMinimum": 1000, "versionPriority": 15}
+    async with FakeMember("west") as member, ApiClient(member.config) as client:
+        member.put(DEFINITIONS, definitions)
+        assert await ask(client, "default", [Planned(note)]) == []
+        assert member.requests["create", "notes.default.test"] == 1
+
+        service = manifest("apiregistration.k8s.io/v1", "APIService", "", spec=api)
+        member.put(named("apiservices.apiregistration.k8s.io"), service | {"metadata": {"name": "v1.default.test"}})
+        assert await ask(client, "default", [Planned(note)]) == []
+        assert member.requests["create", "notes.default.test"] == 1
