@@ -1,4 +1,4 @@
-"""SeaweedFS and MinIO as real S3 servers that check signatures. They come from the PATH, or else from conda-forge."""
+"""Real S3 servers that check signatures. They come from the PATH, or else from conda-forge."""
 
 import contextlib
 import json
@@ -25,6 +25,8 @@ ENVIRONMENT = {
 }
 POLICY = Path(__file__).parents[1] / "docs/examples/backup-policy.json"
 SECOND_KEYS = {"AWS_ACCESS_KEY_ID": "second", "AWS_SECRET_ACCESS_KEY": "second-secret-of-the-test"}
+GARAGE_KEYS = {"AWS_ACCESS_KEY_ID": f"GK{'1' * 24}", "AWS_SECRET_ACCESS_KEY": "2" * 64}
+"""Garage rejects the others for their form."""
 
 
 def offsite_settings(folder: Path, endpoint: str, secret: str = ACCESS.secret_access_key) -> dict[str, str]:
@@ -48,8 +50,49 @@ def seaweedfs(folder: Path, address: str) -> Iterator[str]:
     argv += ["-s3", f"-s3.ip.bind={address}", "-s3.config=s3.json", "-s3.port.iceberg=0", "-volume.max=50"]
     argv += ["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock", "-master.volumeSizeLimitMB=512"]
     argv += [f"-{name}={port}" for name, port in ports.items()]
+    (folder / "master").write_text(f"127.0.0.1:{ports['master.port']}.{ports['master.port.grpc']}")
     with _serving(argv, folder, f"http://{address}:{ports['s3.port']}", {}) as endpoint:
         yield endpoint
+
+
+def weed_shell(folder: Path, *commands: str) -> str:
+    """Run commands of `weed shell` in the server of this folder."""
+    argv = [_program("weed", "seaweedfs", folder), "shell", f"-master={(folder / 'master').read_text()}"]
+    return _output(argv, folder, "".join(f"{command}\n" for command in commands))
+
+
+@contextlib.contextmanager
+def garage(folder: Path, root_domain: str = ".s3.invalid") -> Iterator[str]:
+    """Yield the endpoint of one node on loopback, with BUCKET for GARAGE_KEYS. A host in `root_domain` is a bucket."""
+    port, rpc = free_ports(2)
+    (folder / "garage.toml").write_text(
+        f'metadata_dir = "meta"\ndata_dir = "data"\ndb_engine = "sqlite"\nreplication_factor = 1\n'
+        f'rpc_bind_addr = "127.0.0.1:{rpc}"\nrpc_public_addr = "127.0.0.1:{rpc}"\nrpc_secret = "{"1" * 64}"\n'
+        f'[s3_api]\napi_bind_addr = "127.0.0.1:{port}"\ns3_region = "garage"\nroot_domain = "{root_domain}"\n'
+    )
+    argv = [_program("garage", "garage", folder), "--config=garage.toml"]
+
+    def prepare() -> bool:
+        if subprocess.run([*argv, "status"], cwd=folder, capture_output=True, check=False).returncode:
+            return False
+        node = garage_command(folder, "node id --quiet").partition("@")[0]
+        for command in (
+            f"layout assign --zone=test --capacity=1G {node}",
+            "layout apply --version=1",
+            f"key import --yes -n test {' '.join(GARAGE_KEYS.values())}",
+            f"bucket create {BUCKET}",
+            f"bucket allow --read --write --key test {BUCKET}",
+        ):
+            garage_command(folder, command)
+        return True
+
+    with _running([*argv, "server"], folder, {}, prepare):
+        yield f"http://127.0.0.1:{port}"
+
+
+def garage_command(folder: Path, command: str) -> str:
+    """Run `garage` for the server of this folder."""
+    return _output([_program("garage", "garage", folder), "--config=garage.toml", *command.split()], folder)
 
 
 @contextlib.contextmanager
@@ -121,10 +164,17 @@ def delete_all(endpoint: str, keys: Mapping[str, str], name: str) -> None:
         attempt(client.delete_bucket)
 
 
+def _output(argv: list[str], folder: Path, stdin: str = "") -> str:
+    done = subprocess.run(argv, cwd=folder, input=stdin, capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
 def _program(name: str, package: str, folder: Path) -> str:
     if (program := shutil.which(name)) is None:
         root = folder / package / "root"  # a server and its client share the folder
-        CondaForge((package,), with_dependencies=False, keep=("bin",)).install(root)
+        if not root.exists():
+            CondaForge((package,), with_dependencies=False, keep=("bin",)).install(root)
         program = str(root / CONDA_PREFIX.lstrip("/") / "bin" / name)
     return program
 
@@ -132,7 +182,6 @@ def _program(name: str, package: str, folder: Path) -> str:
 @contextlib.contextmanager
 def _serving(argv: list[str], folder: Path, endpoint: str, variables: Mapping[str, str]) -> Iterator[str]:
     def create_bucket() -> bool:
-        assert server.poll() is None, (folder / "log").read_text()[-2000:]
         with (
             contextlib.suppress(BotoCoreError, ClientError),
             contextlib.closing(new_client(endpoint, ACCESS)) as client,
@@ -140,12 +189,24 @@ def _serving(argv: list[str], folder: Path, endpoint: str, variables: Mapping[st
             return bool(client.create_bucket(Bucket=BUCKET))
         return False
 
+    with _running(argv, folder, variables, create_bucket):
+        yield endpoint
+
+
+@contextlib.contextmanager
+def _running(
+    argv: list[str], folder: Path, variables: Mapping[str, str], prepare: Callable[[], bool]
+) -> Iterator[None]:
+    def is_prepared() -> bool:
+        assert server.poll() is None, (folder / "log").read_text()[-2000:]
+        return prepare()
+
     with (
         (folder / "log").open("wb") as log,
         subprocess.Popen(argv, cwd=folder, env={**os.environ, **variables}, stdout=log, stderr=log) as server,
     ):
         try:
-            eventually(create_bucket, f"{Path(argv[0]).name} serves", timeout=180)
-            yield endpoint
+            eventually(is_prepared, f"{Path(argv[0]).name} serves", timeout=180)
+            yield
         finally:
             server.kill()

@@ -37,6 +37,8 @@ _CAUSES = {
     "ExpiredToken": "the temporary keys have expired",
     "NoSuchBucket": "it does not exist",
 }
+_FULL = re.compile(r"quota is reached|QuotaExceeded|cap exceeded")
+"""Garage and B2 report that as a denied request."""
 _PERMISSIONS = {
     "GET": "s3:GetObject and s3:ListBucket",
     "PUT": "s3:PutObject, also for an object that exists",
@@ -211,6 +213,8 @@ def _rejection(response: Response) -> BucketError:
         cause = f"it is in the region {region}; set AWS_DEFAULT_REGION to that"
     elif is_redirect:
         cause = "it has another endpoint; use that in the repository's URL"
+    elif _FULL.search(text):
+        cause = "it has reached a quota or a cap; raise that"
     elif status == HTTPStatus.FORBIDDEN and "expired" in text.lower() and code not in _CAUSES:
         cause = "the signature has expired, or a clock is wrong"
     elif status == HTTPStatus.FORBIDDEN:

@@ -11,11 +11,20 @@ from urllib.parse import urlsplit
 DEFAULT_REGION = "us-east-1"
 REGION = r"[A-Za-z0-9_-]{1,63}"
 _AMAZON = re.compile(r"s3(?:[.-](?:dualstack\.)?(?P<region>[a-z]{2}-[a-z-]+-\d+))?\.amazonaws\.com")
-_PROVIDERS = (
-    _AMAZON,
-    re.compile(r"s3\.(?P<region>[a-z]+-[a-z0-9-]+)\.(?:backblazeb2\.com|wasabisys\.com|scw\.cloud)"),
-    re.compile(r"(?P<region>[a-z]+\d+)\.your-objectstorage\.com"),
-)
+_R2 = "Cloudflare R2"
+_PROVIDERS = {
+    "Amazon S3": _AMAZON,
+    "Backblaze B2": re.compile(r"s3\.(?P<region>[a-z]+-[a-z0-9-]+)\.backblazeb2\.com"),
+    _R2: re.compile(r".+\.r2\.cloudflarestorage\.com"),
+    "Hetzner": re.compile(r"(?P<region>[a-z]+\d+)\.your-objectstorage\.com"),
+    "Scaleway": re.compile(r"s3\.(?P<region>[a-z]+-[a-z0-9-]+)\.scw\.cloud"),
+    "Wasabi": re.compile(r"s3(?:\.(?P<region>[a-z]+-[a-z0-9-]+))?\.wasabisys\.com"),
+}
+
+
+def provider_of(url: str) -> str:
+    """Return the provider whose S3 endpoint this is, or an empty string. No customer controls such a host."""
+    return next((name for name, pattern in _PROVIDERS.items() if pattern.fullmatch(_host(url))), "")
 
 
 def is_amazon(url: str) -> bool:
@@ -26,9 +35,10 @@ def region_of(url: str, configured: str = "") -> str:
     """Return an empty string if only the server knows."""
     if configured:
         return configured
-    if _host(url).endswith(".r2.cloudflarestorage.com"):
+    if provider_of(url) == _R2:
         return "auto"
-    return next((match["region"] or "" for pattern in _PROVIDERS if (match := pattern.fullmatch(_host(url)))), "")
+    matches = (pattern.fullmatch(_host(url)) for pattern in _PROVIDERS.values())
+    return next((match["region"] or "" for match in matches if match), "")
 
 
 def in_region(url: str, region: str) -> str:

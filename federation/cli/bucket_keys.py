@@ -24,6 +24,7 @@ from federation.host.protection.keys.holders import DEFAULT, Holder, find, read_
 from federation.host.protection.keys.policy import policy_for
 from federation.host.protection.keys.reach import describe_keys
 from federation.host.protection.keys.replacement import KeyReplacer
+from federation.host.protection.keys.servers import identify, server_warnings
 
 T = TypeVar("T")
 _OF_CHANGES = ("names", "dry_run", "seconds", "sure", "as_json")
@@ -87,27 +88,35 @@ def bucket_keys(context: click.Context, /, **options: Any) -> None:
 def _list(federation: str | None, as_json: bool) -> None:
     with report_errors(as_json):
         entries = asyncio.run(describe_keys(holders := _holders(federation)))
+        warnings = asyncio.run(server_warnings(bucket for holder in holders for bucket in holder.buckets()))
         default = find(holders, DEFAULT)
         if as_json:
-            print_json({"default": default and {"url": default.urls[0], "key": default.key_id}, "keys": entries})
+            described = default and {"url": default.urls[0], "key": default.key_id}
+            print_json({"default": described, "keys": entries, "warnings": warnings})
             return
         columns = ("namespace", "secret", "repository", "key", "reach")
         rows = [[*(entry[name] for name in columns), ",".join(entry["sharedWith"]) or "-"] for entry in entries]
         lines = list(format_columns([[*map(str.upper, columns), "SHARED WITH"], *rows]))
         if default:
             lines.append(f"New namespaces use {default.urls[0]}. The federation's key is {default.key_id}.")
-        for line in filter(None, (*lines, *(entry["message"] for entry in entries))):
+        lines += [*(entry["message"] for entry in entries), *(f"Warning: {each}" for each in warnings)]
+        for line in filter(None, lines):
             click.echo(line)
 
 
 def _print_policy(names: tuple[str, ...], bucket: str | None, is_minio: bool, federation: str | None) -> None:
     if len(names) != 1:
         raise click.UsageError("--policy needs one namespace")
-    (namespace,) = names
+    namespace, unused = names[0].partition("/")[0], dict.fromkeys((KEY_ID, SECRET_KEY), "unused")
     with report_errors(as_json=False):
-        url = bucket or plan.url_for(namespace, _holders(federation))
-        location = bucket_at(url, dict.fromkeys((KEY_ID, SECRET_KEY), "unused"))
-        click.echo(json.dumps(policy_for(location, namespace.partition("/")[0], is_minio=is_minio), indent=2))
+        if bucket:
+            location = bucket_at(bucket, unused)
+        else:
+            location = plan.with_key(holder := plan.holder_for(names[0], _holders(federation)), holder.urls[0], unused)
+        policy = policy_for(location, namespace, is_minio=is_minio)
+        if not (server := asyncio.run(identify(location))).takes_policy:
+            click.echo(f"Warning: Do not use this policy with {server.name}. {server.advice(namespace)}", err=True)
+        click.echo(json.dumps(policy, indent=2))
 
 
 def _replace(names: tuple[str, ...], default: bool, bucket: str | None, cacert: Path | None, **options: Any) -> None:

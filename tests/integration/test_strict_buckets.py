@@ -23,7 +23,7 @@ from provisioner.actions.cluster import verify_bucket
 from provisioner.transports.base import CommandResult
 from tests.long_runs import long_run
 from tests.released_restic import released_restic
-from tests.s3_server import ACCESS, BUCKET, ENVIRONMENT, minio, seaweedfs
+from tests.s3_server import ACCESS, BUCKET, ENVIRONMENT, GARAGE_KEYS, garage, minio, seaweedfs
 from tests.strict_bucket import ALL_RULES, PROVIDERS, Rejection, strict_bucket
 
 # The servers need micromamba, which `make test` does not install.
@@ -108,6 +108,19 @@ async def test_all_clients_work_without_a_configured_region(server, verify, prov
         assert "Contents" not in client.list_objects_v2(Bucket=name, Prefix="verified/")
 
 
+async def test_all_clients_find_the_region_of_garage(verify, monkeypatch, tmp_path):
+    """Garage checks the region itself, so it cannot stand behind the rules of a provider."""
+    for name, value in GARAGE_KEYS.items():
+        monkeypatch.setenv(name, value)
+    with garage(tmp_path) as url:
+        checks = await verify(f"{url}/{BUCKET}/verified")
+        objects = await trial.with_region(objects_in(f"{url}/{BUCKET}", "node", **GARAGE_KEYS))
+        await assert_that_a_node_can_only_renew(objects, "40[03]")
+
+    assert [check for check in checks.values() if not check.ok] == []
+    assert "NOT AVAILABLE" in checks["shared state this machine"].said
+
+
 @pytest.mark.parametrize(("method", "permission"), [("PUT", "s3:PutObject"), ("DELETE", "s3:DeleteObject")])
 async def test_a_missing_permission_is_named(server, verify, method, permission):
     def deny(request, _bucket):
@@ -122,8 +135,11 @@ async def test_a_missing_permission_is_named(server, verify, method, permission)
 
 
 async def test_a_node_can_only_renew(server):
-    objects, now = objects_in(f"{server}/{BUCKET}", "node"), utc_now()
-    witness = objects.witness(now)
+    await assert_that_a_node_can_only_renew(objects_in(f"{server}/{BUCKET}", "node"), "403")
+
+
+async def assert_that_a_node_can_only_renew(objects: TermObjects, status: str) -> None:
+    witness = objects.witness(now := utc_now())
     for clock_error in (dt.timedelta(hours=23), dt.timedelta(days=-4)):
         await trial.try_as_node(objects.witness(now + clock_error))
 
@@ -133,7 +149,7 @@ async def test_a_node_can_only_renew(server):
         (witness.put_lease.replace(LEASE, REVOCATION), bytes(32)),
         (objects.witness(now - dt.timedelta(days=8)).put_lease, bytes(32)),
     ):
-        with pytest.raises(bucket.BucketError, match="HTTP status 403"):
+        with pytest.raises(bucket.BucketError, match=f"HTTP status {status}"):
             await bucket.request("PUT", url, "", body)
     await bucket.request("PUT", objects.witness(now, any_size=True).put_lease, "", b"a node of Hanse 0.3.0")
 

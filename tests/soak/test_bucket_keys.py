@@ -4,29 +4,24 @@ import asyncio
 import contextlib
 import itertools
 import json
-import os
-import subprocess
 from unittest import mock
 
 import pytest
 from botocore.exceptions import ClientError
 
 from cluster.api.resources import SECRETS
-from cluster.backups.kinds import DEFINITIONS, SCHEDULES, definitions
+from cluster.backups.kinds import SCHEDULES
 from cluster.backups.repository import KEY_ID, PASSWORD, SECRET_KEY
 from cluster.bucket_versions.protection import check_protection
 from cluster.clock import utc_now
 from cluster.fencing import bucket, trial
 from cluster.fencing.witness import TermObjects
 from cluster.snapshots.s3 import S3Access, new_client
-from cluster.testing import control_plane
-from federation.host.protection.keys import handover
 from federation.host.protection.keys.choice import bucket_at
-from federation.host.protection.keys.holders import DEFAULT, encoded, values_of
+from federation.host.protection.keys.holders import DEFAULT, encoded
 from federation.host.protection.keys.minio import can_issue
-from tests.integration.federation.operated import Api, operated
-from tests.released_restic import released_restic
 from tests.s3_server import ACCESS, BUCKET, ENVIRONMENT, add_user, minio, minio_client, protect_bucket
+from tests.soak.bucket_commands import Commands, federation_of
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(400)
@@ -35,45 +30,23 @@ NUMBERS = itertools.count()
 
 @pytest.fixture(scope="module")
 def servers(tmp_path_factory):
-    with contextlib.ExitStack() as stack:
-        stack.enter_context(mock.patch.object(bucket, "is_permitted", lambda address: address == "127.0.0.1"))
-        stack.enter_context(mock.patch.object(handover, "_START_SECONDS", 0))
-        stack.enter_context(mock.patch.dict(os.environ, AWS_EC2_METADATA_DISABLED="true"))
-        endpoint = stack.enter_context(minio(folder := tmp_path_factory.mktemp("server")))
-        operator = stack.enter_context(operated(folder / "hanse"))
-        for name in ("east", "west", "north"):
-            member = Api(stack.enter_context(control_plane(hollow_nodes=1)).kubeconfig)
-            for definition in definitions():
-                member.call(lambda client, obj=definition: client.create(DEFINITIONS, obj))
-            operator.join(name, member)
-        eventually(lambda: {each["phase"] for each in operator.json("status")["clusters"]} == {"Ready"}, "members")
+    folder = tmp_path_factory.mktemp("server")
+    with federation_of(folder, "east", "west", "north") as (operator, _), minio(folder) as endpoint:
         yield endpoint, minio_client(folder, endpoint), operator
 
 
-class Store:
-    """A new bucket as the manual describes it, and a federation without a default bucket."""
+class Store(Commands):
+    """A new bucket as the manual describes it."""
 
     def __init__(self, servers, folder):
-        (self.endpoint, self.mc, self.operator), self.folder = servers, folder
-        self.name, self.api = f"bucket-{next(NUMBERS)}", self.operator.api
+        self.endpoint, self.mc, operator = servers
+        super().__init__(operator, folder)
+        self.name = f"bucket-{next(NUMBERS)}"
         self.key, self.url = protect_bucket(self.mc, folder, self.name), f"s3:{self.endpoint}/{self.name}/team+a"
-        if self.default():
-            self.api.delete(SECRETS, DEFAULT.name, DEFAULT.namespace)
-
-    def federate(self, *arguments, key=None, code=0):
-        with mock.patch.dict(os.environ, key or {}):
-            return " ".join(self.operator.run(*arguments, code=code).split())
 
     def protect(self, namespace, *more, key=None, code=0):
         more = (*more, f"--bucket={self.url}") if key else more
-        standby = "--standby=north" if namespace == "edge" else "--standby=west"
-        return self.federate("protect", namespace, "--cluster=east", standby, "--timeout=0", *more, key=key, code=code)
-
-    def default(self):
-        return values_of(self.api.get(SECRETS, DEFAULT.name, DEFAULT.namespace))
-
-    def secret(self, namespace):
-        return values_of(self.api.get(SECRETS, f"{namespace}-repository", namespace))
+        return super().protect(namespace, *more, key=key, code=code, standby="north" if namespace == "edge" else "west")
 
     def write_key(self, namespace, key):
         """Hanse 0.4.0 wrote the federation's key, and the Secret differs in nothing else."""
@@ -91,17 +64,6 @@ class Store:
 
     def issued_keys(self):
         return self.mc("admin", "user", "svcacct", "list", "store", self.key[KEY_ID], "--json").count("hanse-")
-
-    def restic(self, namespace, *arguments):
-        argv = [released_restic(self.folder), "--no-cache", f"--repo={self.url}/{namespace}", *arguments]
-        variables = {**self.secret(namespace), "PATH": os.defpath}
-        done = subprocess.run(argv, env=variables, input=namespace, text=True, capture_output=True, check=False)
-        assert done.returncode == 0, done.stderr
-        return done.stdout
-
-    def back_up(self, namespace):
-        self.restic(namespace, "init")
-        self.restic(namespace, "backup", "--stdin")
 
     def assert_denied(self, namespace, other):
         key, prefix = self.secret(namespace), f"team+a/{other}"
@@ -124,12 +86,15 @@ def store(servers, tmp_path):
 
 
 def test_the_secret_of_a_namespace_reaches_nothing_of_another(store):
-    assert "Create a key in MinIO" in store.protect("shop", "--dry-run", key=store.key)
+    assert "Create a key in MinIO" in (plan := store.protect("shop", "--dry-run", key=store.key))
+    assert "CVE-2026-41145" in plan
     assert store.issued_keys() == 0
     store.protect("shop", key=store.key)
     assert "bucket key" not in store.protect("shop-2")
     assert "Keep the namespace's own key" in store.protect("shop", key=store.key)
     assert store.issued_keys() == 2
+    assert "CVE-2026-41145" in store.protect("shop", "--dry-run")
+    assert "CVE-2026-41145" in str(store.operator.json("bucket-keys")["warnings"])
     assert store.default()[SECRET_KEY] == store.key[SECRET_KEY]
 
     for namespace in ("shop", "shop-2"):
@@ -205,7 +170,7 @@ def test_a_user_creates_the_keys_where_the_server_issues_none(store):
     policy["Statement"].append({"Effect": "Deny", "Action": ["admin:*"]})
     wide = store.user(json.dumps(policy))
     store.federate("bucket-keys", "--replace", "--default", f"--bucket={store.url}", key=wide)
-    assert "also reaches the backups of other namespaces" in store.protect("mail-2")
+    assert "also reaches the backups of mail." in store.protect("mail-2")
     store.back_up("mail-2")
     assert "bucket-keys --policy mail-2" in store.federate("bucket-keys", "--issue", "mail-2", code=2)
 

@@ -4,13 +4,11 @@ import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from cluster.api import resources
-from cluster.api.resources import NAMESPACES, SECRETS
+from cluster.api.resources import SECRETS
 from cluster.backups.repository import KEY_ID, PASSWORD, SECRET_KEY
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.fencing.bucket import BucketError
-from cluster.machinery.objects import Key, Object, annotations_of
+from cluster.machinery.objects import Key, Object
 from cluster.notifications import receivers
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.failover.definition.objects import own_object, secret_name
@@ -32,16 +30,16 @@ from federation.host.protection.keys.holders import (
     is_federations,
     is_same_key,
     key_id_of,
+    namespaces_reading,
     namespaces_with,
     read_holders,
-    sharing_warning,
+    sharing_warnings,
     values_of,
 )
+from federation.host.protection.keys.servers import server_warnings
 from federation.host.protection.keys.trials import has_repository
+from federation.host.protection.keys.users import of_tenants, with_users
 from federation.host.protection.options import Options, rejected
-from federation.placement.tenancy import allowed_clusters
-
-_ROLE_BINDINGS = resources.named("rolebindings.rbac.authorization.k8s.io")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -74,23 +72,32 @@ async def plan_repository(
     secret, holders = Key(namespace, stored.get("secretName") or secret_name(namespace)), await read_holders(federation)
     own = values_of(found := await get_or_none(federation, SECRETS, secret.name, namespace))
     if stored and PASSWORD in own and options.bucket is None:
-        return RepositoryPlan(url=stored["url"], secret=secret, limits=_sharing(own, [namespace], holders))
+        limits = sharing_warnings(own, {namespace, *namespaces_with(own, holders)}, holders)
+        limits += await server_warnings(holder.buckets() if (holder := find(holders, secret)) else ())
+        return RepositoryPlan(url=stored["url"], secret=secret, limits=limits)
     if own and PASSWORD not in own:
         raise rejected(f"Secret {secret} exists, and is not that of a repository", "Rename that Secret.")
     for member in members:  # a member outlasts its federation
         found = found if PASSWORD in values_of(found) else await get_or_none(member, SECRETS, secret.name, namespace)
     earlier = holder_of(found) if found else None
     key, is_kept = await _choose_key(options, stored, earlier if own or stored else None, holders)
-    values, is_tenant = secret_values(key.bucket), await _is_tenants(federation, namespace)
-    if not (is_kept or options.bucket or key.issues) and (is_tenant or await _has_users(federation, namespace)):
-        raise rejected(
-            f"the users of namespace {namespace} could read the federation's key, which reaches all backups",
-            f"Create a key with the policy that `federate bucket-keys --policy {namespace}` prints. {NAME_BUCKET}",
-        )
-    url, default, steps = str(key.bucket), None, []
-    if options.bucket and not (find(holders, DEFAULT) or is_tenant or key.is_limited):
-        default = _secret(*DEFAULT, {URL: url, **secret_values(options.bucket)})
-        steps.append(f"Keep the bucket and its keys for other namespaces, in Secret {DEFAULT}.")
+    values, url, default, steps = secret_values(key.bucket), str(key.bucket), None, []
+    limits = await _limits(key, options, stored, holders)
+    if not (is_kept or key.issues) and is_federations(values, holders):
+        readers = {namespace, *(() if options.bucket else namespaces_reading(values, holders))}
+        _require_no_users(key, await with_users(readers, federation, members))
+    if options.bucket and not (find(holders, DEFAULT) or key.reach.is_limited_to_prefix):
+        readers = namespaces_reading(options.bucket.variables, holders)
+        # A tenant may have brought the key, even if its namespace gets an issued one.
+        readers |= {namespace} & await of_tenants(federation) if key.issues else {namespace, *options.group}
+        if not (users := await with_users(readers, federation, members)):
+            default = _secret(*DEFAULT, {URL: url, **secret_values(options.bucket)})
+            steps.append(f"Keep the bucket and its keys for other namespaces, in Secret {DEFAULT}.")
+        elif not is_kept:
+            limits.append(
+                f"The bucket does not become the default, because namespace {users[0]} has users of its own. "
+                "`federate bucket-keys --replace --default --bucket URL` sets one, with a key that they cannot read."
+            )
     if not (password := values_of(found).get(PASSWORD) or await _given_password(key, options)):
         password = secrets.token_urlsafe(32)
         steps.append(f"Generate the repository's password, in Secret {secret}.")
@@ -107,7 +114,7 @@ async def plan_repository(
         password=password,
         default=default,
         steps=steps,
-        limits=_limits(key, options, stored, holders),
+        limits=limits,
     )
 
 
@@ -126,12 +133,12 @@ async def _choose_key(
     if earlier and given:  # the command may bring a new CA or region
         key = {name: earlier.values.get(name, "") for name in (KEY_ID, SECRET_KEY)}
         earlier = replace(earlier, values=secret_values(given) | key)
-    if earlier and (kept := await still_works(earlier, url)):
+    if earlier and (kept := await still_works(earlier, url, holders)):
         # A repeated command with --bucket must not undo `federate bucket-keys`.
         if given is None or is_same_key(given.variables, earlier.values):
             return kept, True
         is_origin = earlier.was_issued_with(key_id_of(given.variables)) or is_federations(given.variables, holders)
-        if is_origin and (kept.is_limited or (kept.untested and stored.get("url") == url)):
+        if is_origin and (kept.reach.is_limited_to_prefix or (kept.untested and stored.get("url") == url)):
             return kept, True
     if given is None:
         if stored or default is None:
@@ -141,17 +148,14 @@ async def _choose_key(
     return await choose_key(given, options.namespace, holders), False
 
 
-async def _is_tenants(federation: ApiClient, namespace: str) -> bool:
-    """Return whether the namespace is limited to some clusters. Unlike a RoleBinding, a tenant cannot remove that."""
-    stored = await get_or_none(federation, NAMESPACES, namespace) or {"metadata": {}}
-    return bool(annotations_of(stored).keys() & {allowed_clusters.NAMES, allowed_clusters.SELECTOR})
-
-
-async def _has_users(federation: ApiClient, namespace: str) -> bool:
-    """Return whether the namespace gives a role to a user or a group."""
-    bindings = await list_all(federation, _ROLE_BINDINGS, namespace)
-    subjects = (subject for binding in bindings for subject in binding.get("subjects") or ())
-    return any(each["kind"] != "ServiceAccount" and not each["name"].startswith("system:") for each in subjects)
+def _require_no_users(key: KeyChoice, users: Sequence[str]) -> None:
+    """Reject the federation's key for a namespace if its users, or those of another one, could read that key."""
+    if users:
+        reader = key.namespace if key.namespace in users else users[0]
+        raise rejected(
+            f"the users of namespace {reader} could read the federation's key, which reaches all backups in its bucket",
+            key.server.advice(key.namespace, is_protected=False),
+        )
 
 
 async def _given_password(key: KeyChoice, options: Options) -> str:
@@ -170,24 +174,20 @@ async def _given_password(key: KeyChoice, options: Options) -> str:
     return options.password
 
 
-def _limits(key: KeyChoice, options: Options, stored: Object, holders: Sequence[Holder]) -> list[str]:
+async def _limits(key: KeyChoice, options: Options, stored: Object, holders: Sequence[Holder]) -> list[str]:
     limits, protected = [], {holder.secret.namespace for holder in holders}
     if why := key.untested:
         limits.append(f"This machine could not test the bucket: {why}. The federation and the nodes must reach it.")
+    else:
+        limits += await server_warnings([key.bucket])
     if not key.issues:
-        new = [name for name in options.group if name not in protected and not key.is_limited]
-        limits += _sharing(key.bucket.variables, [key.namespace, *new], holders, is_wide=key.is_wide)
+        new = [name for name in options.group if name not in protected and not key.reach.is_limited_to_prefix]
+        sharing = {key.namespace, *new, *namespaces_with(key.bucket.variables, holders)}
+        warnings = sharing_warnings(key.bucket.variables, sharing, holders, key.reach.reached)
+        limits += warnings or filter(None, [key.reach.doubt])
     if stored and stored["url"] != str(key.bucket):
         limits.append(f"The earlier backups stay in {stored['url']}, and a failover no longer uses them.")
     return limits
-
-
-def _sharing(
-    key: Mapping[str, str], namespaces: Sequence[str], holders: Sequence[Holder], *, is_wide: bool = False
-) -> list[str]:
-    sharing = {*namespaces, *namespaces_with(key, holders)}
-    is_shared = is_wide or len(sharing) > 1 or is_federations(key, holders)
-    return [sharing_warning(key_id_of(key), sharing)] if is_shared else []
 
 
 async def plan_receivers(federation: ApiClient, options: Options) -> tuple[Object | None, list[str]]:

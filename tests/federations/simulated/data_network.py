@@ -38,6 +38,8 @@ def simulated_network(
             raise bucket.BucketError("the bucket did not answer")
         if storage.rejects(URL(url).query.get("X-Amz-Credential", "").partition("/")[0]):
             raise bucket.BucketError("the bucket does not know the key", 403)
+        if "list-type" in URL(url).query:
+            return b"<ListBucketResult/>"
         if method == "GET":
             return objects.get(url.partition("?")[0])
         if storage.is_read_only:

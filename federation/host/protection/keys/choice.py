@@ -1,7 +1,7 @@
 """Chooses the key that a namespace gets: the given one, or a narrower one that the server issues with it."""
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 
 from cluster.backups.errors import BackupError
@@ -10,6 +10,8 @@ from cluster.fencing.bucket import BucketError
 from federation.errors import FederateError
 from federation.host.protection.keys import minio, trials
 from federation.host.protection.keys.holders import Holder, key_id_of
+from federation.host.protection.keys.reach import Reach, reach_of
+from federation.host.protection.keys.servers import UNKNOWN, Server, identify
 from federation.host.protection.options import rejected
 
 NAME_BUCKET = "Add --bucket s3:https://HOST/BUCKET, and set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."
@@ -37,8 +39,9 @@ class KeyChoice:
     bucket: Bucket
     """It has the given key."""
     namespace: str
-    is_limited: bool = False
-    """Whether the given key is denied the prefixes of other namespaces."""
+    reach: Reach = field(default_factory=Reach)
+    """That of the given key."""
+    server: Server = UNKNOWN
     issues: bool = False
     untested: str = ""
     """Why this machine got no answer from the bucket."""
@@ -51,11 +54,6 @@ class KeyChoice:
     def repository(self) -> str:
         return f"{self.bucket}/{self.namespace}"
 
-    @property
-    def is_wide(self) -> bool:
-        """Whether the namespace would get a key that is known to reach other prefixes."""
-        return not (self.is_limited or self.issues or self.untested)
-
     async def obtain(self) -> dict[str, str]:
         """Return the values for the namespace's Secret. Raises FederateError."""
         if not self.issues:
@@ -63,7 +61,7 @@ class KeyChoice:
         try:
             issued = await minio.issue(self.bucket, self.namespace)
             await trials.try_key(issued, self.namespace)
-            if not await trials.is_limited(issued, self.namespace):
+            if not await trials.is_limited_to_prefix(issued, self.namespace):
                 raise BucketError(f"the server ignores the policy of the key {key_id_of(issued.variables)}")
         except BucketError as error:
             what, again = f"namespace {self.namespace} got no key", "Fix the cause, and run the same command again."
@@ -71,41 +69,44 @@ class KeyChoice:
         return secret_values(issued)
 
 
-async def _examine_key(bucket: Bucket, namespace: str) -> KeyChoice:
+async def _examine_key(bucket: Bucket, namespace: str, holders: Sequence[Holder]) -> KeyChoice:
     """Return the choice of the given key itself. Raises BucketError if the bucket rejects it."""
     try:
-        return KeyChoice(bucket, namespace, is_limited=await trials.is_limited(bucket, namespace))
+        return KeyChoice(bucket, namespace, await reach_of(bucket, namespace, holders))
     except BucketError as error:
         if error.status:
             raise
         return KeyChoice(bucket, namespace, untested=str(error))
 
 
-async def choose_key(bucket: Bucket, namespace: str, holders: Iterable[Holder]) -> KeyChoice:
+async def choose_key(bucket: Bucket, namespace: str, holders: Sequence[Holder]) -> KeyChoice:
     """
     Return the narrowest choice. Changes nothing. Raises WrongInputError.
 
     A key that has issued others is never handed out itself, as it would be during an outage of the bucket.
     """
     try:
-        choice = await _examine_key(bucket, namespace)
-        if choice.is_wide and await minio.can_issue(bucket, namespace):
-            return KeyChoice(bucket, namespace, issues=True)
+        if not (choice := await _examine_key(bucket, namespace, holders)).untested:
+            await trials.try_listing(bucket, namespace)
+            choice = replace(choice, server=await identify(bucket))
+        is_narrowable = choice.server.issues_keys and not choice.reach.is_limited_to_prefix
+        if is_narrowable and await minio.can_issue(bucket, namespace):
+            return replace(choice, issues=True)
     except BucketError as error:
         raise rejected(f"for {bucket}/{namespace}, {error}", "Correct the bucket's URL or its keys.") from error
     if issued := next((holder for holder in holders if holder.was_issued_with(choice.key_id)), None):
         why = choice.untested or "the server does not allow that"
         raise rejected(
             f"the key {choice.key_id} has issued that of Secret {issued.secret}, but issues none for {bucket}: {why}",
-            f"Try again, or use a key with the policy that `federate bucket-keys --policy {namespace}` prints.",
+            f"Try again, or give the namespace its own key. {choice.server.advice(namespace, is_protected=False)}",
         )
     return choice
 
 
-async def still_works(holder: Holder, url: str) -> KeyChoice | None:
+async def still_works(holder: Holder, url: str, holders: Sequence[Holder] = ()) -> KeyChoice | None:
     """Examine the Secret's key, and return None if it is incomplete or the bucket denies it the repository."""
     try:
-        return await _examine_key(bucket := bucket_at(url, holder.values), holder.secret.namespace)
+        return await _examine_key(bucket := bucket_at(url, holder.values), holder.secret.namespace, holders)
     except FederateError:
         return None
     except BucketError as error:

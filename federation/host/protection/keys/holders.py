@@ -1,14 +1,16 @@
 """Finds the federation's Secrets that have the key of a bucket, and says which namespaces share one."""
 
 import base64
+import contextlib
 import hashlib
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cluster.api.resources import SECRETS
+from cluster.backups.errors import BackupError
 from cluster.backups.kinds import SCHEDULES
-from cluster.backups.repository import KEY_ID, SECRET_KEY
+from cluster.backups.repository import KEY_ID, SECRET_KEY, Bucket, parse_location
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, annotations_of, key_of
@@ -40,6 +42,12 @@ class Holder:
     @property
     def has_repository(self) -> bool:
         return bool(self.urls) and self.secret != DEFAULT
+
+    def buckets(self) -> Iterator[Bucket]:
+        for url in self.urls:
+            with contextlib.suppress(BackupError):  # the schedule's status has this error
+                if isinstance(location := parse_location(url, self.values), Bucket):
+                    yield location
 
     def was_issued_with(self, key_id: str) -> bool:
         return self.key_id.startswith(issued_prefix(key_id))
@@ -107,22 +115,41 @@ def is_federations(key: Mapping[str, str], holders: Iterable[Holder]) -> bool:
     return (default := find(holders, DEFAULT)) is not None and is_same_key(default.values, key)
 
 
-def sharing_warning(key_id: str, namespaces: Collection[str]) -> str:
-    """Describe a key that several namespaces have, or that is not limited to the one that has it."""
-    names = sorted(namespaces)
+def namespaces_reading(key: Mapping[str, str], holders: Iterable[Holder]) -> set[str]:
+    """Return the namespaces that have the key in any Secret, except the federation's own."""
+    return {each.secret.namespace for each in holders if is_same_key(each.values, key)} - {SYSTEM_NAMESPACE}
+
+
+def sharing_warnings(
+    key: Mapping[str, str], namespaces: Collection[str], holders: Sequence[Holder], reached: Collection[str] = ()
+) -> list[str]:
+    """
+    Return a warning if several namespaces have the key, or if it reaches the backups of one that does not have it.
+
+    `reached` has those that a trial has found. The federation's key reaches the default bucket without a trial.
+    """
+    names, key_id, others = sorted(namespaces), key_id_of(key), set(reached)
+    if (default := find(holders, DEFAULT)) and is_same_key(default.values, key):
+        url = _bare(default.urls[0])
+        others |= {each.secret.namespace for each in holders if each.has_repository and url in map(_bare, each.urls)}
     if names[1:]:
         risk = f"Namespaces {', '.join(names)} share the bucket key {key_id}, so each can delete the others' backups."
+    elif listed := ", ".join(sorted(others.difference(names))):
+        risk = f"Namespace {names[0]} has the bucket key {key_id}, which also reaches the backups of {listed}."
     else:
-        risk = f"Namespace {names[0]} has the bucket key {key_id}, which also reaches the backups of other namespaces."
-    return f"{risk} `federate bucket-keys` shows how each namespace gets a narrower key."
+        return []
+    return [f"{risk} `federate bucket-keys` shows how each namespace gets a narrower key."]
+
+
+def _bare(url: str) -> str:
+    return url.rstrip("/")
 
 
 def key_warnings(holders: Sequence[Holder]) -> list[str]:
     """Return what `federate status` says. It sends no request to a bucket, and so only compares the keys."""
     warnings = []
     for holder in (each for each in holders if each.has_repository):
-        if len(namespaces := namespaces_with(holder.values, holders)) > 1 or is_federations(holder.values, holders):
-            warnings.append(sharing_warning(holder.key_id, namespaces))
+        warnings += sharing_warnings(holder.values, namespaces_with(holder.values, holders), holders)
         if holder.replaced:
             warnings.append(
                 f"Namespace {holder.secret.namespace} may still use the bucket key {', '.join(holder.replaced)}. "

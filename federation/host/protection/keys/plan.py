@@ -8,7 +8,7 @@ from cluster.backups.waiting import for_each
 from cluster.machinery.objects import Key
 from federation.host.protection.keys.choice import KeyChoice, bucket_at, choose_key, still_works
 from federation.host.protection.keys.holders import DEFAULT, Holder, find, is_federations, is_same_key, key_id_of
-from federation.host.protection.keys.policy import own_key_advice
+from federation.host.protection.keys.servers import UNKNOWN
 from federation.host.protection.options import rejected
 
 _LIST = "`federate bucket-keys` shows the Secrets and their keys."
@@ -43,10 +43,10 @@ def default_holder(holders: Sequence[Holder]) -> Holder:
     return default
 
 
-def url_for(name: str, holders: Sequence[Holder]) -> str:
-    """Return the bucket of NAMESPACE or NAMESPACE/SECRET, or the one that a new namespace would get."""
+def holder_for(name: str, holders: Sequence[Holder]) -> Holder:
+    """Return the Secret of NAMESPACE or NAMESPACE/SECRET, or that of the bucket that a new namespace would get."""
     is_known = any(each.has_repository and each.secret.namespace == name.partition("/")[0] for each in holders)
-    return (named_holders([name], holders)[0] if is_known else default_holder(holders)).urls[0]
+    return named_holders([name], holders)[0] if is_known else default_holder(holders)
 
 
 def with_key(holder: Holder, url: str, key: Mapping[str, str]) -> Bucket:
@@ -110,11 +110,11 @@ def _require_default_bucket(chosen: Sequence[Holder], default: Holder) -> None:
     for holder in chosen:
         if not _uses(holder, default):
             why = f"the federation's key is only for {default.urls[0]}, and Secret {holder.secret} has another URL"
-            raise rejected(why, own_key_advice(holder.secret.namespace))
+            raise rejected(why, UNKNOWN.advice(holder.secret.namespace))
 
 
 def _require_issuing(changes: Sequence[Change]) -> None:
     for change in changes:
         if (choice := change.choice) and not choice.issues:
             why = choice.untested or f"the server is not MinIO, or does not allow that for the key {choice.key_id}"
-            raise rejected(f"cannot issue a key for {choice.namespace}: {why}", own_key_advice(choice.namespace))
+            raise rejected(f"cannot issue a key for {choice.namespace}: {why}", choice.server.advice(choice.namespace))

@@ -37,12 +37,5 @@ def policy_for(bucket: Bucket, namespace: str, *, is_minio: bool = False) -> Obj
     return {"Version": "2012-10-17", "Statement": statements}
 
 
-def own_key_advice(namespace: str) -> str:
-    return (
-        f"Create a key with the policy that `federate bucket-keys --policy {namespace}` prints, "
-        f"and run `federate bucket-keys --replace {namespace}` with it."
-    )
-
-
 def _statement(effect: str, actions: tuple[str, ...], *resources: str) -> Object:
     return {"Effect": effect, "Action": [f"s3:{action}" for action in actions], "Resource": list(resources)}

@@ -1,29 +1,101 @@
-"""Says what the keys reach: each for `federate bucket-keys`, and those of a stolen member."""
+"""Says which repositories a key reaches: for a plan, for `federate bucket-keys`, and for a stolen member."""
 
 import asyncio
 import contextlib
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from urllib.parse import urlsplit
 
-from cluster.backups.errors import BackupError
-from cluster.backups.repository import Bucket, parse_location
+from cluster.backups.repository import REGION, Bucket
 from cluster.backups.waiting import for_each
 from cluster.fencing.bucket import BucketError
 from cluster.machinery.objects import Key, Object
-from federation.host.protection.keys import minio, trials
+from cluster.net.buckets import provider_of
+from federation.host.protection.keys import trials
 from federation.host.protection.keys.holders import Holder, is_federations, is_same_key, namespaces_with
-from federation.host.protection.keys.policy import own_key_advice
+from federation.host.protection.keys.servers import identify
 from federation.migration.exposure import Exposed
 
 _SECONDS = 10
 """How long the requests to buckets may delay the removal of a stolen member."""
 
 
-def _buckets(holder: Holder) -> Iterator[Bucket]:
-    for url in holder.urls if holder.has_repository else ():
-        with contextlib.suppress(BackupError):  # the schedule's status has this error
-            if isinstance(location := parse_location(url, holder.values), Bucket):
-                yield location
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Reach:
+    """What a namespace's key can read of the repositories of the other namespaces."""
+
+    is_limited_to_prefix: bool = False
+    """Whether it is denied the prefixes next to its own, so that no other namespace can use it with the same URL."""
+    has_others: bool = False
+    reached: Sequence[str] = ()
+    doubts: Mapping[str, str] = field(default_factory=dict)
+    """For each namespace whose repository could not be tried, the reason."""
+
+    @property
+    def verdict(self) -> str:
+        if self.reached:
+            return "Wide"
+        return "Limited" if not self.doubts and (self.has_others or self.is_limited_to_prefix) else "NotChecked"
+
+    @property
+    def doubt(self) -> str:
+        if not self.doubts:
+            return ""
+        names = sorted(self.doubts)
+        return f"Whether the key reaches the backups of {', '.join(names)} was not checked: {self.doubts[names[0]]}."
+
+
+async def reach_of(bucket: Bucket, namespace: str, holders: Iterable[Holder]) -> Reach:
+    """Try the key on each repository of another namespace. Only reads. Raises BucketError for its own."""
+    is_limited_to_prefix = await trials.is_limited_to_prefix(bucket, namespace)
+    others = [each for each in holders if each.has_repository and each.secret.namespace != namespace]
+    reached, doubts = set(), {}
+
+    async def attempt(holder: Holder) -> None:
+        try:
+            if is_same_key(holder.values, bucket.variables) or await _reaches_any(bucket, holder):
+                reached.add(holder.secret.namespace)
+        except BucketError as error:
+            doubts[holder.secret.namespace] = str(error)
+
+    await for_each(others, attempt)
+    return Reach(
+        is_limited_to_prefix=is_limited_to_prefix, has_others=bool(others), reached=sorted(reached), doubts=doubts
+    )
+
+
+async def _reaches_any(own: Bucket, holder: Holder) -> bool:
+    for other in holder.buckets():
+        if await _reaches(own, other, holder.secret.namespace):
+            return True
+    return False
+
+
+async def _reaches(own: Bucket, other: Bucket, namespace: str) -> bool:
+    """
+    Return whether the key of `own` may read the namespace's repository in `other`. Raises BucketError.
+
+    A tenant chooses its URL, and must not learn the ID of another key. So a request goes only to the key's own endpoint
+    or provider. Another endpoint may be a second name of that server, which then has the repository.
+    """
+    (endpoint, *_), (other_endpoint, name, prefix) = own.parts, other.parts
+    if endpoint == other_endpoint:
+        return await trials.reaches(replace(own, url=other.url), namespace)
+    if provider_of(endpoint) and provider_of(other_endpoint):
+        if provider_of(endpoint) != provider_of(other_endpoint):
+            return False
+        url = f"https://{urlsplit(other_endpoint).hostname}/{name}/{prefix}".rstrip("/")
+        return await trials.reaches(replace(own, url=url, variables={**own.variables, REGION: ""}), namespace)
+    try:
+        if await trials.has_repository(replace(own, url=f"{endpoint}/{name}/{prefix}".rstrip("/")), namespace):
+            return True
+    except BucketError as error:
+        if not trials.is_out_of_reach(error):
+            raise
+        return False
+    if not await trials.has_repository(other, namespace):
+        raise BucketError("the repository does not exist yet, so its endpoint may be that of the same server")
+    return False
 
 
 async def describe_keys(holders: Sequence[Holder]) -> list[Object]:
@@ -31,28 +103,44 @@ async def describe_keys(holders: Sequence[Holder]) -> list[Object]:
 
     async def describe(use: tuple[Holder, Bucket]) -> Object:
         holder, bucket = use
-        namespace, issues, message = holder.secret.namespace, False, ""
+        namespace, reach, is_default = holder.secret.namespace, Reach(), is_federations(holder.values, holders)
         others = sorted(namespaces_with(holder.values, holders) - {namespace})
         try:
-            reach = "Limited" if await trials.is_limited(bucket, namespace) else "Wide"
-            issues = is_federations(holder.values, holders) and await minio.is_minio(bucket)
+            reach = await reach_of(bucket, namespace, holders)
         except BucketError as error:
-            reach, message = "Rejected" if error.status else "NotChecked", f"{holder.secret}: {error}."
-        if issues:
-            message = f"For a key that reaches only {namespace}, run `federate bucket-keys --issue {namespace}`."
-        elif reach == "Wide" or others or is_federations(holder.values, holders):
-            message = f"{message} {own_key_advice(namespace)}".strip()
+            verdict, lines = "Rejected" if error.status else "NotChecked", [f"{holder.secret}: {error}."]
+        else:
+            verdict, lines = reach.verdict, [f"{holder.secret}: {line}" for line in _findings(reach, is_default)]
+        if is_default or others or reach.reached:
+            server = await identify(bucket)
+            if is_default and server.issues_keys:
+                lines.append(
+                    f"For a key that reaches only {namespace}, run `federate bucket-keys --issue {namespace}`."
+                )
+            elif others or reach.reached:
+                lines.append(server.advice(namespace))
         return {
             "namespace": namespace,
             "secret": holder.secret.name,
             "repository": f"{bucket}/{namespace}",
             "key": holder.key_id,
             "sharedWith": others,
-            "reach": reach,
-            "message": message,
+            "reach": verdict,
+            "reaches": list(reach.reached),
+            "message": " ".join(lines),
         }
 
-    return await for_each([(holder, bucket) for holder in holders for bucket in _buckets(holder)], describe)
+    return await for_each(
+        [(each, bucket) for each in holders if each.has_repository for bucket in each.buckets()], describe
+    )
+
+
+def _findings(reach: Reach, is_default: bool) -> list[str]:
+    if reach.reached:
+        return [f"The key also reaches the backups of {', '.join(reach.reached)}."]
+    if reach.verdict == "NotChecked":
+        return [reach.doubt or "No other namespace has a repository on which to try the key."]
+    return ["A new namespace gets this key too, unless you give it another with --bucket."] * is_default
 
 
 async def reached_by(exposed: Sequence[Exposed], holders: Sequence[Holder]) -> list[Exposed]:
@@ -67,16 +155,16 @@ async def reached_by(exposed: Sequence[Exposed], holders: Sequence[Holder]) -> l
     for holder in (each for each in holders if each.secret not in known):
         if any(is_same_key(holder.values, each.values) or holder.key_id in each.replaced for each in stolen):
             found.append(Exposed(*holder.secret, "bucket-key", "same-key"))
-        else:
-            pairs += [(thief, holder) for thief in stolen]
-    sources = ["not-checked" * any(_neighbors(*pair)) for pair in pairs]
+        elif holder.has_repository:
+            pairs += [(thief, holder) for thief in stolen if thief.has_repository]
+    sources = ["not-checked" * _are_neighbors(*pair) for pair in pairs]
 
     async def check(index: int) -> None:
         thief, holder = pairs[index]
         with contextlib.suppress(BucketError):  # it stays "not-checked"
-            for own, other in _neighbors(thief, holder):
+            for own in thief.buckets():
                 await trials.has_repository(own, thief.secret.namespace)
-                if await trials.reaches(replace(other, variables=own.variables), holder.secret.namespace):
+                if await _reaches_any(own, holder):
                     sources[index] = "wide-key"
                     return
             if not thief.replaced:  # the federation cannot try the member's earlier key
@@ -89,9 +177,10 @@ async def reached_by(exposed: Sequence[Exposed], holders: Sequence[Holder]) -> l
     return sorted([*found, *(Exposed(*secret, "bucket-objects", source) for secret, source in worst.items())])
 
 
-def _neighbors(thief: Holder, holder: Holder) -> Iterator[tuple[Bucket, Bucket]]:
-    """Yield the pairs of buckets with the same endpoint or the same name. A server can have several endpoints."""
-    for own in _buckets(thief):
-        for other in _buckets(holder):
-            if own.parts[0] == other.parts[0] or own.parts[1] == other.parts[1]:
-                yield own, other
+def _are_neighbors(thief: Holder, holder: Holder) -> bool:
+    """Return whether they share an endpoint, a provider or a bucket's name. A server can have several endpoints."""
+
+    def marks(each: Holder) -> set[str]:
+        return {mark for bucket in each.buckets() for mark in (*bucket.parts[:2], provider_of(bucket.url)) if mark}
+
+    return not marks(thief).isdisjoint(marks(holder))

@@ -6,11 +6,13 @@ from dataclasses import dataclass
 
 from cluster.api.resources import SECRETS
 from cluster.backups.repository import CA, REGION, SESSION_TOKEN, Bucket
+from cluster.backups.selection import list_all
 from cluster.backups.waiting import for_each
 from cluster.client.rest import ApiClient
 from cluster.fencing.bucket import BucketError
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 from cluster.waiting import Wait
+from federation.api.resources import CLUSTERS
 from federation.errors import FederateError
 from federation.failover.definition.objects import own_object
 from federation.host.protection.keys import plan, trials
@@ -24,14 +26,19 @@ from federation.host.protection.keys.holders import (
     encoded,
     find,
     holder_of,
+    is_federations,
     is_same_key,
     key_id_of,
+    namespaces_reading,
     read_holders,
-    sharing_warning,
+    sharing_warnings,
 )
 from federation.host.protection.keys.plan import Change
+from federation.host.protection.keys.servers import server_warnings
+from federation.host.protection.keys.users import with_users
 from federation.host.protection.options import rejected
 from federation.migration.progress import Unfinished
+from federation.placement.members import member_of
 
 _POLL_SECONDS = 2.0
 
@@ -70,7 +77,11 @@ class KeyReplacer:
         return await self._run([], bucket)
 
     async def _run(self, changes: Sequence[Change], default: Bucket | None = None) -> Object:
-        for step in (steps := list(_steps(changes, default))):
+        holders = await read_holders(self.federation)
+        changes, warnings = await self._without_users(changes, default, holders)
+        buckets = [*(bucket for change in changes for bucket in change.holder.buckets()), *filter(None, [default])]
+        warnings += [*_sharing(changes, holders), *await server_warnings(buckets)]
+        for step in (steps := [*_steps(changes, default), *(f"Warning: {each}" for each in warnings)]):
             self.report(step)
         if self.dry_run:
             return {"steps": steps, "oldKeys": []}
@@ -87,6 +98,34 @@ class KeyReplacer:
         for line in _conclusion(results):
             self.report(line)
         return {"steps": steps, "oldKeys": results}
+
+    async def _without_users(
+        self, changes: Sequence[Change], default: Bucket | None, holders: Sequence[Holder]
+    ) -> tuple[list[Change], list[str]]:
+        """Return the changes that show the federation's key to no users, and a warning for each other one."""
+        stored = find(holders, DEFAULT)
+        key = default.variables if default else stored.values if stored else {}
+        given = {
+            choice.namespace: choice
+            for change in changes
+            if (choice := change.choice) and not choice.issues and is_same_key(choice.bucket.variables, key)
+            if not is_same_key(change.holder.values, key)
+        }
+        readers = set() if default is None or is_federations(key, holders) else namespaces_reading(key, holders)
+        ready = [name_of(each) for each in await list_all(self.federation, CLUSTERS) if member_of(each).ready]
+        members = [self.members[name] for name in ready if name in self.members]
+        warnings = []
+        for namespace in (users := await with_users({*readers, *given}, self.federation, members)):
+            if namespace in readers:
+                why = f"the users of namespace {namespace} can read the key {key_id_of(key)}"
+                raise rejected(why, "Create another key for the federation.")
+            advice = given[namespace].server.advice(namespace)
+            if default is None:
+                raise rejected(f"the users of namespace {namespace} could read the federation's key", advice)
+            warnings.append(
+                f"Namespace {namespace} keeps the old key, because its users could read the new one. {advice}"
+            )
+        return [change for change in changes if change.holder.secret.namespace not in users], warnings
 
     async def _carry_out(self, change: Change) -> Holder:
         return await self._write(change.holder, await change.choice.obtain()) if change.choice else change.holder
@@ -139,9 +178,15 @@ def _steps(changes: Sequence[Change], default: Bucket | None) -> Iterator[str]:
             yield f"Replace the key {holder.key_id} in Secret {holder.secret} with {new} {choice.repository}."
     if default is not None:
         yield f"Keep the key {key_id_of(default.variables)} for new namespaces in {default}, in Secret {DEFAULT}."
-    given = [choice for change in changes if (choice := change.choice) and not choice.issues]
-    if len(namespaces := {choice.namespace for choice in given}) > 1 or any(choice.is_wide for choice in given):
-        yield f"Warning: {sharing_warning(given[0].key_id, namespaces)}"
+
+
+def _sharing(changes: Sequence[Change], holders: Sequence[Holder]) -> list[str]:
+    """Return the warnings about the namespaces that get the given key itself."""
+    if not (given := [choice for change in changes if (choice := change.choice) and not choice.issues]):
+        return []
+    reached = {namespace for choice in given for namespace in choice.reach.reached}
+    warnings = sharing_warnings(given[0].bucket.variables, {choice.namespace for choice in given}, holders, reached)
+    return warnings or list(dict.fromkeys(filter(None, (choice.reach.doubt for choice in given))))
 
 
 async def _try_keys(changes: Sequence[Change], default: Bucket | None) -> None:

@@ -21,27 +21,44 @@ async def has_repository(bucket: Bucket, namespace: str) -> bool:
 
 
 async def reaches(bucket: Bucket, namespace: str) -> bool:
-    """Return whether the key may read the namespace's repository. A revoked key may not."""
+    """Return whether the key may read the namespace's repository. A revoked key may not. This only reads."""
     try:
         await has_repository(bucket, namespace)
     except BucketError as error:
-        if error.status != HTTPStatus.FORBIDDEN:
+        if not is_out_of_reach(error):
             raise
         return False
     return True
 
 
-async def is_limited(bucket: Bucket, namespace: str) -> bool:
+def is_out_of_reach(error: BucketError) -> bool:
+    """Return whether the server has denied the request, or has no such bucket."""
+    return error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
+
+
+async def is_limited_to_prefix(bucket: Bucket, namespace: str) -> bool:
     """Return whether the key is denied the prefixes next to the namespace's. It must work for that one."""
     await has_repository(bucket, namespace)
     return not await reaches(bucket, NO_NAMESPACE)
 
 
+async def try_listing(bucket: Bucket, namespace: str) -> None:
+    """
+    List a folder of the repository, as restic does.
+
+    If the host name selects the bucket, the server takes the path for an object. Only a listing fails then.
+    """
+    endpoint, name, prefix = bucket.parts
+    listing = {"list-type": "2", "max-keys": "1", "prefix": f"{prefix}{namespace}/keys/"}
+    if not await _request(replace(bucket, url=f"{endpoint}/{name}"), "GET", "", arguments=listing):
+        why = f"the server does not list {name} as a bucket; name the bucket in the URL's path, and not in its host"
+        raise BucketError(why, HTTPStatus.NOT_FOUND)
+
+
 async def try_key(bucket: Bucket, namespace: str) -> None:
     """Send each kind of request that backups and leases need."""
-    (endpoint, name, prefix), trial = bucket.parts, f"{namespace}/fencing/keys/trial"
-    listing = {"list-type": "2", "max-keys": "1", "prefix": f"{prefix}{namespace}/keys/"}
-    await _request(replace(bucket, url=f"{endpoint}/{name}"), "GET", "", arguments=listing)
+    trial = f"{namespace}/fencing/keys/trial"
+    await try_listing(bucket, namespace)
     await _request(bucket, "PUT", trial, b"trial\n")
     await asyncio.sleep(SAME_KEY_SECONDS)
     await _request(bucket, "DELETE", trial)

@@ -15,7 +15,7 @@ from cluster.machinery.timestamps import format_time
 from federation.api.resources import PROPAGATION_POLICIES, PROTECTED_APPLICATIONS
 from federation.host.data import operate
 from federation.host.deletions import find_deletion, list_deletions, restore
-from federation.host.protection.keys.holders import DEFAULT, encoded, find, read_holders
+from federation.host.protection.keys.holders import encoded, read_holders
 from federation.host.protection.keys.replacement import KeyReplacer
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import in_namespace
@@ -193,11 +193,10 @@ async def replace_key(world: World, seconds: str) -> None:
         site.nodes.has_heartbeats = True
 
     async def replace() -> None:
-        has_default = find(holders := await read_holders(api), DEFAULT) is not None
-        if not any(holder.has_repository for holder in holders):
+        if not (names := [str(each.secret) for each in await read_holders(api) if each.has_repository]):
             return  # the Secret is deleted, and will return with its key
         world.history.new_key = encoded(key)
-        result = await (replacer.replace_default(key) if has_default else replacer.replace([NAMESPACE], key))
+        result = await replacer.replace(names, key)
         for old in (each["key"] for each in result["oldKeys"] if each["canBeRevoked"]):
             world.tell(f"* the key {old} is revoked")
             world.bucket.revoked_keys.setdefault(old, 0)

@@ -10,13 +10,14 @@ from cluster.backups.kinds import SCHEDULES
 from cluster.backups.repository import KEY_ID, SECRET_KEY
 from cluster.client.rest import get_or_none
 from federation.errors import FederateError, WrongInputError
-from federation.failover.definition.objects import secret_name
+from federation.failover.definition.objects import own_object, secret_name
 from federation.host.deletions import find_deletion, restore
-from federation.host.protection.keys.holders import DEFAULT, encoded, key_warnings, read_holders, values_of
+from federation.host.protection.keys.choice import bucket_at
+from federation.host.protection.keys.holders import DEFAULT, URL, encoded, key_warnings, read_holders, values_of
 from federation.host.protection.keys.replacement import KeyReplacer
 from federation.placement.tenancy import allowed_clusters
 from tests.federations.simulated import data_applications as manifests, data_restic
-from tests.federations.simulated.data_protection import protect
+from tests.federations.simulated.data_protection import BUCKET, protect
 from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 
@@ -29,8 +30,14 @@ def replacer(app, seconds=180, report=lambda _: None):
     return KeyReplacer(federation=app.api, members=app.history.commands.members, report=report, seconds=seconds)
 
 
+async def share_key(app):
+    """Hanse 0.5.0 made the key of the first namespace the federation's, although that has a user."""
+    data = encoded({URL: str(BUCKET), **BUCKET.variables})
+    await app.api.create(SECRETS, own_object(SECRETS, *DEFAULT, data=data))
+
+
 async def replace_and_revoke(app, **options):
-    result = await replacer(app, **options).replace_default(NEW)
+    result = await replacer(app, **options).replace([NAMESPACE], NEW)
     assert result["oldKeys"] == [{"key": OLD, "canBeRevoked": True, "neededBy": []}]
     app.history.bucket.revoked_keys[OLD] = 0
 
@@ -39,7 +46,7 @@ async def replace_and_revoke(app, **options):
 async def test_the_old_key_is_needed_until_a_node_that_was_cut_off_has_the_new_urls(app, first):
     await app.east.change_node("east-1", link=False)
     with pytest.raises(FederateError, match=f"(?s)node east-1 may not have read.*Do not revoke {OLD}"):
-        await replacer(app, seconds=30).replace_default(NEW)
+        await replacer(app, seconds=30).replace([NAMESPACE], NEW)
     assert f"may still use the bucket key {OLD}" in str(key_warnings(await read_holders(app.api)))
 
     await app.east.change_node("east-1", link=True)
@@ -67,9 +74,12 @@ async def test_a_long_backup_ends_with_the_old_key_and_a_failover_uses_the_new_o
 
 @protected_scenario(DATABASE, drills=False)
 async def test_a_namespace_that_was_deleted_meanwhile_returns_and_gets_the_new_key(app, first):
+    await share_key(app)
     await app.api.delete(NAMESPACES, NAMESPACE)
     await asyncio.sleep(60)
-    await replace_and_revoke(app)
+    [old] = (await replacer(app).replace_default(dict.fromkeys(NEW, "of the federation")))["oldKeys"]
+    assert old == {"key": OLD, "canBeRevoked": True, "neededBy": []}
+    app.history.bucket.revoked_keys[OLD] = 0
     async with asyncio.timeout(300):
         await restore(app.api, await find_deletion(app.api, NAMESPACE), lambda _: None)
     await replacer(app).replace([NAMESPACE], NEW)
@@ -82,6 +92,22 @@ async def test_a_tenant_gets_the_federations_key_from_no_repair_and_no_replaceme
     async def secret():
         return values_of(await get_or_none(app.api, SECRETS, SECRET, NAMESPACE))
 
+    with pytest.raises(WrongInputError, match=f"users of namespace {NAMESPACE} can read the key {OLD}"):
+        await replacer(app).set_default(BUCKET)
+    await share_key(app)
+    with pytest.raises(WrongInputError, match=f"users of namespace {NAMESPACE} could read the federation's key"):
+        await protect(app.history, seconds=0, namespace="next", cluster="east", bucket=None)
+    result = await replacer(app).replace_default(NEW)
+    assert result["oldKeys"] == [{"key": OLD, "canBeRevoked": False, "neededBy": [f"{NAMESPACE}/{SECRET}"]}]
+    assert f"Namespace {NAMESPACE} keeps the old key" in str(result["steps"])
+    with pytest.raises(WrongInputError, match="could read the federation's key"):
+        await replacer(app).replace([NAMESPACE], NEW)
+    with pytest.raises(WrongInputError, match="could read the federation's key"):
+        await protect(app.history, seconds=0, bucket=bucket_at(str(BUCKET), NEW))
+    assert (await secret())[KEY_ID] == OLD
+
+    await app.api.delete(SECRETS, DEFAULT.name, namespace=DEFAULT.namespace)
+    await share_key(app)
     own = {KEY_ID: OLD, SECRET_KEY: "the tenant knows only the ID"}
     await app.tenant.patch(SECRETS, SECRET, {"data": encoded(own)}, namespace=NAMESPACE)
     [old] = (await replacer(app).replace_default(NEW))["oldKeys"]

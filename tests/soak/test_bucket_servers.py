@@ -1,0 +1,181 @@
+"""Backups, fencing and separate keys with Garage and SeaweedFS, set up as the manual describes."""
+
+import asyncio
+import contextlib
+import re
+import secrets
+from string import Template
+
+import pytest
+from botocore.exceptions import ClientError
+
+from cluster.backups.repository import KEY_ID, SECRET_KEY
+from cluster.backups.restic import NO_REPOSITORY
+from cluster.clock import utc_now
+from cluster.fencing import trial
+from cluster.fencing.bucket import BucketError
+from cluster.fencing.witness import REVOCATION, TermObjects
+from cluster.snapshots.s3 import S3Access, new_client
+from federation.host.protection.keys.choice import bucket_at
+from tests.docs.guides import guide
+from tests.s3_server import GARAGE_KEYS, garage, garage_command, seaweedfs, weed_shell
+from tests.soak.bucket_commands import Commands, federation_of
+from tests.waiting import eventually
+
+pytestmark = pytest.mark.timeout(400)
+
+
+class Server:
+    def __init__(self, name, folder, endpoint):
+        self.name, self.folder, self.endpoint = name, folder, endpoint
+
+    def url(self, bucket):
+        return f"s3:{self.endpoint}/{bucket}"
+
+    def create(self, bucket):
+        """Return the key for a new bucket."""
+        [block] = guide("bucket-keys")[self.name]
+        lines = block.replace("shop", bucket).splitlines()
+        if self.name == "Garage":
+            output = "".join(garage_command(self.folder, line.removeprefix("garage ")) for line in lines)
+            key = {
+                KEY_ID: re.search(r"Key ID: +(\w+)", output)[1],
+                SECRET_KEY: re.search(r"Secret key: +(\w+)", output)[1],
+            }
+        else:
+            key = {KEY_ID: secrets.token_hex(10), SECRET_KEY: secrets.token_hex(20)}
+            weed_shell(self.folder, *(Template(line).substitute(key) for line in lines if line.startswith("s3.")))
+        self.wait_for(key, bucket)
+        return key
+
+    def share(self, bucket, user, key):
+        """Let the key of `user` reach this bucket too."""
+        if self.name == "Garage":
+            garage_command(self.folder, f"bucket allow --read --write --key {key[KEY_ID]} {bucket}")
+        else:
+            weed_shell(self.folder, f"s3.configure -user {user} -buckets {bucket} -actions Read,Write,List -apply")
+        self.wait_for(key, bucket)
+
+    def client(self, key):
+        region = "garage" if self.name == "Garage" else "us-east-1"
+        access = S3Access(region=region, access_key_id=key[KEY_ID], secret_access_key=key[SECRET_KEY])
+        return contextlib.closing(new_client(self.endpoint, access))
+
+    def wait_for(self, key, bucket):
+        def lists():
+            with self.client(key) as s3, contextlib.suppress(ClientError):
+                return s3.list_objects_v2(Bucket=bucket)
+
+        eventually(lists, f"the key reaches {bucket}")
+
+
+@pytest.fixture(scope="module")
+def servers(tmp_path_factory):
+    """Garage has its usual region, which no client is told."""
+    one, other = tmp_path_factory.mktemp("garage"), tmp_path_factory.mktemp("seaweedfs")
+    with garage(one) as first, seaweedfs(other, "127.0.0.1") as second:
+        yield {"Garage": Server("Garage", one, first), "SeaweedFS": Server("SeaweedFS", other, second)}
+
+
+@pytest.fixture(scope="module")
+def federation(tmp_path_factory):
+    with federation_of(tmp_path_factory.mktemp("federation"), "east", "west") as found:
+        yield found
+
+
+@pytest.fixture
+def commands(federation, tmp_path):
+    return Commands(federation[0], tmp_path)
+
+
+def protect_apart(commands, server, namespace):
+    """Protect the namespace in a bucket of its own, and back it up. Return the plan."""
+    output = commands.protect(namespace, f"--bucket={server.url(namespace)}", key=server.create(namespace))
+    commands.restic(namespace, "unlock", code=NO_REPOSITORY)  # that is how a first backup finds out
+    commands.back_up(namespace)
+    return output
+
+
+def term_of(commands, namespace):
+    objects = TermObjects(bucket_at(commands.repository(namespace), commands.secret(namespace)), "term")
+    return asyncio.run(trial.with_region(objects))
+
+
+def listed(commands):
+    return {each["namespace"]: each for each in commands.operator.json("bucket-keys")["keys"]}
+
+
+@pytest.mark.parametrize("name", ["Garage", "SeaweedFS"])
+def test_a_bucket_for_each_namespace_is_narrow_until_a_key_reaches_another(servers, commands, name):
+    server, (shop, wiki) = servers[name], (f"{each}-{name.lower()}" for each in ("shop", "wiki"))
+    for namespace in (shop, wiki):
+        assert not re.search("bucket key|not checked|MinIO", protect_apart(commands, server, namespace))
+    assert [listed(commands)[each]["reach"] for each in (shop, wiki)] == ["Limited"] * 2
+    assert shop not in str([each for each in commands.operator.json("status")["dataWarnings"] if "key" in str(each)])
+    with server.client(commands.secret(shop)) as s3:
+        for request in (s3.get_object, s3.put_object, s3.delete_object):
+            with pytest.raises(ClientError, match="AccessDenied"):
+                request(Bucket=wiki, Key=f"{wiki}/config")
+
+    commands.restic(shop, "forget", "--keep-last=1", "--prune")
+    commands.restic(shop, "check")
+    assert commands.restic(shop, "dump", "latest", "stdin") == shop
+    asyncio.run(trial.try_as_federation(term := term_of(commands, shop)))
+    asyncio.run(trial.try_as_node(term.witness(utc_now())))
+    asyncio.run(trial.request(term, "PUT", REVOCATION, b"revoked"))
+    with pytest.raises(BucketError, match="revoked"):
+        asyncio.run(trial.try_as_node(term.witness(utc_now())))
+
+    server.share(shop, wiki, key := commands.secret(wiki))
+    keys = listed(commands)
+    assert [(keys[each]["reach"], keys[each]["reaches"]) for each in (shop, wiki)] == [
+        ("Limited", []),
+        ("Wide", [shop]),
+    ]
+    assert f"Create a bucket for {wiki}" in keys[wiki]["message"]
+    assert f"Do not use this policy with {name}" in commands.federate("bucket-keys", "--policy", wiki)
+    plan = commands.protect(wiki, f"--bucket={server.url(wiki)}", "--dry-run", key=key)
+    assert f"also reaches the backups of {shop}" in plan
+
+    server.share(shop, f"{shop}-2", new := server.create(f"{shop}-2"))
+    commands.federate("bucket-keys", "--replace", shop, key=new)
+    assert commands.secret(shop)[KEY_ID] == new[KEY_ID]
+    assert commands.restic(shop, "dump", "latest", "stdin") == shop
+
+
+def test_a_key_that_the_users_of_a_member_can_read_never_becomes_the_default(servers, federation, commands):
+    server = servers["Garage"]
+    federation[1]["east"].create_yaml("""
+        {apiVersion: v1, kind: Namespace, metadata: {name: team}}\n---
+        apiVersion: rbac.authorization.k8s.io/v1
+        kind: RoleBinding
+        metadata: {name: developers, namespace: team}
+        roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: edit}
+        subjects: [{apiGroup: rbac.authorization.k8s.io, kind: Group, name: developers}]
+    """)
+    assert "does not become the default" in protect_apart(commands, server, "team")
+    assert "has no bucket" in commands.protect("next", code=2)
+    url, key = f"--bucket={server.url('team')}", commands.secret("team")
+    assert "does not become the default" in commands.protect("next", url, "--dry-run", key=key)
+    output = commands.federate("bucket-keys", "--replace", "--default", url, key=key, code=2)
+    assert "the users of namespace team can read the key" in output
+    assert commands.default() == {}
+
+
+def test_a_full_bucket_is_named_and_can_still_be_restored(servers, commands):
+    protect_apart(commands, server := servers["Garage"], "full")
+    asyncio.run(trial.try_as_node((term := term_of(commands, "full")).witness(utc_now())))
+    garage_command(server.folder, "bucket set-quotas full --max-size 1KiB")
+
+    with pytest.raises(BucketError, match="has reached a quota"):
+        asyncio.run(trial.request(term, "PUT", REVOCATION, b"revoked"))
+    assert "quota is reached" in commands.restic("full", "forget", "--keep-last=1", code=1)
+    assert commands.restic("full", "dump", "--no-lock", "latest", "stdin") == "full"
+
+
+def test_a_url_with_the_bucket_in_its_host_is_rejected(commands, tmp_path):
+    with garage(tmp_path, root_domain=".0.0.1") as endpoint:
+        for command in ("bucket create 127", "bucket allow --read --write --key test 127"):
+            garage_command(tmp_path, command)
+        output = commands.protect("hosted", f"--bucket=s3:{endpoint}/folder", key=GARAGE_KEYS, code=2)
+    assert "name the bucket in the URL's path" in output
