@@ -44,19 +44,30 @@ def dns_plan(federation: str | None, as_json: bool) -> None:
 
 
 @dns.command("status")
+@click.argument("name", required=False)
 @click.option("--pending", is_flag=True, help="Show the pending changes to the zone, and the reason for each, instead.")
 @FEDERATION
 @JSON
 @click.pass_context
-def dns_status(context: click.Context, pending: bool, federation: str | None, as_json: bool) -> None:
-    """List all DNS records with their targets and errors. Changes nothing."""
+def dns_status(context: click.Context, name: str | None, pending: bool, federation: str | None, as_json: bool) -> None:
+    """
+    List the DNS records with their targets and errors. Changes nothing.
+
+    Also says why a cluster is missing from a name. NAME selects one DNS name.
+    """
+    if pending and name:
+        raise click.UsageError("--pending takes no NAME")
     if pending:
         context.invoke(dns_plan, federation=federation, as_json=as_json)
         return
     with report_errors(as_json):
-        records = asyncio.run(control_plane.dns_records(homes.select_home(federation)))
+        records, problems = asyncio.run(control_plane.dns_status(homes.select_home(federation)))
+        if name:
+            name = name.rstrip(".").lower()
+            records = [record for record in records if record["name"] == name]
+            problems = [problem for problem in problems if problem.name == name]
         if as_json:
-            print_json({"records": records})
+            print_json({"records": records, "clusterProblems": [problem._asdict() for problem in problems]})
             return
         for record in records:
             targets = ", ".join(
@@ -65,7 +76,11 @@ def dns_status(context: click.Context, pending: bool, federation: str | None, as
             state = "; ".join([*(["stale: serving last known targets"] if record["stale"] else []), *record["faults"]])
             click.echo(f"{record['name']} {record['ttl']} {record['type']} {targets}{f'  [{state}]' if state else ''}")
         if not records:
-            click.echo("No DNS records: no member cluster serves a Service yet.")
+            click.echo(
+                f"No DNS records for {name}." if name else "No DNS records: no member cluster serves a Service yet."
+            )
+        for problem in problems:
+            click.echo(f"{problem}.", err=not name)  # scripts search the list of records for the name of a cluster
 
 
 @dns.command("delegate")

@@ -4,13 +4,14 @@ Computes a Service's external addresses and ready endpoint count in one member. 
 Load balancer addresses take precedence, then spec.externalIPs, then node addresses for node ports.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from typing import Any
 
 from cluster.machinery.objects import Object
 from cluster.net.node_addresses import node_ips
+from federation.dns.faults import ENTRY, Fault, endpoint_fault, endpoints_in
 
 AUTO, LOAD_BALANCER, EXTERNAL_IPS, NODES = "Auto", "LoadBalancer", "ExternalIPs", "Nodes"
 MAX_NODES = 8
@@ -21,7 +22,7 @@ _NO_BALANCING = "node.kubernetes.io/exclude-from-external-load-balancers"
 
 @dataclass(frozen=True, slots=True)
 class ServiceFacts:
-    """The state of one Service in one member."""
+    """The state of one Service, Ingress, HTTPRoute or host in one member."""
 
     addresses: tuple[str, ...]
     """IPv4 and IPv6 addresses from the policy's address source."""
@@ -31,6 +32,7 @@ class ServiceFacts:
     """Number of ready endpoints."""
     current: bool = True
     """False if the facts predate an outage and the member has not been relisted yet."""
+    faults: tuple[Fault, ...] = ()
 
 
 def wants_nodes(service: Object, source: str = AUTO) -> bool:
@@ -41,6 +43,15 @@ def wants_nodes(service: Object, source: str = AUTO) -> bool:
     return source == NODES or not (_ingress(service) or service["spec"].get("externalIPs"))
 
 
+def needs_nodes(service: Object, source: str = AUTO) -> bool:
+    """Return whether the Service's facts depend on the Nodes. An external IP is often that of a Node."""
+    return wants_nodes(service, source) or bool(service["spec"].get("externalIPs") and _is_local(service))
+
+
+def _is_local(service: Object) -> bool:
+    return bool(service["spec"].get("externalTrafficPolicy") == "Local")
+
+
 def facts_of(
     service: Object, endpoints: Iterable[Object], nodes: Sequence[Object] = (), source: str = AUTO
 ) -> ServiceFacts:
@@ -49,23 +60,41 @@ def facts_of(
 
     Args:
         endpoints: its EndpointSlices or Endpoints.
-        nodes: the member's Nodes, if `wants_nodes` is true.
+        nodes: the member's Nodes, if `needs_nodes` is true.
         source: AUTO, LOAD_BALANCER, EXTERNAL_IPS or NODES.
     """
-    ready = [endpoint for obj in endpoints for endpoint in _ready(obj)]
+    listed = list(endpoints_in(endpoints))
+    ready = [endpoint for endpoint in listed if endpoint.is_ready]
     spec, ingress = service["spec"], _ingress(service)
+    local = {endpoint.node for endpoint in ready if endpoint.node} if _is_local(service) else None
+    ports = spec.get("ports") or [None]
+    faults = [endpoint_fault(f"port {(port or {}).get('name')}", "the Service", listed, port) for port in ports]
     addresses: Iterable[str] = ()
     hostnames: tuple[str, ...] = ()
     if source in (AUTO, LOAD_BALANCER) and ingress:
         addresses = [entry["ip"] for entry in ingress if entry.get("ip")]
         hostnames = tuple(str(entry["hostname"]) for entry in ingress if entry.get("hostname") and not entry.get("ip"))
     elif source in (AUTO, EXTERNAL_IPS) and spec.get("externalIPs"):
-        addresses = spec["externalIPs"]
+        idle = (node for node in nodes if local is not None and node["metadata"]["name"] not in local)
+        dropping = {address for node in idle for address in (*external_ips(node), *node_ips(node))}
+        addresses = [address for address in spec["externalIPs"] if address not in dropping]
+        if ready and not addresses:
+            faults.append(Fault(ENTRY, "externalTrafficPolicy is Local, and no node with its external IPs has a Pod"))
+        addresses = addresses or spec["externalIPs"]
     elif wants_nodes(service, source) and (source == NODES or _serves_on_nodes(service, nodes)):
-        local = {name for _, name in ready if name} if spec.get("externalTrafficPolicy") == "Local" else None
         addresses = node_addresses(nodes, local, spec.get("ipFamilies") or ())
-    count = len({address for address, _ in ready})
-    return ServiceFacts(tuple(dict.fromkeys(address for address in addresses if is_address(address))), hostnames, count)
+    valid = tuple(dict.fromkeys(address for address in addresses if is_address(address)))
+    if ready and not (valid or hostnames):
+        is_internal = spec.get("type") not in ("NodePort", "LoadBalancer")
+        faults.append(Fault(ENTRY, "the Service has no external address", is_absent=is_internal))
+    count = len({endpoint.address for endpoint in ready})
+    return ServiceFacts(valid, hostnames, count, faults=tuple(filter(None, faults)))
+
+
+def external_addresses(service: Object) -> list[str]:
+    """Return the addresses and hostnames of a Service's load balancer, and its external IPs."""
+    balanced = (entry[field] for entry in _ingress(service) for field in ("ip", "hostname") if entry.get(field))
+    return list(dict.fromkeys((*balanced, *(service["spec"].get("externalIPs") or ()))))
 
 
 def node_addresses(
@@ -87,6 +116,19 @@ def node_addresses(
         if per_node:
             return tuple(dict.fromkeys(address for own in per_node[:MAX_NODES] for address in own))
     return ()
+
+
+def avoiding(addresses: Sequence[str], is_unwanted: Callable[[str], bool]) -> tuple[str, ...]:
+    """Leave out the unwanted addresses, except in an IP family that has no others."""
+    families = {":" in address for address in addresses if not is_unwanted(address)}
+    return tuple(address for address in addresses if not (is_unwanted(address) and (":" in address) in families))
+
+
+def without_cordoned(facts: ServiceFacts, nodes: Iterable[Object]) -> ServiceFacts:
+    """Avoid the addresses of cordoned nodes, so that clients have left a node before it is rebooted or removed."""
+    cordoned = (node for node in nodes if (node.get("spec") or {}).get("unschedulable"))
+    leaving = {address for node in cordoned for address in (*external_ips(node), *node_ips(node))}
+    return replace(facts, addresses=avoiding(facts.addresses, leaving.__contains__)) if leaving else facts
 
 
 def external_ips(node: Mapping[str, Any]) -> list[str]:
@@ -120,18 +162,6 @@ def _serves_on_nodes(service: Object, nodes: Sequence[Object]) -> bool:
 def _ingress(service: Object) -> list[Any]:
     entries: list[Any] = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
     return entries
-
-
-def _ready(obj: Object) -> Iterable[tuple[str, str]]:
-    """Yield (address, node) for each ready endpoint of an EndpointSlice or Endpoints object."""
-    for endpoint in obj.get("endpoints") or ():
-        # An unset ready condition means ready.
-        if (endpoint.get("conditions") or {}).get("ready") is not False:
-            for address in endpoint.get("addresses") or ():
-                yield str(address), str(endpoint.get("nodeName") or "")
-    for subset in obj.get("subsets") or ():
-        for entry in subset.get("addresses") or ():
-            yield str(entry["ip"]), str(entry.get("nodeName") or "")
 
 
 def is_address(text: str) -> bool:

@@ -11,10 +11,11 @@ Source: names and fallback of Kubernetes Federation v1 (federation/pkg/federatio
 """
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 
+from federation.dns.faults import ENTRY, Fault
 from federation.dns.policies import DEFAULT, FAILOVER, GEO, LOCALITY, WEIGHTED, DnsPolicy
 from federation.dns.recordsets import RecordSet, Target
 
@@ -45,6 +46,8 @@ class MemberFacts:
     """The current addresses of the hostnames."""
     drained: bool = False
     """A rollout keeps it out of the answers, unless no other cluster serves."""
+    faults: tuple[Fault, ...] | None = ()
+    """What fails between its addresses and the Pods. None if it is published and has not been read since a restart."""
 
     @property
     def all_addresses(self) -> tuple[str, ...]:
@@ -149,7 +152,7 @@ def decide(
     placed = sorted((member for member in members if member.phase != LEAVING), key=lambda member: member.cluster)
     if isolated and memory.records:
         return memory
-    serving = [member for member in placed if member.serves]
+    serving = most_complete([member for member in placed if member.serves], memory.clusters)
     healthy = {member.cluster: memory.healthy_since.get(member.cluster, now) for member in serving}
     losses = _track_lost_members(memory, placed, healthy, now)
     ttl = default_ttl if policy.ttl is None else policy.ttl
@@ -161,6 +164,23 @@ def decide(
     chosen = _choose(serving, policy, memory, healthy, now, due) if policy.strategy == FAILOVER else ""
     records = _records(service, placed, serving if chosen else steady, policy, chosen, ttl)
     return DnsState(records, healthy, losses, None, chosen, min(due, default=None))
+
+
+def most_complete(serving: Sequence[MemberFacts], published: Collection[str]) -> list[MemberFacts]:
+    """
+    Leave out each member that has all the faults of another member, and more.
+
+    So a fault that all members have changes nothing, and at least one member remains. A member whose faults are unknown
+    keeps out only those that it has kept out so far.
+    """
+
+    def is_worse(member: MemberFacts, other: MemberFacts) -> bool:
+        if other.faults is None:
+            return member.cluster not in published
+        own, others = ({fault.part for fault in each.faults or ()} for each in (member, other))
+        return ENTRY in own if (ENTRY in own) != (ENTRY in others) else others < own
+
+    return [member for member in serving if not (member.faults and any(is_worse(member, each) for each in serving))]
 
 
 def _track_lost_members(

@@ -164,6 +164,10 @@ class HostClaims:
                 reasons[name] = f"the name {name} overlaps {older}, which belongs to {self._title_of_owner(older)}"
         return reasons
 
+    def claimants(self, name: str, namespace: str) -> list[tuple[str, str]]:
+        """Return the kind and the name of the namespace's objects that claim a name."""
+        return [key[1:] for key in self._by_name.get(name, ()) if key[0] == namespace]
+
     def since(self, name: str, namespace: str) -> str | None:
         """Return the time of the namespace's oldest claim on the name."""
         times = (time for key, time in self._by_name.get(name, {}).items() if key[0] == namespace and time != _UNDATED)

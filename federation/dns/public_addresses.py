@@ -5,7 +5,8 @@ from dataclasses import replace
 from ipaddress import ip_address, ip_network
 
 from cluster.machinery.objects import Object, key_of
-from federation.dns.addresses import ServiceFacts, is_address
+from federation.dns.addresses import ServiceFacts, avoiding, is_address
+from federation.dns.endpoints import MemberFacts
 from federation.dns.probes.targets import Exposure
 from federation.dns.recordsets import RecordSet
 from federation.dns.routes import display_name
@@ -45,6 +46,13 @@ def is_private(address: str) -> bool:
 
 def is_public(address: str) -> bool:
     return is_address(address) and not is_private(address) and not ip_address(address).is_loopback
+
+
+def without_private(member: MemberFacts) -> MemberFacts:
+    """Some load balancers report a private address beside their public one. Most clients cannot reach it."""
+    if len(member.addresses) < 2:
+        return member
+    return replace(member, addresses=avoiding(member.addresses, lambda each: is_address(each) and is_private(each)))
 
 
 def private_address_warning(records: Iterable[RecordSet], *, is_public_zone: bool) -> tuple[str, str, str] | None:

@@ -16,7 +16,7 @@ class Target(NamedTuple):
     value: str
     cluster: str = ""
     weight: int | None = None
-    """Relative probability that this value is returned. None returns all values."""
+    """The weight of its cluster, however many values that has. None returns all values."""
     networks: tuple[str, ...] = ()
     """CIDRs of the clients that prefer this value."""
     places: tuple[str, ...] = ()

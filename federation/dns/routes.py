@@ -16,7 +16,7 @@ KINDS = {("networking.k8s.io/v1", "Ingress"): ".ingress", ("gateway.networking.k
 CHALLENGE_SUFFIX = ".acme"
 
 ReadyOf = Callable[[Key], int | None]
-"""Returns a Service's ready endpoint count, or None if the federation has not placed it in the member."""
+"""Returns a Service's ready endpoint count, or None if it is not federated or has the type ExternalName."""
 
 
 def record_key(kind: str, key: Key) -> Key:
@@ -54,24 +54,49 @@ def hosts_in(obj: Object, zone: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(name for name in known if f".{name}".endswith(f".{zone}")))
 
 
+class Backend(NamedTuple):
+    name: str
+    port: int | str = ""
+    namespace: str = ""
+    """Empty for that of the route."""
+    is_service: bool = True
+
+
 class PathRule(NamedTuple):
-    """The Services that get the plain GET requests for a path."""
+    """The backends that get the requests for a path. Those with weight 0 are left out."""
 
     path: str
     is_exact: bool
-    services: tuple[str, ...]
+    backends: tuple[Backend, ...]
+    conditions: str = ""
+    """What else a request must match. Empty if a plain GET request needs only the path."""
+    is_default: bool = False
+
+    @property
+    def services(self) -> tuple[str, ...]:
+        return tuple(backend.name for backend in self.backends)
+
+    @property
+    def match(self) -> tuple[str, bool, str]:
+        """Equal for rules that match the same requests."""
+        return self.path if self.is_exact else self.path.rstrip("/"), self.is_exact, self.conditions
 
     def matches(self, path: str) -> bool:
         return path == self.path if self.is_exact else f"{path}/".startswith(f"{self.path.rstrip('/')}/")
 
 
-def path_rules(route: Object, host: str) -> list[PathRule]:
-    """Return the rules of an Ingress or HTTPRoute for a host. The first one that matches a request gets it."""
+def host_rules(route: Object, host: str) -> list[PathRule]:
+    """Return the rules of an Ingress or HTTPRoute for a host, in the order of precedence of their paths."""
     spec = route.get("spec") or {}
     rules = list(_ingress_rules(spec, host) if route["kind"] == "Ingress" else _route_rules(spec))
     rules.sort(key=lambda rule: (not rule.is_exact, -len(rule.path)))
-    default = ((spec.get("defaultBackend") or {}).get("service") or {}).get("name")
-    return [*rules, PathRule("/", False, (default,))] if default else rules
+    default = _ingress_backends(spec.get("defaultBackend"))
+    return [*rules, PathRule("/", False, default, is_default=True)] if default else rules
+
+
+def path_rules(route: Object, host: str) -> list[PathRule]:
+    """Return the rules for a host's plain GET requests. The first one that matches a request gets it."""
+    return [rule for rule in host_rules(route, host) if not rule.conditions]
 
 
 def _ingress_rules(spec: Object, host: str) -> Iterator[PathRule]:
@@ -80,18 +105,29 @@ def _ingress_rules(spec: Object, host: str) -> Iterator[PathRule]:
     by_name = ([rule for rule in spec.get("rules") or () if (rule.get("host") or "").lower() == name] for name in names)
     for rule in next(filter(None, by_name), []):
         for entry in (rule.get("http") or {}).get("paths") or ():
-            service = ((entry.get("backend") or {}).get("service") or {}).get("name")
-            yield PathRule(entry.get("path") or "/", entry.get("pathType") == "Exact", (service,) if service else ())
+            backends = _ingress_backends(entry.get("backend"))
+            yield PathRule(entry.get("path") or "/", entry.get("pathType") == "Exact", backends)
+
+
+def _ingress_backends(backend: Object | None) -> tuple[Backend, ...]:
+    service = (backend or {}).get("service") or {}
+    port = service.get("port") or {}
+    return (Backend(service["name"], port.get("number") or port.get("name") or ""),) if service.get("name") else ()
 
 
 def _route_rules(spec: Object) -> Iterator[PathRule]:
     for rule in spec.get("rules") or ():
-        services = tuple(backend["name"] for backend in rule.get("backendRefs") or ())
+        backends = tuple(_route_backend(each) for each in rule.get("backendRefs") or () if each.get("weight", 1))
         for match in rule.get("matches") or [{}]:
             path = match.get("path") or {}
             is_plain = not (match.get("headers") or match.get("queryParams")) and match.get("method", "GET") == "GET"
-            if is_plain and path.get("type") != "RegularExpression":
-                yield PathRule(path.get("value") or "/", path.get("type") == "Exact", services)
+            conditions = "" if is_plain and path.get("type") != "RegularExpression" else str(sorted(match.items()))
+            yield PathRule(path.get("value") or "/", path.get("type") == "Exact", backends, conditions)
+
+
+def _route_backend(reference: Object) -> Backend:
+    is_service = not reference.get("group") and reference.get("kind", "Service") == "Service"
+    return Backend(reference["name"], reference.get("port") or "", reference.get("namespace") or "", is_service)
 
 
 def ingress_facts(ingress: Object, ready_of: ReadyOf) -> ServiceFacts:
@@ -104,35 +140,53 @@ def ingress_facts(ingress: Object, ready_of: ReadyOf) -> ServiceFacts:
     )
 
 
+def parent_key(route: Object, reference: Object) -> Key:
+    return Key(reference.get("namespace") or route["metadata"]["namespace"], reference["name"])
+
+
+def attached_listeners(reference: Object, gateway: Object) -> Iterator[Object]:
+    """Yield the HTTP and HTTPS listeners that a route's reference to a Gateway selects."""
+    for listener in gateway["spec"]["listeners"]:
+        name, port = listener["name"], listener["port"]
+        is_selected = reference.get("sectionName", name) == name and reference.get("port", port) == port
+        if is_selected and listener["protocol"] in ("HTTP", "HTTPS"):
+            yield listener
+
+
 def accepted_parents(route: Object, gateway_of: Callable[[Key], Object | None]) -> Iterable[tuple[Object, Object]]:
     """Yield the reference and the Gateway of each parent that accepted an HTTPRoute."""
-    namespace = route["metadata"]["namespace"]
     for parent in (route.get("status") or {}).get("parents") or ():
         accepted = any(
             condition["type"] == "Accepted" and condition["status"] == "True"
             for condition in parent.get("conditions") or ()
         )
         reference = parent["parentRef"]
-        gateway = gateway_of(Key(reference.get("namespace") or namespace, reference["name"])) if accepted else None
+        gateway = gateway_of(parent_key(route, reference)) if accepted else None
         if gateway is not None:
             yield reference, gateway
 
 
 def route_facts(route: Object, gateway_of: Callable[[Key], Object | None], ready_of: ReadyOf) -> ServiceFacts:
     """Return the addresses of the Gateways that accepted an HTTPRoute, and the readiness of its backends."""
-    statuses = [gateway.get("status") or {} for _, gateway in accepted_parents(route, gateway_of)]
-    addresses = [address for status in statuses for address in status.get("addresses") or ()]
-    return ServiceFacts(
-        tuple(
-            dict.fromkeys(address["value"] for address in addresses if address.get("type", "IPAddress") == "IPAddress")
-        ),
-        tuple(dict.fromkeys(address["value"] for address in addresses if address.get("type") == "Hostname")),
-        _ready(_services_of_route(route), ready_of),
+    gateways = (gateway for _, gateway in accepted_parents(route, gateway_of))
+    return ServiceFacts(*gateway_addresses(gateways), _ready(_services_of_route(route), ready_of))
+
+
+def gateway_addresses(gateways: Iterable[Object]) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the IP addresses and the hostnames of Gateways."""
+    listed = [address for gateway in gateways for address in (gateway.get("status") or {}).get("addresses") or ()]
+    return (
+        tuple(dict.fromkeys(address["value"] for address in listed if address.get("type", "IPAddress") == "IPAddress")),
+        tuple(dict.fromkeys(address["value"] for address in listed if address.get("type") == "Hostname")),
     )
 
 
 def _ready(services: Iterable[Key], ready_of: ReadyOf) -> int:
-    """Count ready backend endpoints. If a backend is not federated, its state is unknown and it is assumed ready."""
+    """
+    Count the ready endpoints of all backends, or return 1 if one has no count.
+
+    A member without any is never published. federation.dns.request_paths shows which of the others are.
+    """
     counts = [ready_of(service) for service in dict.fromkeys(services)]
     known = [count for count in counts if count is not None]
     return sum(known) if counts and len(known) == len(counts) else 1

@@ -18,15 +18,14 @@ def with_shares(records: Iterable[RecordSet], percents: Mapping[str, int]) -> tu
 def _weighted(record: RecordSet, percents: Mapping[str, int]) -> RecordSet:
     targets = record.targets
     limited = {target.cluster: percents[target.cluster] for target in targets if percents.get(target.cluster)}
-    others = sum(target.weight or 1 for target in targets if target.cluster not in limited)
+    others = {target.cluster: target.weight or 1 for target in targets if target.cluster not in limited}
     if not limited or not others or any(target.networks or target.places for target in targets):
         return record
     limited_total = min(MAX_LIMITED, sum(limited.values()))
-    clusters = [target.cluster for target in targets]
     shares = [
-        limited_total * limited[target.cluster] / sum(limited.values()) / clusters.count(target.cluster)
+        limited_total * limited[target.cluster] / sum(limited.values())
         if target.cluster in limited
-        else (100 - limited_total) * (target.weight or 1) / others
+        else (100 - limited_total) * others[target.cluster] / sum(others.values())
         for target in targets
     ]
     weights = [max(1, round(MAX_WEIGHT * share / max(shares))) for share in shares]

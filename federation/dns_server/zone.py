@@ -5,7 +5,8 @@ Each name belongs to one DNSRecordSet. If two claim it, the first by namespace a
 """
 
 import random
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import NamedTuple
 
@@ -33,7 +34,7 @@ Address = IPv4Address | IPv6Address
 class Value(NamedTuple):
     rdata: bytes
     ttl: int
-    weight: int | None
+    weight: float | None
     networks: tuple[IPv4Network | IPv6Network, ...]
 
 
@@ -52,7 +53,7 @@ class DynamicAnswer:
         self.by_network = any(value.networks for value in values)
         self._weighted = any(value.weight is not None for value in values)
         self._compiled: dict[tuple[int, ...], Answer] = {}
-        self._groups: dict[tuple[int, ...], list[int]] = {}
+        self._groups: dict[tuple[int, ...], list[float]] = {}
 
     def choose(self, client: Address | None) -> Answer:
         """Return the response for a client, whose address is None if unknown."""
@@ -196,7 +197,7 @@ class FederationZone:
                 continue
             try:
                 name = encode_name(record.name)
-                values = [value for target in record.targets if (value := _value(rtype, record.ttl, target))]
+                values = list(_values_of(rtype, record))
             except ValueError:
                 continue  # skip an invalid, manually written record and serve the others
             if values and is_below(name, self.apex) and (name, rtype) != (self.apex, Type.CNAME):
@@ -307,6 +308,14 @@ def _choosable(values: Sequence[Value]) -> Iterable[Value]:
     """Return the distinct values, excluding those with weight 0 unless all have it."""
     weighted = [value for value in values if value.weight != 0] or values
     return {value.rdata: value for value in weighted}.values()
+
+
+def _values_of(rtype: int, record: RecordSet) -> Iterator[Value]:
+    """Convert the targets. The addresses of a cluster share its weight."""
+    counts = Counter(target.cluster for target in record.targets if target.cluster)
+    for target in record.targets:
+        if value := _value(rtype, record.ttl, target):
+            yield value._replace(weight=value.weight and value.weight / max(counts[target.cluster], 1))
 
 
 def _value(rtype: int, ttl: int, target: Target) -> Value | None:

@@ -22,6 +22,7 @@ from cluster.pki.authority import PkiError
 from cluster.problems import Problem, most_urgent_first, reported_fields
 from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE, definitions
+from federation.dns.cluster_problems import ClusterProblem, problems_in
 from federation.dns.key_files import KeyFileError
 from federation.dns.public_addresses import warnings_in
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
@@ -407,15 +408,16 @@ def _errors(record_set: Object, statuses: tuple[str, ...] = ("False",)) -> list[
     ]
 
 
-async def dns_records(home: Home) -> list[dict[str, Any]]:
-    """Return every DNS record with its targets and errors. Raises UnreachableError."""
+async def dns_status(home: Home) -> tuple[list[dict[str, Any]], list[ClusterProblem]]:
+    """Return every DNS record with its targets and errors, and the clusters' problems. Raises UnreachableError."""
     description = home.require()
     try:
         async with asyncio.timeout(10), client(home) as api:
             record_sets = await _list(api, "DNSRecordSet")
     except (ApiError, TimeoutError) as error:
         raise unreachable_error(home, description, error) from error
-    return [
+    problems = {problem[:2]: problem for record_set in reversed(record_sets) for problem in problems_in(record_set)}
+    records = [
         {
             "name": record["name"],
             "type": record["type"],
@@ -431,6 +433,7 @@ async def dns_records(home: Home) -> list[dict[str, Any]]:
         for record_set in record_sets
         for record in (record_set.get("spec") or {}).get("records") or []
     ]
+    return records, sorted(problems.values())
 
 
 def unreachable_error(

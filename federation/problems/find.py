@@ -26,6 +26,7 @@ from federation.membership.isolation.holds import failover_holds
 from federation.membership.ownership.mark import HOLD_CONDITION
 from federation.placement.status.holds import holds_of
 from federation.problems.maintenance import of_maintenance, quiet_expected
+from federation.problems.names import of_names
 
 CERTIFICATES = certificates_in(GROUP)
 CRITICAL, WARNING, INFO = Severity.CRITICAL, Severity.WARNING, Severity.INFO
@@ -81,6 +82,7 @@ def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
     problems += _of_placements(observed.placements, lost)
     for record_set in observed.record_sets:
         problems += _of_record_set(record_set)
+    problems += of_names(observed.record_sets, observed.placements, problems)
     for certificate in observed.certificates:
         problems += _of_certificate(certificate)
     return most_urgent_first(quiet_expected(problems, observed.clusters, observed.silent_hosts, with_standby))

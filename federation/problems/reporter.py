@@ -19,6 +19,7 @@ from cluster.process.supervision import restart_on_error
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import DNS_RECORD_SETS
 from federation.controllers.member_sync.sources import Sources
+from federation.dns.cluster_problems import FIELD as DNS_PROBLEMS
 from federation.failover.applications.data import ApplicationData
 from federation.failover.deletions.record import deletions_in
 from federation.failover.status.groups import data_summaries
@@ -62,7 +63,8 @@ MEASURED = Gauge(
 
 def _conditions_only(obj: Object) -> Object:
     metadata = {key: obj["metadata"][key] for key in ("name", "namespace", "uid", "resourceVersion")}
-    return {"metadata": metadata, "status": {"conditions": (obj.get("status") or {}).get("conditions") or []}}
+    status = obj.get("status") or {}
+    return {"metadata": metadata, "status": {field: status.get(field) or [] for field in ("conditions", DNS_PROBLEMS)}}
 
 
 async def _accepts_connections(url: URL) -> bool:

@@ -7,6 +7,7 @@ import pytest
 
 from cluster.process.environment import collect_garbage_rarely
 from tests.federations.simulated.platform_history import run_platform_history
+from tests.federations.simulated.published_site import MISLED
 from tests.federations.simulated.staged_application import MISSING, SPREAD, UNADMITTED
 from tests.seeds import seeds
 
@@ -57,6 +58,7 @@ SAFEGUARDS = {
         "after losing the rights",
         ["tenant loses rights"],
     ),
+    "dns.endpoints.most_complete": (lambda serving, _: serving, MISLED, ["scale", "scale", "scale"]),
 }
 """For each safeguard: what replaces it, the violation that follows, and the events that lead to it."""
 

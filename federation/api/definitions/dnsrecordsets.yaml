@@ -104,6 +104,19 @@ spec:
             type: object
             properties:
               generation: {type: integer, description: Fencing generation of the provider's last change.}
+              clusterProblems:
+                type: array
+                maxItems: 256
+                description: Why a cluster is missing from a name, or is published although it cannot serve every request.
+                items:
+                  type: object
+                  required: [name, cluster, published, reason, message]
+                  properties:
+                    name: {type: string, maxLength: 253, description: A host or the global name of a Service.}
+                    cluster: {type: string, maxLength: 253}
+                    published: {type: boolean}
+                    reason: {type: string, maxLength: 253}
+                    message: {type: string, maxLength: 512}
               conditions:
                 type: array
                 maxItems: 32

@@ -17,6 +17,7 @@ from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.controllers.dns.member_view import MemberView
 from federation.dns.addresses import AUTO, ServiceFacts
 from federation.dns.probes.targets import Exposure
+from federation.dns.request_paths import Host
 from federation.membership.health import READY, SUSPECT
 from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
 
@@ -53,6 +54,8 @@ class MemberServices:
     federation: ClientConfig
     _listeners: list[Callable[[Key], None]] = field(default_factory=list)
     _watched: dict[str, _Watched] = field(default_factory=dict)
+    _waiting: dict[str, set[Key]] = field(default_factory=dict)
+    """The objects whose current facts each member could not give yet. It need not have them."""
     _wake: asyncio.Event = field(default_factory=asyncio.Event)
 
     def __post_init__(self) -> None:
@@ -66,13 +69,19 @@ class MemberServices:
         self.clusters.add_handler(wake, changed, wake)
         self.secrets.add_handler(wake, wake, wake)
 
-    def facts(self, cluster: str, service: Key, source: str = AUTO) -> ServiceFacts | None:
-        """Return the Service's facts, or None if unknown. An unreachable member returns its last known facts."""
+    def facts(self, cluster: str, service: Key, source: str = AUTO, host: Host | None = None) -> ServiceFacts | None:
+        """Return the facts of an object or of one of its hosts, or None. An unreachable member returns its last."""
+        facts = self._facts(cluster, service, source, host)
+        if facts is None or not facts.current:
+            self._waiting.setdefault(cluster, set()).add(service)
+        return facts
+
+    def _facts(self, cluster: str, service: Key, source: str, host: Host | None) -> ServiceFacts | None:
         watched = self._watched.get(cluster)
         if watched is None or watched.view is None:
             return None
         try:
-            service_facts = watched.view.facts(service, source)
+            service_facts = watched.view.host_facts(host) if host else watched.view.facts(service, source)
         except (AttributeError, KeyError, TypeError, ValueError):
             log.exception("cluster %s returned malformed data for Service %s", cluster, service)
             return ServiceFacts((), (), 0)
@@ -110,6 +119,7 @@ class MemberServices:
         """Start watching healthy members and stop watching the others."""
         present = {cluster["metadata"]["name"]: cluster for cluster in self.clusters.list()}
         for name in [name for name in self._watched if name not in present]:
+            self._waiting.pop(name, None)
             await self._stop(self._watched.pop(name))
         for name, cluster in present.items():
             await self._sync_watch(name, cluster, clients, tasks)
@@ -157,7 +167,7 @@ class MemberServices:
     def _activate_view(self, name: str, view: MemberView) -> None:
         watched = self._watched[name]
         before, watched.view = watched.view, view
-        for key in {*(before.keys() if before else ()), *view.keys()}:
+        for key in {*(before.keys() if before else ()), *view.keys(), *self._waiting.pop(name, ())}:
             self._notify(key)
 
     async def _stop(self, watched: _Watched) -> None:

@@ -11,7 +11,7 @@ from federation.controllers.dns.conditions import set_conditions
 from federation.dns.host_claims import CERTIFIED, HostClaims, claimant_of
 from federation.dns.policies import DEFAULT, policy_for
 from federation.dns.recordsets import RecordSet
-from federation.dns.routes import route_of
+from federation.dns.routes import KINDS, record_key, route_of
 
 OWNED = "NamesOwned"
 """DNSRecordSet condition, present and False while some requested names belong to others."""
@@ -50,6 +50,12 @@ class NameOwners:
         (self._routes.discard if route is None else self._routes.add)(key)
         if self._claims.put("HTTPRoute", *key, route):
             self._changed()
+
+    def routes_with(self, host: str, namespace: str) -> list[Key]:
+        """Return the DNSRecordSet keys of the namespace's Ingresses and HTTPRoutes that claim a host."""
+        kinds = {kind for _, kind in KINDS}
+        claimants = self._claims.claimants(host, namespace)
+        return sorted(record_key(kind, Key(namespace, name)) for kind, name in claimants if kind in kinds)
 
     def refused(self, key: Key, obj: Object, policies: Iterable[Object], names: Iterable[str]) -> dict[str, str]:
         """Return the reason for each name that the object may not use."""

@@ -9,7 +9,7 @@ changes.
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -28,12 +28,14 @@ from federation.controllers.dns.probe_results import ProbeResults
 from federation.controllers.dns.record_sets import ProbesByField, RecordSets
 from federation.controllers.dns.zone_publisher import ZonePublisher
 from federation.dns.addresses import ServiceFacts
+from federation.dns.cluster_problems import MAX_PROBLEMS, ClusterProblem, cluster_problems, problems_in
 from federation.dns.endpoints import READY, SUSPECT, DnsState, FederatedService, MemberFacts, decide, state_from_records
 from federation.dns.host_claims import HostClaims
 from federation.dns.plan import BRAKE_ABOVE
 from federation.dns.policies import DnsPolicy, policy_for
 from federation.dns.probes.reachability import REACHABLE, Reachability, assess
 from federation.dns.probes.targets import APPLICATION_PROBES, PROBES, Exposure, Probe, listed_networks, probes_of
+from federation.dns.probes.verdicts import failed_for, without_failed
 from federation.dns.providers.provider import Provider
 from federation.dns.public_addresses import (
     PUBLIC,
@@ -41,8 +43,10 @@ from federation.dns.public_addresses import (
     private_address_warning,
     public_addresses,
     seen_from_outside,
+    without_private,
 )
 from federation.dns.recordsets import RecordSet, checked_host, flattened, from_spec
+from federation.dns.request_paths import Host
 from federation.dns.routes import KINDS, hosts_in, is_challenge, record_key, route_of
 from federation.dns.traffic_shares import with_shares
 from federation.membership.health import UNREACHABLE
@@ -64,11 +68,11 @@ MIN_REQUEUE = 0.05  # minimum requeue delay in seconds, so that a coarse clock c
 class MemberServices(Protocol):
     """The Services and EndpointSlices of the member clusters."""
 
-    def facts(self, cluster: str, service: Key, source: str) -> ServiceFacts | None:
+    def facts(self, cluster: str, service: Key, source: str, host: Host | None = None) -> ServiceFacts | None:
         """
         Return the Service's facts, or None if unknown. An unreachable member returns its last known facts.
 
-        `source` is one of the address sources in federation.dns.addresses.
+        `source` is one of the address sources in federation.dns.addresses. `host` selects one host of a route.
         """
 
     def exposure(self, cluster: str, service: Key, source: str) -> Exposure | None:
@@ -161,7 +165,10 @@ class RecordSetPublisher:
         self._record_sets = RecordSets(client, in_zone=provider is not None)
         self._zone = ZonePublisher(client, provider, settings.uid) if provider is not None else None
         self._clock = clock
-        self._memory: dict[Key, DnsState] = {}
+        self._memory: dict[Key, dict[str, DnsState]] = {}
+        """The last decision for each host of a route, or for a Service's global name."""
+        self._sharing: dict[Key, set[Key]] = {}
+        """The routes that had a host in common with each route when it was last reconciled."""
         self._seen_deleted: set[Key] = set()
         self._brake = (float("-inf"), False)
         """The cached result of the mass-deletion check, as (expiry, result)."""
@@ -169,7 +176,7 @@ class RecordSetPublisher:
         claimants = (sources.policies, sources.cluster_policies, sources.ingresses, sources.certified_hosts)
         claims = HostClaims(settings.federation, settings.domain, settings.name_servers)
         self._owners = NameOwners(client, claims, claimants, self.enqueue_all)
-        self._results = ProbeResults(client, sources.record_sets, self._controller.enqueue)
+        self._results = ProbeResults(client, sources.record_sets, lambda obj: self._enqueue(key_of(obj)))
         self._add_handlers()
 
     async def run(self) -> None:
@@ -195,7 +202,7 @@ class RecordSetPublisher:
         def placed(obj: Object) -> None:
             key = _record_set_key(obj)
             if key is not None:
-                self._controller.queue.add(key)
+                self._enqueue(key)
 
         def everything(_: Object) -> None:
             self.enqueue_all()
@@ -211,7 +218,7 @@ class RecordSetPublisher:
             self._controller.enqueue(obj)
 
         def ingress_changed(obj: Object) -> None:
-            self._controller.queue.add(record_key(obj["kind"], key_of(obj)))
+            self._enqueue(record_key(obj["kind"], key_of(obj)))
 
         def ingress_deleted(obj: Object) -> None:
             if not self._sources.ingresses.catching_up:
@@ -235,7 +242,26 @@ class RecordSetPublisher:
         self._sources.clusters.add_handler(everything, cluster_changed, everything)
         for informer in (self._sources.policies, self._sources.cluster_policies):
             informer.add_handler(everything, lambda _, new: everything(new), everything)
-        self._members.on_change(self._controller.queue.add)
+        self._members.on_change(self._enqueue)
+
+    def _enqueue(self, key: Key) -> None:
+        """Enqueue an object, and the routes that have or had a host in common with it."""
+        for each in (key, *self._sharing.get(key, ()), *self._routes_sharing(key)):
+            self._controller.queue.add(each)
+
+    def _hosts_of(self, key: Key) -> tuple[str, ...]:
+        route = self._sources.template(key) if route_of(key) else None
+        if route is None or route["metadata"].get("deletionTimestamp"):
+            return ()
+        return hosts_in(route, self._settings.domain)
+
+    def _routes_with(self, host: str, key: Key) -> list[Key]:
+        """Return a route and the others in its namespace with this host. Other namespaces have no say in the name."""
+        others = (other for other in self._owners.routes_with(host, key.namespace) if other != key)
+        return [key, *(other for other in others if host in self._hosts_of(other))]
+
+    def _routes_sharing(self, key: Key) -> set[Key]:
+        return {other for host in self._hosts_of(key) for other in self._routes_with(host, key)} - {key}
 
     def _traffic_changed(self, old: Object, new: Object | None) -> None:
         """Enqueue the names in a namespace when a rollout there changes its limits on traffic."""
@@ -258,13 +284,16 @@ class RecordSetPublisher:
         self._owners.route_changed(key_of(route), self._sources.template(key))
         if self._sources.template(key) is None:
             self._seen_deleted.add(key)
-        self._controller.queue.add(key)
+        self._enqueue(key)
 
     async def reconcile(self, key: Key) -> Requeue | None:
         """Reconcile the DNSRecordSet and external records of one Service, Ingress or HTTPRoute."""
         service = self._sources.template(key)
         stored = self._sources.record_sets.get(key)
         old = from_spec(stored["spec"]) if stored else ()
+        self._sharing.pop(key, None)
+        if sharing := self._routes_sharing(key):
+            self._sharing[key] = sharing
         if stored and stored["metadata"].get("deletionTimestamp"):
             return await self._finalize(key, stored, service)
         if is_challenge(key):
@@ -278,47 +307,98 @@ class RecordSetPublisher:
                 self._seen_deleted.discard(key)
             return later
         self._seen_deleted.discard(key)
-        s = self._sources
-        policy = policy_for(service, s.policies.list(key.namespace), s.cluster_policies.list())
-        memory = self._memory.get(key) or state_from_records(old)
-        members = [self._member(name, key, policy, memory) for name in self._clusters_of(key)]
-        limiting = s.placements.by_index("limits", key.namespace)
-        limits = limits_for(service, lambda name: s.services.get(Key(key.namespace, name)), limiting)
-        members = [replace(member, drained=self._is_drained(member.cluster, limits)) for member in members]
-        hosts = hosts_in(service, self._settings.domain) if route_of(key) else ()
-        if route_of(key) and not hosts:
+        if route_of(key) and not self._hosts_of(key):
             self._memory.pop(key, None)
             return await self._publish(key, old, (), stored)
-        name = FederatedService(key.namespace, key.name, self._settings.federation, self._settings.domain, hosts)
-        reachability = self._reachability(key, service, name, members, policy, field=PROBES)
-        answering = replace(policy, probe=self._application_probe(key, members, policy))
+        return await self._reconcile_names(key, service, old, stored)
+
+    async def _reconcile_names(
+        self, key: Key, obj: Object, old: tuple[RecordSet, ...], stored: Object | None
+    ) -> Requeue | None:
+        s, settings = self._sources, self._settings
+        policies = s.policies.list(key.namespace)
+        policy = policy_for(obj, policies, s.cluster_policies.list())
+        service = FederatedService(key.namespace, key.name, settings.federation, settings.domain, self._hosts_of(key))
+        memory = self._recall(key, service, old)
+        limiting = s.placements.by_index("limits", key.namespace)
+        limits = limits_for(obj, lambda name: s.services.get(Key(key.namespace, name)), limiting)
+        # Probes go to the addresses of the whole object. A failover must also find a cluster that a name leaves out.
+        published = DnsState(tuple(record for state in memory.values() for record in state.records))
+        whole = self._members_of([key], policy, published, limits)
+        reachability = self._reachability(key, obj, service, whole, policy, field=PROBES)
+        answering = replace(policy, probe=self._application_probe(key, whole, policy))
         probes = {
             PROBES: reachability.probes,
             APPLICATION_PROBES: self._reachability(
-                key, service, name, members, answering, field=APPLICATION_PROBES
+                key, obj, service, whole, answering, field=APPLICATION_PROBES
             ).probes,
         }
-        decided = decide(
-            name,
-            reachability.members,
-            policy,
-            memory,
-            now=self._clock(),
-            isolated=self._isolated(),
-            default_ttl=self._settings.default_ttl,
-        )
+        keys = {host: self._routes_with(host, key) for host in service.hosts}
+        by_name = {host: self._members_of(keys[host], policy, memory[host], limits, host) for host in keys}
+        by_name = by_name or {service.global_name: whole}
+        by_name = {name: list(map(without_private, members)) for name, members in by_name.items()}
+        refused = self._owners.refused(key, obj, policies, by_name)
+        decided: dict[str, DnsState] = {}
+        problems: list[ClusterProblem] = []
+        for name, members in by_name.items():
+            failed = (*reachability.failed, *self._failed_probes(name, keys.get(name, [key])[1:]))
+            reachable = without_failed(members, failed_for(name, failed, by_name))
+            decided[name] = decide(
+                replace(service, hosts=(name,)) if service.hosts else service,
+                reachable,
+                policy,
+                memory[name],
+                now=self._clock(),
+                isolated=self._isolated(),
+                default_ttl=settings.default_ttl,
+            )
+            is_wanted = service.hosts or decided[name].records or any(member.is_exposed for member in members)
+            if is_wanted and name not in refused:
+                problems += cluster_problems(name, members, reachable, decided[name], policy, problems_in(stored))
         self._memory[key] = decided
-        records = flattened(decided.records) if self._settings.is_plain_zone else decided.records
-        records = self._owners.permitted(key, service, s.policies.list(key.namespace), records)
-        later = await self._publish(key, old, with_shares(records, limits), stored, probes)
-        await self._owners.report(key, s.record_sets.get(key) if records else None)
-        if records and (current := s.record_sets.get(key)):
-            warning = private_address_warning(records, is_public_zone=self._settings.is_public_zone)
-            await set_conditions(self._client, current, {REACHABLE: reachability.condition, PUBLIC: warning})
+        records = tuple(record for state in decided.values() for record in state.records)
+        records = self._owners.permitted(key, obj, policies, flattened(records) if settings.is_plain_zone else records)
+        kept = probes if records else {} if problems else None
+        records = with_shares(records, limits)
+        later = await self._publish(key, old, records, stored, kept)
+        await self._owners.report(key, None if kept is None else s.record_sets.get(key))
+        if kept is not None and (current := s.record_sets.get(key)):
+            warning = private_address_warning(records, is_public_zone=settings.is_public_zone)
+            conditions = {REACHABLE: reachability.condition if records else None, PUBLIC: warning}
+            # New records enqueue the object again, so the problems need not delay the records of other objects.
+            are_stored = set(records) <= set(old)
+            await set_conditions(self._client, current, conditions, problems[:MAX_PROBLEMS] if are_stored else None)
         times = [later.after] if later else []
-        if decided.again is not None:
-            times.append(max(decided.again - self._clock(), MIN_REQUEUE))
+        times += (max(each.again - self._clock(), MIN_REQUEUE) for each in decided.values() if each.again is not None)
         return Requeue(min(times)) if times else None
+
+    def _recall(self, key: Key, service: FederatedService, stored: tuple[RecordSet, ...]) -> dict[str, DnsState]:
+        """Return the last decision for each name. A new host begins with the addresses of another one."""
+        known = self._memory.get(key) or {}
+        if not service.hosts:
+            return {service.global_name: known.get(service.global_name) or state_from_records(stored)}
+
+        def from_stored(host: str) -> DnsState:
+            source = host if any(record.name == host for record in stored) or self._isolated() else stored[0].name
+            return state_from_records([record._replace(name=host) for record in stored if record.name == source])
+
+        return {host: known.get(host) or (from_stored(host) if stored else DnsState()) for host in service.hosts}
+
+    def _members_of(
+        self, keys: Sequence[Key], policy: DnsPolicy, memory: DnsState, limits: Mapping[str, int], host: str = ""
+    ) -> list[MemberFacts]:
+        """Return the facts of an object in each of its clusters, or those of a host in the clusters of its routes."""
+        routes = [route for route in map(self._sources.template, keys) if route is not None]
+        wanted = Host(host, routes, lambda service: self._sources.services.get(service) is not None) if host else None
+        clusters = dict.fromkeys(name for key in keys for name in self._clusters_of(key))
+        members = (self._member(name, keys[0], policy, memory, wanted) for name in clusters)
+        return [replace(member, drained=self._is_drained(member.cluster, limits)) for member in members]
+
+    def _failed_probes(self, host: str, keys: Iterable[Key]) -> list[Probe]:
+        """Return the failed probes of other routes with this host, which may be in other clusters."""
+        listed = ((key, probe) for key in keys for probe in probes_of(self._sources.record_sets.get(key)))
+        failed = (probe for key, probe in listed if self._results.error(key, probe))
+        return [probe for probe in failed if probe.host in ("", checked_host(host))]
 
     def _application_probe(self, key: Key, members: list[MemberFacts], policy: DnsPolicy) -> Probe | None:
         """An ingress controller accepts connections, and redirects to HTTPS, also when the application is down."""
@@ -341,7 +421,7 @@ class RecordSetPublisher:
         field: str,
     ) -> Reachability:
         if policy.probe is None:
-            return Reachability(members)
+            return Reachability()
         sites = name.site_names(policy)
         refused = self._owners.refused(key, obj, self._sources.policies.list(key.namespace), sites)
         host = next((checked_host(site) for site in sites if site not in refused), "")
@@ -401,16 +481,16 @@ class RecordSetPublisher:
                 clusters.update((entry["name"], None) for entry in placement["spec"].get(part) or ())
         return list(clusters)
 
-    def _member(self, name: str, key: Key, policy: DnsPolicy, memory: DnsState) -> MemberFacts:
+    def _member(self, name: str, key: Key, policy: DnsPolicy, memory: DnsState, host: Host | None) -> MemberFacts:
         cluster = self._sources.clusters.get(Key("", name))
         if cluster is None:  # the cluster has left, so remove its targets
             return MemberFacts(name, phase="Leaving")
         region, zones, phase = _location_and_phase(cluster)
-        facts = self._members.facts(name, key, policy.addresses)
+        facts = self._members.facts(name, key, policy.addresses, host)
         answered = name in memory.clusters
         if facts is None and answered and phase in (READY, SUSPECT):
             # The controller or the watch has just started. Keep the published targets until the member reports.
-            return MemberFacts(name, region, zones, phase, *memory.published_for(name), ready=1)
+            return MemberFacts(name, region, zones, phase, *memory.published_for(name), ready=1, faults=None)
         if facts is None or not (facts.current or answered or phase not in (READY, SUSPECT)):
             return MemberFacts(name, region, zones, phase)
         facts = seen_from_outside(facts, public_addresses(cluster))
@@ -420,8 +500,9 @@ class RecordSetPublisher:
             addresses = (*facts.addresses, *(resolved or memory.published_for(name)[0]))
             # Until the hostname resolves, readiness is unknown. That keeps the member's probes and their failures.
             ready = None if facts.ready and not addresses else facts.ready
-            return MemberFacts(name, region, zones, phase, addresses, (), ready)
-        return MemberFacts(name, region, zones, phase, facts.addresses, facts.hostnames, facts.ready, resolved)
+            return MemberFacts(name, region, zones, phase, addresses, (), ready, faults=facts.faults)
+        exposed = MemberFacts(name, region, zones, phase, facts.addresses, facts.hostnames, facts.ready, resolved)
+        return replace(exposed, faults=facts.faults)
 
     async def _publish(
         self,
@@ -439,7 +520,8 @@ class RecordSetPublisher:
         leaving = tuple(record for record in old if record.name not in names)
         await self._record_sets.store(key, (*new, *leaving), stored, probes)
         touched = {record.name for record in (*old, *new)}
-        if not await self._zone.publish(key, new, touched, synced=self._sources.synced):
+        sharing = self._sharing.get(key, ())
+        if not await self._zone.publish(key, new, touched, synced=self._sources.synced, sharing=sharing):
             return Requeue(RETRY_PROVIDER)
         if leaving:
             self._requeue_claimants(record.name for record in leaving)

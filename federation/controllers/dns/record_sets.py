@@ -31,8 +31,12 @@ class RecordSets:
     async def store(
         self, key: Key, records: tuple[RecordSet, ...], stored: Object | None, probes: ProbesByField | None = None
     ) -> None:
-        """Write the DNSRecordSet if it changed, or delete it if there are no records."""
-        if not records:
+        """
+        Write the DNSRecordSet if it changed, or delete it if there are neither records nor `probes`.
+
+        With empty `probes`, it stays without records, so that its status can say why there are none.
+        """
+        if not records and probes is None:
             if stored is not None:
                 await self.remove_finalizer(key, stored)
                 await self._delete(key)

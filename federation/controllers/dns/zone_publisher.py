@@ -31,13 +31,16 @@ class ZonePublisher:
         self.refused: dict[Key, dict[str, str]] = {}
         """The reason for each rejected name, by Service."""
 
-    async def publish(self, key: Key, records: tuple[RecordSet, ...], names: set[str], *, synced: bool) -> bool:
+    async def publish(
+        self, key: Key, records: tuple[RecordSet, ...], names: set[str], *, synced: bool, sharing: Collection[Key] = ()
+    ) -> bool:
         """
         Publish the records. Return False if a retry is needed; a name with another owner needs none.
 
         Args:
             names: the names that may need to change, including removed ones.
             synced: whether all inputs to the records are known.
+            sharing: the routes that have a host in common with this one. It is no error if one of them publishes it.
         """
         express = self._provider.express
         groups = by_name(records)
@@ -53,12 +56,13 @@ class ZonePublisher:
             await self._report(key, "ProviderFailed", str(error))
             return False
         errors = {**plan.refused, **failed}
-        if errors != self.refused.get(key, {}):
-            for why in errors.values():
-                log.warning("Service %s: %s", key, why)
-        self.refused.pop(key, None)
+        before = self.refused.pop(key, {})
         if errors:
             self.refused[key] = errors
+        shared = {name for name, entry in observed.items() if any(_is_owned_by(entry, other) for other in sharing)}
+        errors = {name: why for name, why in errors.items() if name not in shared}
+        for why in (why for name, why in errors.items() if before.get(name) != why):
+            log.warning("Service %s: %s", key, why)
         omitted = dict.fromkeys(filter(None, map(self._provider.omitted, groups.values())))
         message = "; ".join([*errors.values(), plan.why_held]).strip("; ")
         await self._report(

@@ -7,6 +7,7 @@ from cluster.net.node_addresses import node_ips
 from cluster.pki.vouching import vouched_addresses
 from federation.dns.addresses import external_ips, one_per_family, wants_nodes
 from federation.dns.probes.targets import Exposure
+from federation.dns.routes import attached_listeners
 
 _WEB_PORTS: dict[int | str, int] = {"HTTP": 80, "HTTPS": 443}
 
@@ -26,12 +27,9 @@ def route_exposure(parents: Iterable[tuple[Object, Object]], nodes: Sequence[Obj
     """`parents` are the references that were accepted, each with its Gateway."""
     ports: dict[int | str, int] = {}
     for reference, gateway in parents:
-        for listener in gateway["spec"]["listeners"]:
-            name, port = listener["name"], listener["port"]
-            attached = reference.get("sectionName", name) == name and reference.get("port", port) == port
-            if attached and listener["protocol"] in _WEB_PORTS:
-                ports.setdefault(listener["protocol"], port)
-                ports[port] = port
+        for listener in attached_listeners(reference, gateway):
+            ports.setdefault(listener["protocol"], listener["port"])
+            ports[listener["port"]] = listener["port"]
     # A tenant's Gateway could name the port of another program on the Nodes.
     is_usual = set(ports.values()) <= set(_WEB_PORTS.values())
     return _on_nodes(ports, nodes if is_usual else ())

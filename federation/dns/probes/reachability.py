@@ -12,11 +12,10 @@ REACHABLE = "Reachable"
 
 
 class Reachability(NamedTuple):
-    members: Sequence[MemberFacts]
-    """The members with the addresses that stay in DNS."""
     probes: tuple[Probe, ...] = ()
     condition: tuple[str, str, str] | None = None
     """The status, reason and message of REACHABLE."""
+    failed: tuple[Probe, ...] = ()
 
 
 def assess(
@@ -62,4 +61,4 @@ def assess(
         ("False", "ProbeFailed") if failures else ("Unknown", "NotProbed") if skipped else ("True", "Probed")
     )
     message = "; ".join([*failures, *skipped]) or "no address fails its probe"
-    return Reachability(remaining, tuple(probes), (status, reason, message))
+    return Reachability(tuple(probes), (status, reason, message), tuple(errors))

@@ -1,10 +1,12 @@
 """Decides from the probers' reports which addresses leave DNS. Pure."""
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from federation.dns.endpoints import MemberFacts
+from federation.dns.probes.targets import Probe
+from federation.dns.recordsets import checked_host
 
 
 def majority_failures(reports: Collection[Mapping[str, str]]) -> dict[str, str]:
@@ -15,6 +17,21 @@ def majority_failures(reports: Collection[Mapping[str, str]]) -> dict[str, str]:
         for probe, count in votes.items()
         if 2 * count > len(reports)
     }
+
+
+def failed_for(name: str, failed: Iterable[Probe], by_name: Mapping[str, Sequence[MemberFacts]]) -> set[str]:
+    """
+    Return the addresses whose failed probes count against a name. `by_name` has the members of each name of its object.
+
+    An HTTP probe requests only one host. A failure that a fault of that host explains does not count for others.
+    """
+    explained = {
+        (checked_host(other), member.cluster)
+        for other, members in by_name.items()
+        for member in members
+        if other != name and member.faults
+    }
+    return {probe.address for probe in failed if (probe.host, probe.cluster) not in explained}
 
 
 def without_failed(members: Sequence[MemberFacts], failed: Collection[str]) -> list[MemberFacts]:

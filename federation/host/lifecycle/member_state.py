@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from cluster.machinery.objects import Object, key_of
 from federation.api.refs import ref_of_template
 from federation.controllers.dns.zone_publisher import PUBLISHED
+from federation.dns.routes import route_of
 from federation.membership.remedies import is_drained
 from federation.membership.turns import WINDOW, Phase, describe_turn, turn_of
 from federation.placement.members import READY
@@ -30,10 +31,13 @@ class MemberState:
 
     def served(self) -> list[str]:
         """Return the DNSRecordSets that have the member as a target or as a standby."""
-        return [str(key_of(record_set)) for record_set in self.record_sets if self.name in _clusters(record_set)]
+        return [
+            str(key_of(record_set)) for record_set in self.record_sets if self.name in _clusters(_records(record_set))
+        ]
 
     def served_alone(self) -> list[str]:
-        return [str(key_of(record_set)) for record_set in self.record_sets if _clusters(record_set) == {self.name}]
+        """Return the DNSRecordSets that no other member serves, or that have a host which no other member serves."""
+        return [str(key_of(each)) for each in self.record_sets if {self.name} in _clusters_by_host(each)]
 
     def why_not_ready(self) -> list[str]:
         return [] if (self.cluster.get("status") or {}).get("phase") == READY else ["it is not Ready"]
@@ -92,10 +96,19 @@ def _records(record_set: Object) -> list[Object]:
     return [record for record in record_set["spec"].get("records") or () if not record.get("stale")]
 
 
-def _clusters(record_set: Object) -> set[str]:
+def _clusters_by_host(record_set: Object) -> list[set[str]]:
+    """Return the clusters of each host of a route. A Service's names are one, because each falls back to the others."""
+    records = _records(record_set)
+    if route_of(key_of(record_set)) is None:
+        return [_clusters(records)]
+    hosts = {record["name"] for record in records}
+    return [_clusters([record for record in records if record["name"] == host]) for host in hosts]
+
+
+def _clusters(records: Sequence[Object]) -> set[str]:
     return {
         target["cluster"]
-        for record in _records(record_set)
+        for record in records
         for target in (*(record.get("targets") or ()), *(record.get("standby") or ()))
         if target.get("cluster")
     }

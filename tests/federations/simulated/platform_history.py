@@ -3,7 +3,7 @@ Random histories of a platform team's work: claims, bad revisions, staged rollou
 and go, and a tenant who tries everything.
 
 They run the real API server, admission, controllers and member syncs (stack.py), and hold the properties in
-properties.py and staged_application.py. `north` is in pull mode.
+properties.py, staged_application.py and published_site.py. `north` is in pull mode.
 """
 
 import asyncio
@@ -49,6 +49,7 @@ from tests.federations.simulated.properties import (
     WEB,
     Properties,
 )
+from tests.federations.simulated.published_site import ZONE, PublishedSite
 from tests.federations.simulated.repeatable import repeatable
 from tests.federations.simulated.stack import TENANT, Stack, background, running_stack
 from tests.federations.simulated.staged_application import CANARY, StagedApplication, put
@@ -73,6 +74,7 @@ class History:
     stack: Stack
     holds: Properties
     staged: StagedApplication
+    site: PublishedSite
     serial: int = 0
 
     def follow(self, member: FakeMember) -> None:
@@ -105,16 +107,19 @@ async def live_through(seed: int, home: Path, script: Sequence[str]) -> Properti
     errors = logging.handlers.BufferingHandler(capacity=sys.maxsize)
     errors.addFilter(lambda record: record.levelno >= logging.ERROR and record.name != "asyncio")
     chance = random.Random(seed)
-    async with running_stack(home, NAMES, pulling="north") as stack:
+    async with running_stack(home, NAMES, pulling="north", zone=ZONE) as stack:
         logging.getLogger().addHandler(errors)
         stack.exits.callback(logging.getLogger().removeHandler, errors)
         holds = Properties(random.Random(seed))
-        history = History(chance, stack, holds, StagedApplication(stack.api, holds, chance, seed))
+        staged, site = StagedApplication(stack.api, holds, chance, seed), PublishedSite(stack, holds, seed)
+        history = History(chance, stack, holds, staged, site)
         for member in stack.members.values():
             history.follow(member)
         await stack.exits.enter_async_context(background(history.staged.check_dependencies()))
         await asyncio.sleep(5)
         await _set_up(history)
+        holds.tell(f"* {await site.create()}")
+        await stack.exits.enter_async_context(background(site.run()))
         await asyncio.sleep(15)
         has_claim = any(member.get(CLAIMS, "data", SHOP) for member in stack.members.values())
         assert has_claim, "\n".join(history.holds.story)

@@ -284,13 +284,13 @@ async def running_federation(home: Path, members: Mapping[str, Peculiarities], *
 
 
 @contextlib.asynccontextmanager
-async def running_stack(home: Path, names: tuple[str, ...], pulling: str = "") -> AsyncIterator[Stack]:
+async def running_stack(home: Path, names: tuple[str, ...], pulling: str = "", zone: str = "") -> AsyncIterator[Stack]:
     """Yield a federation with joined members, whose workloads have no controller yet. One may be in pull mode."""
     async with running_apiserver(home) as stack, contextlib.AsyncExitStack() as exits:
         members = {name: await stack.add_idle_member(name) for name in names}
         if pulling:
-            await exits.enter_async_context(stack.pulling(members.pop(pulling)))
-        await stack.start_manager("--multicluster-services=false")
+            await exits.enter_async_context(stack.pulling(members.pop(pulling), tunnel=bool(zone)))
+        await stack.start_manager("--multicluster-services=false", *[f"--dns-zone={zone}"] * bool(zone))
         for name, member in members.items():
             await join(stack.api, name, member.config)
         yield stack

@@ -146,6 +146,15 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     assert operator.json("status")["dns"] == {"recordSets": 1, "records": 1, "stale": 1, "failing": 0}
     message = operator.run("dns", "status").stdout
     assert message == "web.shop.prod.svc.fed.example.com 5 A 192.0.2.1 (east)  [stale: serving last known targets]\n"
+    missing = {"name": record["name"], "cluster": "west", "published": False, "reason": "NotServing", "message": "why"}
+    patch = json.dumps({"status": {"clusterProblems": [missing]}})
+    api.did("patch", "dnsrecordset", "web", "--subresource=status", "--type=merge", "-p", patch)
+    explanation = f"west is missing from {record['name']}: why.\n"
+    assert operator.run("dns", "status", f"{record['name']}.").stdout == message + explanation
+    listed = operator.run("dns", "status")
+    assert (listed.stdout, listed.stderr) == (message, explanation)
+    assert operator.json("dns", "status", "other.fed.example.com") == {"records": [], "clusterProblems": []}
+    assert f"Warning: Member cluster {explanation}" in operator.run("status", "--check").stdout
 
     hosts = [
         {"name": host, "type": "A", "ttl": 5, "targets": [{"value": "192.0.2.2"}]}

@@ -77,3 +77,26 @@
   spec: {type: LoadBalancer}
   ingress: [{ip: 0.0.0.0}, {ip: 'not one'}, {ip: 192.0.2.1}]
   addresses: [192.0.2.1]
+- name: with a Local traffic policy an external IP of a node without an endpoint is left out
+  spec: {type: NodePort, externalTrafficPolicy: Local, externalIPs: [10.0.0.1, 10.0.0.2, 192.0.2.9]}
+  nodes: {a: {InternalIP: [10.0.0.1]}, b: {InternalIP: [10.0.0.2]}}
+  endpoints: [{endpoints: [{addresses: [10.1.0.1], nodeName: b}]}]
+  ready: 1
+  addresses: [10.0.0.2, 192.0.2.9]
+  faults: []
+- name: if that leaves none, the Service has a fault
+  spec: {type: NodePort, externalTrafficPolicy: Local, externalIPs: [10.0.0.1]}
+  nodes: {a: {InternalIP: [10.0.0.1]}, b: {InternalIP: [10.0.0.2]}}
+  endpoints: [{endpoints: [{addresses: [10.1.0.1], nodeName: b}]}]
+  ready: 1
+  addresses: [10.0.0.1]
+  faults: ['externalTrafficPolicy is Local, and no node with its external IPs has a Pod']
+- name: a named target port that no ready Pod has is a fault
+  spec: {type: LoadBalancer, ports: [{name: http, port: 80}, {name: tls, port: 443, targetPort: https}]}
+  ingress: [{ip: 192.0.2.1}]
+  endpoints:
+  - {ports: [{name: http}], endpoints: [{addresses: [10.1.0.1]}]}
+  - {ports: [{name: http}, {name: tls}], endpoints: [{addresses: [10.1.0.2], conditions: {ready: false}}]}
+  ready: 1
+  addresses: [192.0.2.1]
+  faults: [no ready endpoint of the Service has the port https]

@@ -16,6 +16,7 @@ from cluster.dns.names import encode_name
 from cluster.dns.wire import Type
 from cluster.machinery.objects import Key
 from federation.dns.recordsets import RecordSet, Target
+from federation.dns.traffic_shares import with_shares
 from federation.dns_server.rate_limit import RateLimit
 from federation.dns_server.responder import FederationResponder
 from federation.dns_server.zone import FederationZone
@@ -131,6 +132,17 @@ def test_weights_determine_the_answer(zone: FederationZone) -> None:
     counts = Counter(tuple(server.values("some.example.com")) for _ in range(2000))
     assert set(counts) == {("192.0.2.1",), ("192.0.2.2",)}
     assert 1350 < counts["192.0.2.1",] < 1650
+
+
+@pytest.mark.parametrize(("limits", "share"), [({}, 0.5), ({"a": 10}, 0.1), ({"b": 10}, 0.9)])
+def test_share_of_a_cluster_does_not_depend_on_its_number_of_addresses(zone, limits, share):
+    random.seed(3)
+    targets = tuple(Target(f"192.0.2.{number}", name, 7) for number, name in enumerate("aaab"))
+    zone.put(Key("shop", "sized"), with_shares([RecordSet("sized.example.com", "A", 5, targets)], limits))
+    server = Server(zone)
+    counts = Counter(value for _ in range(1000) for value in server.values("sized.example.com"))
+    assert len(counts) == 4
+    assert 1 - counts["192.0.2.3"] / 1000 == pytest.approx(share, abs=0.05)
 
 
 def test_long_answers_are_truncated_over_udp_and_complete_over_tcp(zone: FederationZone) -> None:

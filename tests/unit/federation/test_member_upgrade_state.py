@@ -57,3 +57,11 @@ def test_a_member_is_not_drained_while_the_dns_provider_fails():
 )
 def test_problems_after_an_upgrade(state, problems):
     assert state.problems(version="1.37", created_until=BEGAN) == problems
+
+
+def test_drain_does_not_wait_for_a_host_that_only_the_member_can_serve():
+    records = [
+        {"name": host, "ttl": 5, "targets": [{"cluster": cluster}]} for host, cluster in (("a", "east"), ("b", "west"))
+    ]
+    record_set = {"metadata": {"namespace": "shop", "name": "web.ingress"}, "spec": {"records": records}}
+    assert MemberState({"metadata": {"name": "east"}}, [record_set], []).served_alone() == ["shop/web.ingress"]

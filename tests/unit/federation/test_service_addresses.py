@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from cluster.net.node_addresses import PROVIDED_IPS
-from federation.dns.addresses import MAX_NODES, facts_of, node_addresses, wants_nodes
+from federation.dns.addresses import MAX_NODES, facts_of, needs_nodes, node_addresses
 from tests.scenario_files import read_yaml
 
 CASES = read_yaml(Path(__file__).parents[2] / "scenarios/federation_dns/addresses.yaml")
@@ -25,10 +25,12 @@ def test_service_has_the_expected_addresses(case: dict[str, Any]) -> None:
     service = {"spec": case["spec"], "status": {"loadBalancer": {"ingress": case.get("ingress", [])}}}
     nodes = [node(name, raw) for name, raw in case.get("nodes", {}).items()]
     source = case.get("source", "Auto")
-    facts = facts_of(service, case.get("endpoints", ()), nodes if wants_nodes(service, source) else (), source)
+    facts = facts_of(service, case.get("endpoints", ()), nodes if needs_nodes(service, source) else (), source)
     assert list(facts.addresses) == case.get("addresses", [])
     assert list(facts.hostnames) == case.get("hostnames", [])
     assert facts.ready == case.get("ready", 0)
+    if "faults" in case:
+        assert [fault.message for fault in facts.faults] == case["faults"]
 
 
 def test_large_cluster_publishes_only_a_few_nodes() -> None:

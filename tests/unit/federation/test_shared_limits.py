@@ -107,8 +107,7 @@ def test_an_autoscalers_steps_are_divided_like_its_maximum() -> None:
 def test_a_share_of_the_answers_does_not_depend_on_the_number_of_addresses() -> None:
     targets = tuple(Target(f"192.0.2.{number}", name) for number, name in enumerate("aaabc"))
     [record] = with_shares([RecordSet("web.example.com", "A", 5, targets)], {"a": 10})
-    weights = [one.weight or 0 for one in record.targets]
-    assert sum(weights[:3]) / sum(weights) == pytest.approx(0.1, abs=0.005)
+    assert [one.weight for one in record.targets] == [57, 57, 57, 255, 255]  # Route 53 reads one for each cluster
     alone = RecordSet("web.example.com", "A", 5, targets[:3])
     assert with_shares([alone], {"a": 10}) == (alone,)
 

@@ -73,6 +73,14 @@ async def test_deleting_the_refused_claimant_keeps_the_host(shared: tuple[Zone, 
     assert HOST in zone.names
 
 
+async def test_host_that_routes_share_is_no_error(
+    shared: tuple[Zone, ZonePublisher], caplog: pytest.LogCaptureFixture
+) -> None:
+    publisher = ZonePublisher(NoObjects(), shared[0], "uid")
+    await publisher.publish(SECOND, RECORDS, {HOST}, synced=True, sharing={FIRST})
+    assert (caplog.messages, publisher.refused_at({HOST})) == ([], [SECOND])
+
+
 async def test_refused_claimant_is_found_when_the_host_becomes_free(shared: tuple[Zone, ZonePublisher]) -> None:
     zone, publisher = shared
     await publisher.publish(FIRST, (), {HOST}, synced=True)

@@ -111,6 +111,7 @@ export function namesDetails(names, effectivePolicy, healthOf, { showCluster }) 
       target.weight ?? "all",
       target.networks.length ? foreign(target.networks.join(", ")) : "any",
     ]), "No targets.", [foreign(record.name, 253), el("span", { class: "hint" }, ` ${record.type}, ${record.ttl} s`), record.stale ? tag("stale", "warn") : null])),
+    table("Clusters that are missing or incomplete", ["Name", "Cluster", "Reason"], names.clusterProblems.map((row) => row.map((cell) => foreign(cell, 512)))),
     conditions(names.conditions),
   ];
 }

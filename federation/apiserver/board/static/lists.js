@@ -155,7 +155,7 @@ export class NameList extends Filtered {
   }
 
   row(recordSet) {
-    const tone = recordSet.faults.length ? "bad" : recordSet.stale ? "warn" : "good";
+    const tone = recordSet.faults.length ? "bad" : recordSet.stale || !recordSet.records.length ? "warn" : "good";
     const answers = recordSet.records.reduce((sum, record) => sum + record.targets.length, 0);
     return [
       el("span", { class: "row-sign", "data-tone": tone, "aria-hidden": "true" }, { bad: "✕", warn: "◷", good: "✓" }[tone]),

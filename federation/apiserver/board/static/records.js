@@ -211,6 +211,7 @@ export function namesRecord(object) {
     records,
     stale: records.some((record) => record.stale),
     faults: conditions.filter((entry) => entry.status === "False"),
+    clusterProblems: list(object.status?.clusterProblems).map((entry) => [entry.name, entry.cluster, entry.message].map(text)),
     conditions,
     clusters: new Set(records.flatMap((record) => record.targets.map((target) => target.cluster)).filter(Boolean)),
     searched: [object.metadata.namespace, object.metadata.name, ...records.flatMap(

@@ -29,6 +29,7 @@ from federation.controllers.dns.record_set_publisher import (
     Sources,
 )
 from federation.dns.addresses import ServiceFacts
+from federation.dns.request_paths import Host
 from federation.dns.routes import record_key
 from federation.dns_server.service import DnsServerSettings, serve
 from tests.federations.simulated.stack import background
@@ -56,7 +57,7 @@ class Members:
     known: dict[str, ServiceFacts] = field(default_factory=dict)
     calls: list[Callable[[Key], None]] = field(default_factory=list)
 
-    def facts(self, cluster: str, service: Key, source: str) -> ServiceFacts | None:
+    def facts(self, cluster: str, service: Key, source: str, host: Host | None = None) -> ServiceFacts | None:
         return self.known.get(cluster) if service in (KEY, record_key("Ingress", KEY)) else None
 
     def on_change(self, call: Callable[[Key], None]) -> None:

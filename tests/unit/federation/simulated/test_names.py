@@ -1,26 +1,36 @@
 """DNS names and Service imports follow the endpoints of two real members. `one` is in pull mode."""
 
 import asyncio
+import functools
 
 import pytest
 import pytest_asyncio
 
+from cluster.api.gateway_api.kinds import GATEWAYS, HTTP_ROUTES
 from cluster.api.resources import ENDPOINT_SLICES, NAMESPACES, NODES, SERVICES
+from cluster.clock import utc_now
 from federation.api.cluster_profiles import CLUSTER_PROFILES
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.api.resources import CLUSTERS, PLACEMENTS
+from federation.api.resources import CLUSTERS, DNS_RECORD_SETS, PLACEMENTS
+from federation.controllers.dns.member_view import INGRESSES
+from federation.dns.cluster_problems import problems_in
 from federation.dns_server.service import DnsServerSettings, serve
 from federation.multicluster.kinds import EXPORTS, SERVICE_LABEL
 from federation.placement.rendering.node_ports import NODE_PORTS, PER_MEMBER
+from federation.problems.find import Observed, find_problems
 from tests.federations.names import Names
 from tests.federations.simulated.installed import agent, installed_apiserver
 from tests.federations.simulated.objects import Objects
+from tests.federations.simulated.published_site import ingress_spec
 from tests.federations.simulated.stack import background, real_member
 from tests.integration.federation.published_services import ZONE, endpoint_slice, obj
+from tests.long_runs import long_run
 from tests.ports import free_port
 from tests.waiting import until, until_equal, until_passes
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
+ADDRESSES = {"one": "192.0.2.101", "two": "192.0.2.102"}
+ONE, TWO = ADDRESSES.values()
 
 
 class Shop:
@@ -43,6 +53,33 @@ class Shop:
 
     async def resolves(self, name, *expected):
         await until_equal(lambda: self.names.ask(f"{name}.shop.world.svc.{ZONE}"), list(expected))
+
+    async def leads_to(self, host, *expected):
+        await until_equal(lambda: self.names.ask(f"{host}.{ZONE}"), list(expected))
+
+    async def create_ingress(self, name, hosts):
+        """`hosts` has the Service for each path of each host."""
+        await self.api.put(obj(INGRESSES.api_version, "Ingress", name, spec=ingress_spec(hosts, ZONE)))
+        for member, address in ADDRESSES.items():
+            await until(lambda member=member: self.members[member].get(INGRESSES, name), f"the copy of {name}")
+            status = {"status": {"loadBalancer": {"ingress": [{"ip": address}]}}}
+            await self.members[member].patch(INGRESSES, name, status, subresource="status")
+
+    async def create_backends(self, *names):
+        for name in names:
+            await self.create_service(name, "ClusterIP")
+            for member in self.members:
+                await self.serve(member, name)
+
+    async def reports(self, host, *expected):
+        """Wait until `federate status --check` would print these lines about the host."""
+
+        async def lines():
+            problems = find_problems(Observed([], [], await self.api.items(DNS_RECORD_SETS), []), utc_now())
+            own = (problem for problem in problems if problem.subject == f"{host}.{ZONE}")
+            return [f"{problem.severity}: {problem.message.replace(f'.{ZONE}', '')}" for problem in own]
+
+        await until_equal(lines, list(expected))
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -90,6 +127,154 @@ async def test_node_addresses_are_used_without_a_load_balancer(shop):
     # A load balancer that appears later takes precedence over the nodes.
     await shop.balance("one", "by-loadbalancer", "192.0.2.7")
     await shop.resolves("by-loadbalancer", "192.0.2.7", "198.51.100.2")
+
+
+async def test_private_address_beside_a_public_one_is_left_out(shop):
+    await shop.create_service("both", "LoadBalancer")
+    for member, addresses in (("one", ["10.0.0.1", "192.0.2.9"]), ("two", ["10.0.0.2", "2001:db8::2"])):
+        status = {"status": {"loadBalancer": {"ingress": [{"ip": address} for address in addresses]}}}
+        await shop.members[member].patch(SERVICES, "both", status, subresource="status")
+        await shop.serve(member, "both")
+    await shop.resolves("both", "10.0.0.2", "192.0.2.9")
+
+
+async def test_cordoned_node_is_left_out_unless_it_is_the_last(shop):
+    member, addresses = shop.members["one"], {"node-1": "198.51.100.1", "extra": "198.51.100.3"}
+    await shop.create_service("nodes", "NodePort")
+    await shop.serve("one", "nodes")
+    await shop.create_ingress("nodes", {"nodes": {"/": "nodes"}})
+    await member.client.create(NODES, obj("v1", "Node", "extra"))
+    for name, address in addresses.items():
+        status = {"addresses": [{"type": "InternalIP", "address": address}]}
+        status["conditions"] = [{"type": "Ready", "status": "True"}]
+        await member.patch(NODES, name, {"status": status}, subresource="status")
+    status = {"status": {"loadBalancer": {"ingress": [{"ip": address} for address in addresses.values()]}}}
+    await member.patch(INGRESSES, "nodes", status, subresource="status")
+    for cordoned, published in (((), addresses), (["extra"], ["node-1"]), (addresses, addresses), ((), addresses)):
+        for name in addresses:
+            await member.patch(NODES, name, {"spec": {"unschedulable": name in cordoned}})
+        await shop.resolves("nodes", *map(addresses.get, published))
+        await shop.leads_to("nodes", *map(addresses.get, published))
+    await member.delete(NODES, "extra")
+
+
+async def test_each_host_leads_to_the_clusters_that_serve_all_of_its_paths(shop):
+    await shop.create_backends("front", "api")
+    await shop.create_ingress("site", {"www": {"/": "front"}, "api": {"/": "api"}, "all": {"/": "front", "/v1": "api"}})
+    await shop.create_ingress("a-root", {"shared": {"/": "front"}})
+    await shop.create_ingress("b-api", {"shared": {"/v1": "api"}})
+    for host in ("www", "api", "all", "shared"):
+        await shop.leads_to(host, ONE, TWO)
+
+    await shop.serve("one", "api", ready=False)
+    for host in ("api", "all", "shared"):
+        await shop.leads_to(host, TWO)
+        why = "Service shop/api has no ready endpoints."
+        await shop.reports(host, f"warning: Member cluster one is missing from {host}: {why}")
+    assert await shop.names.ask(f"www.{ZONE}") == [ONE, TWO]
+
+    await shop.serve("two", "api", ready=False)
+    for host in ("api", "all", "shared"):
+        await shop.leads_to(host, ONE, TWO)
+    stays = "stays in all because no cluster serves it better, but"
+    await shop.reports("all", *(f"warning: Member cluster {name} {stays} {why}" for name in ADDRESSES))
+
+    await shop.serve("two", "api")
+    await shop.members["one"].delete(ENDPOINT_SLICES, "api-x")
+    await shop.reports("all", "info: Member cluster one is missing from all: Service shop/api has no endpoints.")
+    await shop.leads_to("shared", TWO)
+    await shop.api.delete(INGRESSES, "b-api")
+    await shop.leads_to("shared", ONE, TWO)
+    await shop.reports("shared")
+
+
+@long_run
+async def test_restart_changes_neither_the_records_nor_the_reasons(shop):
+    await shop.create_backends("up", "half", "down")
+    await shop.create_ingress("kept", {"half": {"/": "up", "/v1": "half"}, "down": {"/": "up", "/v1": "down"}})
+    for member, name in (("one", "half"), ("one", "down"), ("two", "down")):
+        await shop.serve(member, name, ready=False)
+    await asyncio.sleep(20)
+    await shop.leads_to("half", TWO)
+    await shop.leads_to("down", ONE, TWO)
+    before = await shop.api.get(DNS_RECORD_SETS, "kept.ingress")
+    assert len(problems_in(before)) == 3
+
+    await shop.names.world.stop_manager()
+    await shop.names.world.start_manager()
+    await asyncio.sleep(20)
+
+    assert await shop.api.get(DNS_RECORD_SETS, "kept.ingress") == before
+
+
+async def test_host_without_records_says_why_and_follows_an_external_name(shop):
+    await shop.create_service("scaled", "ClusterIP")
+    await shop.create_ingress("keda", {"keda": {"/": "scaled"}})
+    absent = "is missing from keda: Service shop/scaled has no endpoints."
+    await shop.reports("keda", *(f"info: Member cluster {name} {absent}" for name in ADDRESSES))
+    await shop.leads_to("keda", "NXDOMAIN")
+
+    spec = {"type": "ExternalName", "externalName": "interceptor.default.svc.cluster.local"}
+    await shop.api.put(obj("v1", "Service", "alias", spec=spec))
+    await shop.create_ingress("keda", {"keda": {"/": "alias"}})
+    await shop.leads_to("keda", ONE, TWO)
+    await run_local_service(shop, "two", "interceptor")
+    await shop.leads_to("keda", TWO)
+
+
+async def run_local_service(shop, member, name, *, ready=True, **spec):
+    """Create a Service that is not federated, with one endpoint, in another namespace."""
+    metadata = {"name": name, "labels": {"kubernetes.io/service-name": name}}
+    objects = shop.members[member].within("default")
+    if await objects.lacks(SERVICES, name):
+        await objects.put(obj("v1", "Service", name, spec={"ports": [{"port": 80}], **spec}))
+    await objects.put({**endpoint_slice(name, ready=ready), "metadata": metadata})
+
+
+async def test_cluster_leaves_a_host_while_its_ingress_controller_is_down(shop):
+    await shop.create_backends("page")
+    await shop.create_ingress("page", {"page": {"/": "page"}})
+    await shop.leads_to("page", ONE, TWO)
+    await run_local_service(shop, "one", "controller", ready=False, type="LoadBalancer")
+    status = {"status": {"loadBalancer": {"ingress": [{"ip": ONE}]}}}
+    await shop.members["one"].within("default").patch(SERVICES, "controller", status, subresource="status")
+    await shop.leads_to("page", TWO)
+    why = f"the proxy at {ONE} is down: Service default/controller has no ready endpoints."
+    await shop.reports("page", f"warning: Member cluster one is missing from page: {why}")
+    await run_local_service(shop, "one", "controller")
+    await shop.leads_to("page", ONE, TWO)
+
+
+def definition(resource):
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    version = {"name": "v1", "served": True, "storage": True, "subresources": {"status": {}}, "schema": schema}
+    names = {"kind": resource.kind, "plural": resource.plural}
+    spec = {"group": resource.group, "scope": "Namespaced", "names": names, "versions": [version]}
+    metadata = {"annotations": {"api-approved.kubernetes.io": "unapproved, a test"}}
+    return obj("apiextensions.k8s.io/v1", "CustomResourceDefinition", resource.qualified, metadata=metadata, spec=spec)
+
+
+async def test_route_leads_only_to_gateways_with_a_listener_for_the_host(shop):
+    await shop.create_backends("routed")
+    await shop.api.put(definition(HTTP_ROUTES))
+    spec = {"hostnames": [f"a.{ZONE}", f"b.{ZONE}"], "rules": [{"backendRefs": [{"name": "routed", "port": 80}]}]}
+    route = obj(HTTP_ROUTES.api_version, "HTTPRoute", "routed", "shop", spec=spec)
+    await until_passes(lambda: shop.api.client.create(HTTP_ROUTES, route), "HTTPRoutes to be served")
+    for name, hostname in (("one", f"a.{ZONE}"), ("two", f"*.{ZONE}")):
+        member = shop.members[name]
+        await member.put(definition(GATEWAYS))
+        listener = {"name": "http", "port": 80, "protocol": "HTTP", "hostname": hostname}
+        gateway = obj(GATEWAYS.api_version, "Gateway", "public", "shop", spec={"listeners": [listener]})
+        await until_passes(functools.partial(member.client.create, GATEWAYS, gateway), "Gateways to be served")
+        status = {"status": {"addresses": [{"value": ADDRESSES[name]}]}}
+        await member.patch(GATEWAYS, "public", status, subresource="status")
+        await until(lambda member=member: member.get(HTTP_ROUTES, "routed"), "the copy of the route")
+        parent = {"parentRef": {"name": "public"}, "conditions": [{"type": "Accepted", "status": "True"}]}
+        await member.patch(HTTP_ROUTES, "routed", {"status": {"parents": [parent]}}, subresource="status")
+    await shop.leads_to("a", ONE, TWO)
+    await shop.leads_to("b", TWO)
+    [problem] = problems_in(await shop.api.get(DNS_RECORD_SETS, "routed.httproute"))
+    assert str(problem) == f"one is missing from b.{ZONE}: Gateway shop/public has no listener for this host"
 
 
 async def test_export_of_a_pull_mode_member_is_imported_with_its_load_balancer(shop):
