@@ -5,6 +5,7 @@ import datetime as dt
 import hashlib
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 import msgspec
 
@@ -38,7 +39,13 @@ from cluster.backups.history.continuity import (
 )
 from cluster.backups.history.lines import Backup, Consistency, CurrentLine, current_line, last_good, numbered
 from cluster.backups.history.repeats import fingerprint_of, repeated_by
-from cluster.backups.hooks import claims_without_hooks, pods_with_hooks, require_same_processes
+from cluster.backups.hooks import (
+    active_pods,
+    claims_without_hooks,
+    pods_with_hooks,
+    require_same_processes,
+    unrun_hooks,
+)
 from cluster.backups.instant.availability import Availability, availability_of
 from cluster.backups.instant.reading import instant_copies
 from cluster.backups.inventory import InventoryReader, Owner
@@ -50,7 +57,7 @@ from cluster.backups.restic_cache import ResticCache
 from cluster.backups.saved_objects import SavedObjects
 from cluster.backups.selection import Application, list_all, read_application
 from cluster.backups.session import Session, open_session
-from cluster.backups.stopping import wait_until_unused, workloads_using
+from cluster.backups.stopping import wait_until_unused, why_stopping_fails, workloads_using
 from cluster.backups.volumes import Pass, Volumes
 from cluster.backups.workloads import effective_pod, is_scaled_away, is_using, replica_claims, wanted_replicas
 from cluster.client.rest import ApiClient
@@ -59,10 +66,12 @@ from cluster.earlier_releases import for_releases_until
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import Forbidden
+from cluster.waiting import Wait
 from cluster.wording import pluralize
 
 Report = Callable[[str], None]
 WARNING = "warning: "
+_STOP_SECONDS = 300
 _QUICK_CHECK_BYTES = 2**30
 """The check of a repository whose backups have more would delay the report of the new one."""
 _VOLUMES_WITHOUT_DATA = {"name", "configMap", "secret", "projected", "downwardAPI", "emptyDir", "ephemeral", "image"}
@@ -129,6 +138,10 @@ class Taken:
     """If set, `backup` is not new. It has all data that was written before this time."""
     is_checked: bool = False
     """Whether the repository has passed a check."""
+    omission: str = ""
+    """Which objects could not be read, and why."""
+    unrun_hooks: str = ""
+    """Which hooks were not run, and why."""
 
 
 async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> Taken:
@@ -167,6 +180,10 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
             backup = msgspec.structs.replace(backup, until=utc_now())
         await stack.enter_async_context(session.watching_nodes())
         await copy.begin(substitutes)
+        backup, omission = await copy.keep_unread(backup)
+        hooks = unrun_hooks(active_pods(application.pods, request.selector, claims), consistency is Consistency.HOOKS)
+        for warning in filter(None, (omission, hooks)):
+            report(WARNING + warning)
         backup = msgspec.structs.replace(backup, fingerprint="" if lost else await copy.fingerprint(backup))
         backups = list(copy.catalog.backups)
         confirmed_at, unrelated, breaks = None, None, dict[str, Break]()
@@ -194,6 +211,7 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
         line, is_only = current_line(backups, request.schedule), len(backups) == 1 and not repeated
         left = [entry for entry in backups if entry.name not in deleted]
         taken = Taken(backup, unrelated, breaks, line, available.problem, spared, is_only, left, confirmed_at)
+        taken = replace(taken, omission=omission, unrun_hooks=hooks)
         if request.checks and sum(entry.bytes for entry in left) <= _QUICK_CHECK_BYTES:
             with contextlib.suppress(BackupError):  # the schedule then repeats the check, and reports its error
                 await copy.volumes.restic.run("check", "--no-lock")
@@ -247,6 +265,40 @@ class _Copy:
             await request.cache.copy_to(self.volumes.pods)
         await self._read_history()
 
+    async def keep_unread(self, backup: Backup) -> tuple[Backup, str]:
+        """Take the objects that cannot be read from the previous backup. Return the backup, and what it lacks."""
+        application, unread = self._application, self._application.unread
+        if not unread:
+            return backup, ""
+        backup, previous = msgspec.structs.replace(backup, unread=unread.names), self._previous(backup)
+        lacking, note = {*application.lacks((*self._request.saved.kinds, *(previous.lacking if previous else ())))}, ""
+        if previous and (previous.lacking or previous.unread != backup.unread):
+            try:
+                record = await read_volume_record(
+                    self.volumes.restic, self.catalog.backups[previous], None, unread.scopes
+                )
+            except BackupError as error:  # the files matter more
+                lacking, note = {*backup.unread}, f"; those of backup {previous.name} cannot be kept either: {error}"
+            else:
+                earlier = [obj for obj in record.objects if unread.hides(kind_of(obj))]
+                self._application = replace(application, objects=[*application.objects, *earlier])
+                # A group is listed if a record could not be read, and then only an older backup has its objects.
+                lacking |= {*unread.among(map(kind_of, earlier)), *(set(previous.lacking) & set(backup.unread))}
+                note = f"; it has {pluralize(len(earlier), 'such object')} from the previous backup" * bool(earlier)
+        backup = msgspec.structs.replace(backup, lacking=tuple(sorted(lacking)))
+        if lacking:
+            why = f"the backup lacks the current objects of {', '.join(backup.lacking)}{note}"
+            return backup, f"{why}; these cannot be read: {unread}"
+        return backup, f"the backup lacks any objects of {unread}; the application is not known to have some"
+
+    def _previous(self, backup: Backup) -> Backup | None:
+        """Return the last good backup of the same objects."""
+        backups = list(self.catalog.backups)
+        if backup.schedule:
+            return last_good(backups, backup.schedule, backup.origin, backup.generation)
+        same = [entry for entry in backups if (entry.origin, entry.selection) == (backup.origin, backup.selection)]
+        return next((entry for entry in reversed(same) if entry.is_good), None)
+
     async def fingerprint(self, backup: Backup) -> str:
         """Return an empty one if a hook or a stop follows, because the application may write its data only then."""
         if not backup.schedule or backup.consistency not in (Consistency.LIVE, Consistency.INSTANT):
@@ -275,9 +327,8 @@ class _Copy:
         for pod in hooked:
             await session.run_pre_hook(pod)
         if workloads:
-            self._report(f"Stopping {', '.join(map(title_of, workloads))}")
-            await session.stop(workloads)
-        generations = await self._stopped_generations(300) if stops else {}
+            await self._stop(workloads)
+        generations = await self._stopped_generations(_STOP_SECONDS) if stops else {}
         if request.final:
             backup = msgspec.structs.replace(backup, time=utc_now())
         if len(self._shared) < len(claims):
@@ -302,6 +353,19 @@ class _Copy:
             as_root=self.volumes.restic.is_root,
             pods=expected_pods(application.objects, self._pods, claims),
         )
+
+    async def _stop(self, workloads: Sequence[Object]) -> None:
+        """Let Jobs finish while the application still runs. Meanwhile, their CronJobs start no others."""
+        client, namespace = self._client, self._namespace
+        await self._session.stop(obj for obj in workloads if obj["kind"] == "CronJob")
+        if why := await why_stopping_fails(client, namespace, self._claims, workloads):
+            self._report(f"Waiting, because {why}")
+            obstacle = partial(why_stopping_fails, client, namespace, self._claims, workloads)
+            if why := await Wait(_STOP_SECONDS).last_obstacle(obstacle):
+                why = f"the application was not stopped, because after {_STOP_SECONDS} s, {why}"
+                raise BackupError(why, "Back up at another time, or with another consistency.", Reason.CLAIM_IN_USE)
+        self._report(f"Stopping {', '.join(map(title_of, workloads))}")
+        await self._session.stop(await workloads_using(client, namespace, self._claims))
 
     async def _read_history(self) -> None:
         await self.volumes.prepare()
@@ -441,8 +505,9 @@ async def _with_inventory(client: ApiClient, application: Application) -> tuple[
     """Return the application with the claims that operators have created for its objects, and its Pods."""
     owners = {Owner(obj["apiVersion"].rpartition("/")[0], obj["kind"], name_of(obj)) for obj in application.objects}
     selected = set(map(name_of, application.claims))
-    claims, workloads = await InventoryReader(name_of(application.namespace)).read_members(
-        client, owners, lambda claim: name_of(claim) in selected
+    unread = set(map(Owner._make, application.unread_owners))  # the selector may match them, so their claims count
+    claims, workloads = await InventoryReader(name_of(application.namespace), unread).read_members(
+        client, owners | unread, lambda claim: name_of(claim) in selected
     )
     found = [claim for claim in claims if name_of(claim) not in selected and not is_generated(claim)]
     pods = [pod for workload in workloads for pod in workload.pods]

@@ -41,6 +41,7 @@ from cluster.machinery.status_errors import NotFound
 from cluster.shares.limits import RESTORED_CLAIMS
 
 _RECORD = "backup.json"
+_GAPS = ("unread", "lacking")
 _MAX_CONTENTS_BYTES = 2**20
 _MAX_FORGOTTEN = 200
 _ABANDONED = dt.timedelta(days=7)
@@ -139,6 +140,7 @@ def _backup_of(snapshot: Snapshot, claims: list[str]) -> Backup:
     fields.setdefault("until", snapshot.time)  # the record is written after the files have been read
     parts = ("claim", "backup", "sequence", "time")
     fields["earlier"] = [dict(zip(parts, value.split(":", 3), strict=False)) for value in snapshot.values("earlier")]
+    fields |= {name: snapshot.values(name) for name in _GAPS}
     if "unrelated" in fields or fields["earlier"]:
         fields.pop("replaced", None)
     if "instant" in fields:
@@ -184,7 +186,8 @@ def _history_tags(backup: Backup) -> list[str]:
         "fingerprint": backup.fingerprint,
     }
     earlier = [f"earlier={each.claim}:{each.backup}:{each.sequence}:{each.time.isoformat()}" for each in backup.earlier]
-    return [*(f"{key}={value}" for key, value in values.items() if value), *earlier]
+    gaps = [f"{field}={name}" for field in _GAPS for name in getattr(backup, field)]
+    return [*(f"{key}={value}" for key, value in values.items() if value), *earlier, *gaps]
 
 
 def with_contents(backup: Backup, record: Record) -> Backup:
@@ -241,7 +244,7 @@ async def can_open_record(restic: Restic, snapshot: str) -> bool:
 async def read_volume_record(
     restic: Restic, snapshot: str, saved: SavedObjects | None = None, kinds: Collection[str] = ()
 ) -> Record:
-    """Return the record with only the claims, the saved objects and these kinds among its objects."""
+    """Return the record with only the claims, the saved objects and these kinds or API groups among its objects."""
     parse = partial(_volume_record_in, saved or SavedObjects(), frozenset(kinds))
     return await restic.read(parse, "dump", "--no-lock", snapshot, f"/{_RECORD}", result_mib=_MAX_VOLUME_RECORD_MIB)
 
@@ -255,13 +258,14 @@ async def read_record(restic: Restic, snapshot: str) -> Record:
 
 def _volume_record_in(saved: SavedObjects, kinds: Collection[str], output: bytes) -> Record:
     record = _record_in(output)
+    saved = saved.with_pull_secrets(record.objects)
     excess = set(map(id, saved.excess(record.objects)))
     objects = [
         obj
         for obj in record.objects
         if kind_of(obj) == CLAIMS.kind
         or (saved.includes(obj) and id(obj) not in excess)
-        or (kind_of(obj) in kinds and not is_helm_record(obj))
+        or ((kind_of(obj) in kinds or kind_of(obj).partition(".")[2] in kinds) and not is_helm_record(obj))
     ]
     if refusal := RESTORED_CLAIMS.refusal(max(map(len, (objects, record.snapshots, record.groups)))):
         raise BackupError(refusal, "Restore with provision backup restore.", Reason.LIMIT_EXCEEDED)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 import orjson
 
 from cluster.api.resources import Resource, named
+from cluster.backups.carrying.rules import account_patch, is_default_account
 from cluster.backups.errors import BackupError
 from cluster.backups.finished_jobs import JOBS, final_status, is_finished_job
 from cluster.backups.kinds import DEFINITIONS, SOURCE_UID, kind_of, title_of
@@ -16,7 +17,8 @@ from cluster.client.discovery import served_resources
 from cluster.client.rest import PATCH_MEDIA_TYPES, ApiClient
 from cluster.machinery.names import path_segment
 from cluster.machinery.objects import Object, annotations_of, key_of, name_of
-from cluster.machinery.status_errors import AlreadyExists, ApiError, Forbidden, NotFound
+from cluster.machinery.patches import merge_patch
+from cluster.machinery.status_errors import AlreadyExists, ApiError, Forbidden, Invalid, NotFound
 
 _DEFINITION_SECONDS = 60
 _ACCESS_REVIEWS = named("selfsubjectaccessreviews.authorization.k8s.io")
@@ -115,11 +117,16 @@ async def create_objects(
     for source in in_creation_order(objects):
         try:
             resource = await kinds.resource_of(source)
-            wanted = cleaned(source, namespace, storage_classes)
-            wanted["metadata"].setdefault("annotations", {})[SOURCE_UID] = _uid(source)
+            wanted = cleaned(source, namespace, storage_classes, keeps_addresses=True)
             writer = Author(client) if author is None or kind_of(source) in LIMITING_KINDS else author
-            copy, is_new = await _ensure(writer, resource, wanted)
-            title = title_of(copy)
+            title = title_of(wanted)
+            try:
+                copy, is_new = await _ensure(writer, resource, wanted, _uid(source))
+            except Invalid as error:
+                if (movable := cleaned(source, namespace, storage_classes)) == wanted:
+                    raise
+                copy, is_new = await _ensure(writer, resource, movable, _uid(source))
+                title += f" (with other addresses than its manifest names: {error})"
             if annotations_of(copy).get(SOURCE_UID) == _uid(source) and not await copy_result(client, source, copy):
                 title += " (suspended, because you may not write its status)"
         except (ApiError, BackupError) as error:
@@ -165,20 +172,21 @@ def _uid(obj: Object) -> str:
     return str(obj["metadata"].get("uid", ""))
 
 
-async def _ensure(author: Author, resource: Resource, wanted: Object) -> tuple[Object, bool]:
+async def _ensure(author: Author, resource: Resource, wanted: Object, source_uid: str) -> tuple[Object, bool]:
     client, (namespace, name) = author.client, key_of(wanted)
+    mark = {"metadata": {"name": name, "annotations": {SOURCE_UID: source_uid}}}
     # Read first, because quotas and allocators reject a duplicate before the store does.
     try:
         existing = await client.get(resource, name, namespace=namespace)
     except NotFound:
         with contextlib.suppress(AlreadyExists):
-            return await author.create(resource, wanted), True
+            return await author.create(resource, merge_patch.apply(wanted, mark)), True
         existing = await client.get(resource, name, namespace=namespace)
     if existing["metadata"].get("deletionTimestamp"):
         raise BackupError("an object with this name is being deleted")
-    is_default_account = (resource.qualified, name) == ("serviceaccounts", "default")
-    if is_default_account and existing.keys() <= {"apiVersion", "kind", "metadata"} and not annotations_of(existing):
-        return await author.patch(resource, wanted), False  # each namespace gets a blank one
+    if is_default_account(wanted) and (patch := account_patch(existing, wanted, replaces=False)):
+        mark["metadata"]["namespace"] = namespace
+        return await author.patch(resource, merge_patch.apply(patch, mark)), False
     return existing, False
 
 

@@ -234,7 +234,8 @@ spec:
                 description: Ready is false if the last attempt failed, Continuous if a claim does not continue the last
                   good backup, Current if another origin has taken over, RepositoryIntact if a check failed, Instant if
                   a schedule without a consistency copies a claim live, VersionsProtected if the repository's keys can
-                  destroy backups, and RetentionComplete while wouldExpire waits for a decision.
+                  destroy backups, Complete if objects of the application could not be read, HooksRun if a Pod's hook is
+                  not run, and RetentionComplete while wouldExpire waits for a decision.
                 items:
                   type: object
                   required: [type, status, reason, message]
@@ -299,6 +300,7 @@ spec:
               skipBackups: {type: array, items: {type: string}, description: The names of backups not to use.}
               dryRun: {type: boolean, description: Only choose the backup and check the StorageClasses.}
               withoutClaims: {type: boolean, description: 'Also accept a backup that has no claims, for its saved objects.'}
+              defaultAccount: {type: boolean, description: Add the backup's settings to the ServiceAccount default.}
               stopWorkloads: {type: boolean, description: Stop the workloads that use the claims during the restore.}
               secrets:
                 type: array

@@ -65,7 +65,7 @@ async def plan_restore(client: ApiClient, request: RestoreRequest) -> Plan:
         elif RESTORING in annotations_of(claim):
             earlier = "`provision backup list` shows the backup replaced-… in which that restore saved them, if any"
             warnings.append(f"an interrupted restore has already overwritten the files of claim {name}; {earlier}")
-    stopped = await workloads_using(client, namespace, [*replaced, *stale])
+    stopped = await workloads_using(client, namespace, [*replaced, *stale], with_jobs=True)
     return Plan(found.backup, replaced, list(map(title_of, stopped)), warnings)
 
 

@@ -2,15 +2,15 @@
 
 import argparse
 import asyncio
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
 import msgspec
 
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import SESSION
-from cluster.backups.workloads import is_using, mounted_claims
+from cluster.backups.kinds import SESSION, title_of
+from cluster.backups.workloads import is_using, mounted_claims, pod_of
 from cluster.client.component import go_duration
 from cluster.client.pod_exec import exit_code_of, pod_command
 from cluster.client.rest import ApiClient
@@ -18,7 +18,11 @@ from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
 
 Phase = Literal["pre", "post"]
-_SHOWN_BYTES = 500
+_SHOWN_BYTES, _SHOWN_PODS = 500, 3
+_UNSUPPORTED = (
+    "hook.backup.velero.io/command", "init.hook.restore.velero.io/container-image",
+    "post.hook.restore.velero.io/command", "k8up.io/backupcommand",
+)  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,14 +51,34 @@ def hook_of(pod: Object, phase: Phase) -> Hook | None:
         raise BackupError(f"the {phase} hook of Pod {name_of(pod)} is invalid: {error}") from error
 
 
-def pods_with_hooks(pods: Iterable[Object], selector: Selector, claims: Collection[str]) -> list[Object]:
-    """Return the Pods whose hooks to run. Raises BackupError if a copy would only seem to be consistent."""
-    active = [
+def active_pods(pods: Iterable[Object], selector: Selector, claims: Collection[str]) -> list[Object]:
+    """Return the Pods whose hooks concern a backup."""
+    return [
         pod
         for pod in pods
         if is_using(pod, claims) or (_is_running(pod) and selector.matches(labels_of(pod)))
         if SESSION not in labels_of(pod)
     ]
+
+
+def unrun_hooks(objects: Sequence[Object], runs_hooks: bool) -> str:
+    """Name the hooks of these Pods and workloads that are not run, with the reason. Empty if there are none."""
+    declared = (annotation("pre", "command"), annotation("post", "command"))
+    found = [] if runs_hooks else [(_declaring(objects, *declared), "backup hooks", "the consistency is not Hooks")]
+    found += [(_declaring(objects, key), f"hooks in {key}", "that annotation is not supported") for key in _UNSUPPORTED]
+    return "; ".join(f"the {what} of {who} are not run, because {why}" for who, what, why in found if who)
+
+
+def _declaring(objects: Iterable[Object], *keys: str) -> str:
+    titles = sorted(
+        {title_of(obj) for obj in objects if (pod := pod_of(obj)) and any(map(annotations_of(pod).get, keys))}
+    )
+    return ", ".join(titles[:_SHOWN_PODS]) + (f" and {len(titles) - _SHOWN_PODS} more" * (len(titles) > _SHOWN_PODS))
+
+
+def pods_with_hooks(pods: Iterable[Object], selector: Selector, claims: Collection[str]) -> list[Object]:
+    """Return the Pods whose hooks to run. Raises BackupError if a copy would only seem to be consistent."""
+    active = active_pods(pods, selector, claims)
     hooked = [pod for pod in active if (hook_of(pod, "pre"), hook_of(pod, "post")) != (None, None)]
     if active and not hooked:
         raise BackupError("no Pod has a hook", f"Add the annotation {annotation('pre', 'command')}.")

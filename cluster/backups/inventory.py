@@ -128,8 +128,8 @@ def why_not_ready(pod: Object, dead_nodes: Collection[str] = ()) -> str:
 class InventoryReader:
     """Reads one namespace repeatedly. It remembers what does not change: the owners' owners and the volumes' nodes."""
 
-    def __init__(self, namespace: str) -> None:
-        self._namespace = namespace
+    def __init__(self, namespace: str, unreadable: Collection[Owner] = ()) -> None:
+        self._namespace, self._unreadable = namespace, unreadable
         self._lineages: dict[str, tuple[Owner, ...]] = {}
         self._hosts: dict[str, str] = {}
 
@@ -219,7 +219,7 @@ class InventoryReader:
             return (owner,)
         lineage = self._lineages.get(reference["uid"]) or known.get(reference["uid"])
         if lineage is None:
-            parent = await self._get_owner(client, reference)
+            parent = None if owner in self._unreadable else await self._get_owner(client, reference)
             lineage = (owner, *(await self._lineage(client, parent, (), known, depth + 1) if parent else ()))
         self._lineages[reference["uid"]] = lineage
         return lineage

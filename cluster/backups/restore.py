@@ -11,6 +11,7 @@ import msgspec
 from cluster.api.resources import NAMESPACES, SECRETS, named
 from cluster.api.storage.claims import class_of_claim, class_of_volume
 from cluster.backups.backup import WARNING, Report
+from cluster.backups.carrying.table import DATA_SOURCES
 from cluster.backups.catalog import (
     Record,
     new_name,
@@ -29,6 +30,7 @@ from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.choice import Choice, choose
 from cluster.backups.history.contents import ClaimSet, contents_of, copy_of, is_lost, is_retained
 from cluster.backups.history.lines import Backup, Consistency
+from cluster.backups.hooks import unrun_hooks
 from cluster.backups.kinds import (
     CLAIMS,
     CONTENTS,
@@ -58,7 +60,14 @@ from cluster.backups.repository import Repository
 from cluster.backups.saved_objects import SavedObjects, restore_objects
 from cluster.backups.selection import list_all
 from cluster.backups.session import Session, open_session
-from cluster.backups.stopping import pods_using, resume_workloads, stopped_workloads, wait_until_unused, workloads_using
+from cluster.backups.stopping import (
+    pods_using,
+    require_no_dead_node,
+    resume_workloads,
+    stopped_workloads,
+    wait_until_unused,
+    workloads_using,
+)
 from cluster.backups.volumes import Volumes
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
@@ -163,6 +172,7 @@ async def restore_application(
     backup, record = found.backup, found.record
     report(f"Restoring backup {backup.name}")
     _warn_of_unrelated(found, report)
+    _warn_of_omissions(found, report)
     shared = await _missing_cluster_objects(client, record, namespace, report)
     skipped = []
     if not privileged:
@@ -181,6 +191,7 @@ async def restore_application(
         stale = adoptable_claims(present.values(), whole.record, claims)
         if stale and not overwrite:
             raise _would_be_adopted(stale[0], "")
+        await require_classes(client, request, record, ())  # before anything is stopped
         await _stop_users(session, [*claims, *stale])
         created = await _provide_claims(session, request, found, claims, backup.name, report, stale=stale)
         previous = await _restore_files(session, request, found, claims, backup.name, report)
@@ -192,6 +203,10 @@ async def restore_application(
     for title in objects.created:
         if title.startswith(f"{SCHEDULES.kind} "):
             report(f"{WARNING}{title} is suspended. If this copy is to be backed up, set its spec.suspend to false.")
+    for claim in _wanted_claims(request, record):
+        if title_of(claim) in created and not claim["spec"].keys().isdisjoint(DATA_SOURCES):
+            why = "which cannot be added later. Remove it from the claim's manifest before you apply that again"
+            report(f"{WARNING}claim {name_of(claim)} is restored without its data source, {why}.")
     created += [title_of(obj) for obj in shared if obj["kind"] == _CLASSES.kind]
     existing = [title for title in objects.existing if title not in (*created, f"Namespace {namespace}", _ACCOUNT)]
     return Restored(backup, Created(created + objects.created, [*existing, *map(title_of, skipped)]), previous)
@@ -209,6 +224,7 @@ async def restore_volumes(client: ApiClient, request: RestoreRequest, found: Fou
         if adoptable and request.existing_data is ExistingData.FAIL:
             raise _would_be_adopted(adoptable[0], "Set spec.existingData to SetAside.")
         if request.stop_workloads:
+            await require_classes(client, request, found.record, ())
             await _stop_users(session, [*claims, *lacking, *adoptable], will_set_aside=sets_aside)
         others = present.values() if sets_aside and claims else ()
         found_stale = await find_stale_claims(client, others, _saved_claims(found.record), request.choice.claims)
@@ -219,6 +235,7 @@ async def restore_volumes(client: ApiClient, request: RestoreRequest, found: Fou
         await _provide_claims(session, request, found, [*claims, *lacking], mark, report, stale=stale)
         previous = await _restore_files(session, request, found, claims, mark, report)
         await _restore_saved(client, request, found.record, report)
+        _warn_of_omissions(found, report)
         owners = {name_of(claim): custom_owner(claim) for claim in _wanted_claims(request, found.record)}
         await return_to_owners(client, request.namespace, owners)
         if request.stop_workloads:
@@ -264,6 +281,15 @@ def _warn_of_unrelated(found: Found, report: Report) -> None:
         report(f"{WARNING}the later backup {later[-1].name} is not used, because its claims were replaced or emptied")
 
 
+def _warn_of_omissions(found: Found, report: Report) -> None:
+    if lacking := ", ".join(found.backup.lacking):
+        report(f"{WARNING}the backup could not read {lacking}, so these objects are older than the files, or missing")
+    elif unread := ", ".join(found.backup.unread):
+        report(f"{WARNING}the backup could not read {unread}, so it lacks any such objects")
+    if hooks := unrun_hooks(found.record.objects, runs_hooks=True):
+        report(WARNING + hooks)
+
+
 def _suspended(obj: Object) -> Object:
     """A restored schedule would write to the repository of the original."""
     return {**obj, "spec": {**obj["spec"], "suspend": True}} if kind_of(obj) == f"{SCHEDULES.kind}.{GROUP}" else obj
@@ -295,8 +321,12 @@ def _claims_to_restore(backup: Backup, present: Mapping[str, Object], record: Re
 
 
 async def _stop_users(session: Session, claims: Collection[str], *, will_set_aside: bool = False) -> None:
-    await session.stop(await workloads_using(session.client, session.namespace, claims))
-    await wait_until_unused(session.client, session.namespace, claims, will_set_aside=will_set_aside)
+    """Stop Jobs too, because what they write would be replaced, and one may be waiting for a lost claim."""
+    client, namespace = session.client, session.namespace
+    if not will_set_aside:
+        await require_no_dead_node(client, await pods_using(client, namespace, claims))
+    await session.stop(await workloads_using(client, namespace, claims, with_jobs=True))
+    await wait_until_unused(client, namespace, claims, will_set_aside=will_set_aside)
 
 
 async def invalidate_marks(client: ApiClient, namespace: str, also: Collection[str] = ()) -> None:

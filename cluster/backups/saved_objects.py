@@ -3,6 +3,7 @@ Selects the objects that belong to an application's data, and gives them to the 
 
 These are the Secrets that a BackupSchedule names in `secrets`, and what programs have written of the resources in its
 `savedObjects`. Of an object that a federation manages, only the keys that others have written count.
+The ServiceAccount `default` belongs to the data once it is changed, because a federation does not manage it.
 """
 
 import base64
@@ -10,19 +11,21 @@ import contextlib
 import hashlib
 import itertools
 from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import orjson
 
-from cluster.api.acme.names import is_managed_secret
-from cluster.api.resources import CONFIG_MAPS, SECRETS, Resource, by_kind
+from cluster.api.resources import CONFIG_MAPS, SECRETS, SERVICE_ACCOUNTS, Resource
+from cluster.backups.carrying.rules import account_patch, is_changed_account, is_default_account, stays
+from cluster.backups.carrying.table import DEFAULT_ACCOUNT, LOCAL, Way, is_custom as is_custom, is_token
 from cluster.backups.claims import former_name
 from cluster.backups.creation import Author
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import EXCLUDE, FEDERATION, MANAGED, kind_of, title_of
-from cluster.backups.objects import cleaned, is_generated, is_helm_record
+from cluster.backups.kinds import EXCLUDE, MANAGED, kind_of, title_of
+from cluster.backups.objects import cleaned
 from cluster.backups.privileges import namespace_administrator
 from cluster.backups.selection import list_all
+from cluster.backups.unread import UNAVAILABLE, Unread
 from cluster.backups.writers import (
     KEYED_KINDS,
     KeyPath,
@@ -43,38 +46,11 @@ from cluster.machinery.patches import merge_patch
 from cluster.machinery.status_errors import AlreadyExists, BadRequest, Forbidden, InternalError, Invalid, NotFound
 
 FIELD = "savedObjects"
-_LOCAL = f"{FEDERATION}local"
-_TOKEN = "kubernetes.io/service-account-token"  # noqa: S105 - the type of a Secret
-_LEADER = "control-plane.alpha.kubernetes.io/leader"
-_AUTHORITIES = ("istio-ca-root-cert", "istio-ca-crl", "openshift-service-ca.crt")
-_BUNDLE = "trust.cert-manager.io/bundle"
 _KEYED = {resource.kind: resource for resource in (CONFIG_MAPS, SECRETS)}
 _WITHOUT_RECORDS = f"owner!=helm,{EXCLUDE}!=true"
 """The records of Helm and of a standby are large, and never saved."""
 _MAX_OBJECTS, _MAX_BYTES = 1000, 4 * 2**20
 Warn = Callable[[str], None]
-
-
-def is_custom(obj: Object) -> bool:
-    """Return whether an object or an owner reference is of a kind that neither Kubernetes nor Hanse defines."""
-    group = obj["apiVersion"].rpartition("/")[0]
-    return "." in group and not group.endswith((".k8s.io", ".hanse.io")) and not by_kind(obj["apiVersion"], obj["kind"])
-
-
-def stays_in_cluster(obj: Object) -> bool:
-    """Return whether an object is only right in its own cluster, or is created again from its owner."""
-    labels, owners = labels_of(obj), obj["metadata"].get("ownerReferences") or ()
-    if "true" in (labels.get(EXCLUDE), labels.get(_LOCAL)) or is_generated(obj) or is_helm_record(obj):
-        return True
-    if _LEADER in annotations_of(obj) or _BUNDLE in labels or obj["metadata"].get("deletionTimestamp"):
-        return True
-    match kind_of(obj):
-        case "Secret":  # an operator would generate another password
-            return obj.get("type") == _TOKEN or is_managed_secret(obj)
-        case "ConfigMap":
-            return name_of(obj) in _AUTHORITIES or any(map(is_custom, owners))
-        case _:
-            return bool(owners) or not is_custom(obj)
 
 
 def unmanaged_keys(obj: Object) -> set[KeyPath]:
@@ -89,6 +65,8 @@ class SavedObjects:
     """Each is `KIND.GROUP`, or `KIND.GROUP/NAME` for an object that counts whichever tool writes it."""
     credentials: str = ""
     """The name of the repository's Secret."""
+    has_account: bool = True
+    """False for a VolumeRestore that does not ask for the account `default`, which its author may not change."""
 
     @classmethod
     def of(cls, spec: Object) -> "SavedObjects":
@@ -107,9 +85,22 @@ class SavedObjects:
         """Return whether `savedObjects` applies to the object, if a program writes it."""
         kind, name = kind_of(obj), name_of(obj)
         is_listed = kind in self.entries or f"{kind}/{name}" in self.entries
-        return is_listed and (kind, name) != (SECRETS.kind, self.credentials) and not stays_in_cluster(obj)
+        return is_listed and (kind, name) != (SECRETS.kind, self.credentials) and not stays(obj, Way.DATA)
+
+    def with_pull_secrets(self, objects: Sequence[Object]) -> "SavedObjects":
+        """
+        Return the selection with the Secrets that the account `default` needs, unless a federation places them.
+
+        The author of an empty selection may lack the right to write Secrets, so that stays empty.
+        """
+        needed = set(pull_secrets_of(filter(self.includes, objects))) - {self.credentials}
+        secrets = [obj for obj in objects if kind_of(obj) == SECRETS.kind and name_of(obj) in needed]
+        names = [name_of(obj) for obj in secrets if not (MANAGED in labels_of(obj) or stays(obj, Way.DATA))]
+        return replace(self, secrets=(*self.secrets, *names)) if names and (self.secrets or self.entries) else self
 
     def includes(self, obj: Object) -> bool:
+        if is_default_account(obj):
+            return self.has_account and is_changed_account(obj) and not stays(obj, Way.DATA)
         is_named = self.names(kind_of(obj), name_of(obj))
         if not self.covers(obj):
             return is_named and kind_of(obj) == SECRETS.kind and name_of(obj) in self.secrets
@@ -122,27 +113,38 @@ class SavedObjects:
         totals = itertools.accumulate(size for size, _ in sized[:_MAX_OBJECTS])
         return [obj for _, obj in sized[sum(total <= _MAX_BYTES for total in totals) :]]
 
-    def among(self, objects: Iterable[Object], namespace: str) -> list[Object]:
+    def among(self, objects: Sequence[Object], namespace: str) -> list[Object]:
         """Return the saved objects in the form that `restore_objects` takes."""
         return [
-            saved_form(obj, namespace) if self.covers(obj) else cleaned(obj, namespace)
-            for obj in objects
-            if self.includes(obj)
+            saved_form(obj, namespace) if self.covers(obj) or is_default_account(obj) else cleaned(obj, namespace)
+            for obj in filter(self.with_pull_secrets(objects).includes, objects)
         ]
 
     async def read(self, client: ApiClient, namespace: str) -> list[Object]:
         """Return the saved objects that a cluster has now. Raises BackupError or ApiError."""
         kinds = self.kinds
         served, failed = await preferred_resources_of(client, {kind.partition(".")[2] for kind in kinds} - {""})
-        if failed:
-            raise BackupError(f"the API {', '.join(failed)} is unavailable, so its objects cannot be read")
-        resources = [each for each in (*_KEYED.values(), *served) if f"{each.kind}.{each.group}".rstrip(".") in kinds]
-        lists = [await list_all(client, each, namespace, _WITHOUT_RECORDS) for each in resources if each.namespaced]
-        objects = [obj for listed in lists for obj in listed]
-        names = sorted({*self.secrets} - {name_of(obj) for obj in objects if kind_of(obj) == SECRETS.kind})
-        identity = {"apiVersion": SECRETS.api_version, "kind": SECRETS.kind}
-        objects += [obj | identity for name in names if (obj := await get_or_none(client, SECRETS, name, namespace))]
+        known = {f"{each.kind}.{each.group}".rstrip("."): each for each in (*_KEYED.values(), *served)}
+        if hidden := (unread := Unread(dict.fromkeys(failed, UNAVAILABLE), frozenset(known))).among(kinds):
+            raise BackupError(f"the data includes {', '.join(hidden)}, which cannot be read: {unread}")
+        resources = [each for kind, each in known.items() if kind in kinds and each.namespaced]
+        objects = [obj for each in resources for obj in await list_all(client, each, namespace, _WITHOUT_RECORDS)]
+        objects += await _get_each(client, SERVICE_ACCOUNTS, [DEFAULT_ACCOUNT[1]], namespace)
+        listed = {name_of(obj) for obj in objects if kind_of(obj) == SECRETS.kind}
+        objects += await _get_each(client, SECRETS, {*self.secrets, *pull_secrets_of(objects)} - listed, namespace)
         return self.among(objects, namespace)
+
+
+async def _get_each(client: ApiClient, resource: Resource, names: Iterable[str], namespace: str) -> list[Object]:
+    identity = {"apiVersion": resource.api_version, "kind": resource.kind}
+    return [obj | identity for name in sorted(names) if (obj := await get_or_none(client, resource, name, namespace))]
+
+
+def pull_secrets_of(objects: Iterable[Object]) -> list[str]:
+    """Return the names of the pull secrets of the account `default`, if it is among the objects."""
+    entries = (each for obj in filter(is_default_account, objects) for each in obj.get("imagePullSecrets") or ())
+    names = (each.get("name") for each in entries if isinstance(each, dict))
+    return [name for name in names if isinstance(name, str) and not dns_subdomain(name)]
 
 
 def saved_form(obj: Object, namespace: str) -> Object:
@@ -157,7 +159,9 @@ def with_saved(objects: Iterable[Object], saved: Iterable[Object]) -> list[Objec
     """Return the objects as they would be after a restore of the saved ones. Of two with one name, the later counts."""
     result = {(kind_of(obj), name_of(obj)): obj for obj in objects}
     for key, obj in {(kind_of(obj), name_of(obj)): obj for obj in saved}.items():
-        if key in result and was_federated(obj):
+        if key in result and key == DEFAULT_ACCOUNT:
+            result[key] = merge_patch.apply(result[key], account_patch(result[key], obj, replaces=True))
+        elif key in result and was_federated(obj):
             keys = keys_patch((path, value_of(obj, path)) for path in unmanaged_keys(obj))
             result[key] = merge_patch.apply(result[key], keys)
         else:
@@ -180,9 +184,14 @@ async def restore_objects(
     rejects does not keep the application down, because its webhook may be a part of the application.
     """
     for obj in saved:
-        if not (kind_of(obj) in KEYED_KINDS or is_custom(obj)) or dns_subdomain(name_of(obj)):
+        if is_default_account(obj):
+            try:
+                await _Restore(Author(client), SERVICE_ACCOUNTS, namespace, warn, replace).merge(obj)
+            except (BadRequest, Forbidden, Invalid) as error:
+                warn(f"{title_of(obj)} is not restored: {error}")
+        elif not (kind_of(obj) in KEYED_KINDS or is_custom(obj)) or dns_subdomain(name_of(obj)):
             raise BackupError(f"{title_of(obj)} cannot belong to the data")
-        if kind_of(obj) in KEYED_KINDS:
+        elif kind_of(obj) in KEYED_KINDS:
             await _Restore(Author(client), _KEYED[obj["kind"]], namespace, warn, replace).run(obj)
     if not (custom := list(filter(is_custom, saved))):
         return
@@ -207,7 +216,7 @@ class _Restore:
     replaces: bool
 
     async def run(self, saved: Object) -> None:
-        if saved.get("type") == _TOKEN:  # the next backup would give the source a token of this cluster
+        if is_token(saved):  # the next backup would give the source a token of this cluster
             return self.warn(f"{title_of(saved)} is not restored, because it is the token of a ServiceAccount")
         wanted = cleaned({**saved, "metadata": {**saved["metadata"], "namespace": self.namespace}}, self.namespace)
         wanted |= {"status": saved["status"]} if "status" in saved else {}
@@ -218,12 +227,26 @@ class _Restore:
                 self.warn(f"{title_of(saved)} differs from the backup, and is not changed")
             return None
         elif patch := _keys_change(live, saved) if MANAGED in labels_of(live) else _change(live, wanted):
-            if not self.replaces or labels_of(live).get(_LOCAL) == "true" or labels_of(live).get(EXCLUDE) == "true":
+            if not self.replaces or labels_of(live).get(LOCAL) == "true" or labels_of(live).get(EXCLUDE) == "true":
                 if _content(live) != _content(merge_patch.apply(live, patch)):
                     self.warn(f"{title_of(saved)} differs from the backup, and is not changed")
                 return None
             live = await self._replace(live, patch)
         return await self._complete(live, saved)
+
+    async def merge(self, saved: Object) -> None:
+        """Add the settings of the account `default` to the one that the cluster creates, perhaps at this moment."""
+        wanted = cleaned({**saved, "metadata": {**saved["metadata"], "namespace": self.namespace}}, self.namespace)
+        while (live := await self._read(name_of(saved))) is None:
+            with contextlib.suppress(AlreadyExists):
+                return await self._complete(await self.author.create(self.resource, wanted), saved)
+        if not (patch := account_patch(live, wanted, replaces=self.replaces)):
+            return None
+        if stays(live, Way.DATA):
+            return self.warn(f"{title_of(saved)} differs from the backup, and is not changed")
+        if patch != account_patch(live, wanted, replaces=False):
+            await self._keep(live)
+        return await self._complete(await self.author.patch(self.resource, _for(live, patch)), saved)
 
     async def _read(self, name: str) -> Object | None:
         """Use a list, which is all that the backup controller may do with every kind."""

@@ -17,6 +17,10 @@ from cluster.shares.tables import refusals
 READY, CONTINUOUS, CURRENT, INTACT = "Ready", "Continuous", "Current", "RepositoryIntact"
 INSTANT = "Instant"
 """It is false if a schedule that names no consistency copies a claim live. That needs no attention."""
+COMPLETE = "Complete"
+"""It is false if objects of the application could not be read, and unknown if it may have some that could not."""
+HOOKS_RUN = "HooksRun"
+"""It is false if a Pod declares a hook that the schedule does not run."""
 VERSIONS_PROTECTED = "VersionsProtected"
 """It is true if the repository's keys cannot destroy old versions, and unknown if the bucket does not show that."""
 RETENTION_COMPLETE = "RetentionComplete"
@@ -55,6 +59,17 @@ def why_destructible(schedule: Object) -> str:
     return ""
 
 
+def omission_of(schedule: Object) -> str:
+    """Return which objects the last backup could not read, or an empty string."""
+    conditions = () if schedule["spec"].get("suspend") else (schedule.get("status") or {}).get("conditions") or ()
+    return next((str(each["message"]) for each in conditions if each["type"] == COMPLETE), "")
+
+
+def overlooked_hooks(schedule: Object) -> str:
+    """Return which hooks are not run, unless the schedule's owner has chosen a consistency."""
+    return "" if schedule["spec"].get("consistency") else failure_of(schedule, HOOKS_RUN)
+
+
 def last_backup_time(schedule: Object) -> dt.datetime | None:
     last = (schedule.get("status") or {}).get("lastBackup")
     return parse_time(last["time"]) if last else None
@@ -74,7 +89,7 @@ def is_overdue(schedule: Object, now: dt.datetime) -> bool:
 def problem_of(schedule: Object, now: dt.datetime) -> str:
     if failure := failure_of(schedule):
         return f"failed: {failure}"
-    if problems := [text for condition in (CONTINUOUS, CURRENT, INTACT) if (text := failure_of(schedule, condition))]:
+    if problems := list(filter(None, (failure_of(schedule, kind) for kind in (CONTINUOUS, CURRENT, INTACT, COMPLETE)))):
         return f"needs attention: {' '.join(problems)}"
     last = last_backup_time(schedule)
     newest = f"the newest backup is from {last:%Y-%m-%d %H:%M} UTC" if last else "it has no backup"

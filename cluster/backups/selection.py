@@ -8,25 +8,32 @@ import msgspec
 
 from cluster.api.pod_references import references_of
 from cluster.api.resources import NAMESPACES, PODS, Resource, by_kind, named
+from cluster.backups.carrying.rules import kind_stays
+from cluster.backups.carrying.table import DEFAULT_ACCOUNT, Way
 from cluster.backups.claim_groups import ClaimGroup, claim_groups
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.finished_jobs import is_finished_job, without_pods
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, EXCLUDE, GROUP, kind_of
-from cluster.backups.objects import GENERATED_KINDS, HELM_NAME, HELM_NAMESPACE, is_generated, is_helm_record
+from cluster.backups.objects import HELM_NAME, HELM_NAMESPACE, is_generated, is_helm_record
+from cluster.backups.unread import UNAVAILABLE, Unread
 from cluster.backups.workloads import can_stop, effective_pod, pod_of, replica_claims
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.labels import Selector
 from cluster.machinery.manifests import MODE_LABEL
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
-from cluster.machinery.status_errors import Forbidden, NotFound
+from cluster.machinery.status_errors import ApiError, Forbidden, MethodNotAllowed, NotFound, ServiceUnavailable, Timeout
 from cluster.shares.limits import BACKUP_OBJECT_MIB, Limit
 
 _PAGE = 500
 _SMALL_PAGE = 50
 """For kinds whose objects can have a megabyte each, because a page is parsed on the loop."""
 _MANY_OBJECTS = 1000
+_SILENT_SECONDS = 30
+_ESSENTIAL_GROUPS = ("", "apps", "batch")
+"""Their objects decide which files are copied, and only the API server itself serves them."""
 _REFERENCED = (named("secrets"), named("configmaps"), named("serviceaccounts"))
 
 
@@ -42,6 +49,13 @@ class Application:
     warnings: list[str] = field(default_factory=list)
     excluded_claims: Sequence[str] = ()
     """The claims that exist, but are not selected or have the label EXCLUDE."""
+    unread: Unread = field(default_factory=Unread)
+    unread_owners: frozenset[tuple[str, str, str]] = frozenset()
+    """The group, kind and name of each object that was not read, and that owns one which was."""
+
+    def lacks(self, kinds: Iterable[str] = ()) -> tuple[str, ...]:
+        """Return the unread kinds that the namespace is known to use: those of owners, and these."""
+        return self.unread.among((*kinds, *(f"{kind}.{group}" for group, kind, _ in self.unread_owners)))
 
     @property
     def claims(self) -> list[Object]:
@@ -80,67 +94,95 @@ async def read_application(
     """
     Read the objects that the selector matches, and those for which `also` is true.
 
-    Kinds that the client may not list are named in the warnings. Claims and Pods must be readable. Without
-    `cluster_scoped` and `with_excluded`, as for a schedule, the size of the objects is limited.
+    Kinds that the client may not list are named in the warnings, and those whose list fails in `unread`. Claims and
+    Pods must be readable. Without `cluster_scoped` and `with_excluded`, as for a schedule, the size of the objects is
+    limited.
     """
     wanted = Selector.parse(selector) if isinstance(selector, str) else selector
     namespace_object = await client.get(NAMESPACES, namespace)
     served, failed = await preferred_resources(client)
-    if failed := [version for version in failed if "metrics.k8s.io/" not in version]:
-        raise BackupError(f"the API {', '.join(failed)} is unavailable, so its objects cannot be read")
+    if essential := [version.lstrip("/") for version in failed if version.partition("/")[0] in _ESSENTIAL_GROUPS]:
+        raise BackupError(f"the API {', '.join(essential)} is unavailable, so its objects cannot be read")
     stored = [resource for resource in served if _is_stored(resource)]
-    denied: list[str] = []
-    namespaced = [resource for resource in stored if resource.namespaced]
-    listed = await _list_permitted(
-        client, namespaced, namespace, denied, limit=None if cluster_scoped or with_excluded else BACKUP_OBJECT_MIB
+    lister = _Lister(
+        client, namespace, {version: UNAVAILABLE for version in failed if "metrics.k8s.io/" not in version}
     )
+    namespaced = [resource for resource in stored if resource.namespaced]
+    listed = await lister.read(namespaced, limit=None if cluster_scoped or with_excluded else BACKUP_OBJECT_MIB)
     objects = [
         obj for obj in await selected(listed, wanted, also) if with_excluded or labels_of(obj).get(EXCLUDE) != "true"
     ]
-    shared = await _cluster_objects(client, stored, namespace, objects, denied) if cluster_scoped else []
+    shared = await _cluster_objects(lister, stored, objects) if cluster_scoped else []
+    denied, unread = lister.denied, Unread(lister.unread, frozenset(map(_kind, served)))
     warnings = [f"not included, because you may not list them: {', '.join(sorted(set(denied)))}"] if denied else []
     pods = [obj for obj in listed if kind_of(obj) == "Pod"]
     included = set(map(id, objects))
     excluded = [name_of(obj) for obj in listed if kind_of(obj) == CLAIMS.kind and id(obj) not in included]
-    return Application(namespace_object, objects, shared, pods, warnings, excluded)
+    references = (each for obj in listed for each in obj["metadata"].get("ownerReferences") or ()) if unread else ()
+    owners = frozenset(
+        (each["apiVersion"].rpartition("/")[0], each["kind"], each["name"])
+        for each in references
+        if unread.hides(kind_of(each))
+    )
+    return Application(namespace_object, objects, shared, pods, warnings, excluded, unread, owners)
+
+
+def _kind(resource: Resource) -> str:
+    return f"{resource.kind}.{resource.group}".rstrip(".")
 
 
 def _is_stored(resource: Resource) -> bool:
-    return (
-        resource.verbs >= {"list", "create"} and f"{resource.kind}.{resource.group}".rstrip(".") not in GENERATED_KINDS
-    )
+    return resource.verbs >= {"list", "create"} and not kind_stays(resource.group, resource.kind, Way.COPY)
 
 
-async def _list_permitted(
-    client: ApiClient,
-    resources: Iterable[Resource],
-    namespace: str,
-    denied: list[str],
-    selector: str = "",
-    limit: Limit | None = None,
-) -> list[Object]:
-    objects, size = [], 0
-    for resource in resources:
-        try:
-            async for page in _pages(client, resource, namespace, selector, _SMALL_PAGE):
-                objects += page
-                size += len(msgspec.json.encode(page))
-                if limit and (refusal := limit.refusal(size // 2**20)):
-                    raise BackupError(refusal, reason=Reason.LIMIT_EXCEEDED)
-        except Forbidden:
-            if resource.qualified in (CLAIMS.qualified, PODS.qualified):
-                raise
-            denied.append(resource.qualified)
-    return objects
+@dataclass(slots=True)
+class _Lister:
+    """Lists what it can, and notes the rest."""
+
+    client: ApiClient
+    namespace: str
+    unread: dict[str, str]
+    denied: list[str] = field(default_factory=list)
+    _silent: dict[str, str] = field(default_factory=dict)
+    """The API versions that have not answered. Each of their other kinds would take as long."""
+
+    async def read(self, resources: Iterable[Resource], selector: str = "", limit: Limit | None = None) -> list[Object]:
+        objects, size = list[Object](), 0
+        for resource in resources:
+            if why := self._silent.get(resource.api_version):
+                self.unread[_kind(resource)] = why
+                continue
+            namespace, found, began = self.namespace * resource.namespaced, [], monotonic()
+            try:
+                async for page in _pages(self.client, resource, namespace, selector, _SMALL_PAGE):
+                    found += page
+                    size += len(msgspec.json.encode(page))
+                    if limit and (refusal := limit.refusal(size // 2**20)):
+                        raise BackupError(refusal, reason=Reason.LIMIT_EXCEEDED)
+            except ApiError as error:
+                await self._note(resource, error, monotonic() - began)
+            else:
+                objects += found
+        return objects
+
+    async def _note(self, resource: Resource, error: ApiError, seconds: float) -> None:
+        if isinstance(error, Forbidden) and resource.qualified not in (CLAIMS.qualified, PODS.qualified):
+            self.denied.append(resource.qualified)
+        elif resource.group in _ESSENTIAL_GROUPS:
+            raise error
+        elif not isinstance(error, NotFound | MethodNotAllowed):  # such as after the deletion of its CRD
+            await self.client.get(NAMESPACES, self.namespace)  # this raises if the API server itself is down
+            self.unread[_kind(resource)] = str(error)
+            if isinstance(error, ServiceUnavailable | Timeout) and seconds > _SILENT_SECONDS:
+                self._silent[resource.api_version] = f"{resource.api_version} does not answer"
 
 
-async def _cluster_objects(
-    client: ApiClient, stored: Sequence[Resource], namespace: str, objects: Sequence[Object], denied: list[str]
-) -> list[Object]:
+async def _cluster_objects(lister: _Lister, stored: Sequence[Resource], objects: Sequence[Object]) -> list[Object]:
+    client, namespace, denied = lister.client, lister.namespace, lister.denied
     shared = []
     if releases := {(namespace, labels_of(obj).get("name")) for obj in objects if is_helm_record(obj)}:
         kinds = [kind for kind in stored if not kind.namespaced and kind.kind not in ("Namespace", "PersistentVolume")]
-        for obj in await _list_permitted(client, kinds, "", denied, "app.kubernetes.io/managed-by=Helm"):
+        for obj in await lister.read(kinds, "app.kubernetes.io/managed-by=Helm"):
             annotations = annotations_of(obj)
             if (annotations.get(HELM_NAMESPACE), annotations.get(HELM_NAME)) in releases:
                 shared.append(obj)
@@ -194,6 +236,8 @@ def select(
     matching = [obj for obj in listed if any(selector.matches(labels_of(part)) for part in (obj, pod_of(obj) or obj))]
     claims = {name_of(obj) for obj in candidates if kind_of(obj) == CLAIMS.kind}
     needed = {reference for obj in matching for reference in _with_references(obj, claims)}
+    accounts = [obj for obj in candidates if kind_of(obj) == "ServiceAccount" and (obj["kind"], name_of(obj)) in needed]
+    needed |= {("Secret", each.get("name")) for obj in accounts for each in obj.get("imagePullSecrets") or ()}
     releases = {annotations_of(obj).get(HELM_NAME) for obj in matching} - {None}
     return [
         obj
@@ -207,6 +251,8 @@ def select(
 def _with_references(obj: Object, claims: set[str]) -> Iterator[tuple[str, str]]:
     yield kind_of(obj), name_of(obj)
     references = references_of(effective_pod(obj))
+    if (pod := pod_of(obj)) is not None and not pod["spec"].get("serviceAccountName"):
+        yield DEFAULT_ACCOUNT
     for resource in _REFERENCED:
         yield from ((resource.kind, name) for _, name in references.names(resource.plural))
     yield from ((CLAIMS.kind, claim) for replica in replica_claims(obj, claims) for claim in replica.values())

@@ -1,10 +1,11 @@
 """Stop workloads, and start them again. Each step can be repeated."""
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 
 from cluster.api import resources
 from cluster.backups.dead_nodes import abandon_pods, node_of, pods_on_dead_nodes
 from cluster.backups.errors import BackupError, Reason
+from cluster.backups.finished_jobs import JOBS
 from cluster.backups.kinds import STOPPED as STOPPED, WORKLOADS as WORKLOADS, title_of
 from cluster.backups.objects import is_generated, runs_pods
 from cluster.backups.selection import list_all
@@ -30,28 +31,62 @@ async def _workloads(client: ApiClient, namespace: str) -> list[Object]:
 
 async def stopped_workloads(client: ApiClient, namespace: str, claims: Collection[str]) -> list[Object]:
     # A ReplicaSet inherits the annotations of its Deployment.
-    workloads = [obj for obj in await _workloads(client, namespace) if not is_generated(obj)]
+    workloads = [obj for obj in await _workloads(client, namespace) if _is_job(obj) or not is_generated(obj)]
     return [obj for obj in workloads if is_stopped(obj) and replica_claims(obj, claims)]
 
 
-async def workloads_using(client: ApiClient, namespace: str, claims: Collection[str]) -> list[Object]:
-    """Return the workloads to stop in order to release the claims. Raises BackupError if that would not be enough."""
+def _is_job(obj: Object) -> bool:
+    return bool(obj["kind"] == JOBS.kind)
+
+
+def _owners(obj: Object) -> set[str]:
+    return {owner["uid"] for owner in obj["metadata"].get("ownerReferences") or ()}
+
+
+async def workloads_using(
+    client: ApiClient, namespace: str, claims: Collection[str], *, with_jobs: bool = False
+) -> list[Object]:
+    """
+    Return the workloads to stop in order to release the claims. Raises BackupError if that would not be enough.
+
+    Stopping a CronJob does not end its Jobs. They are left to finish, unless they are to be stopped too: `with_jobs`.
+    """
     listed = await _workloads(client, namespace)
     uids = {obj["metadata"]["uid"] for obj in listed}
-
-    def has_workload(obj: Object) -> bool:
-        return any(owner["uid"] in uids for owner in obj["metadata"].get("ownerReferences") or ())
-
+    own = [obj for obj in listed if not (_owners(obj) & uids or is_generated(obj)) or (with_jobs and _is_job(obj))]
+    ending = {obj["metadata"]["uid"] for obj in (*own, *filter(_is_job, listed))}
+    ending |= {obj["metadata"]["uid"] for obj in listed if _owners(obj) & ending}
     for pod in await pods_using(client, namespace, claims):
-        if not has_workload(pod) and not pod["metadata"].get("deletionTimestamp"):
+        if not _owners(pod) & ending and not pod["metadata"].get("deletionTimestamp"):
             why = f"Pod {name_of(pod)} uses a claim, and has no built-in workload that could start it again"
             raise BackupError(why, "Stop the Pod yourself.", Reason.CLAIM_IN_USE)
-    workloads = [obj for obj in listed if replica_claims(obj, claims) and not (has_workload(obj) or is_generated(obj))]
+    workloads = [obj for obj in own if replica_claims(obj, claims)]
     # Changing the policy for a while is not safe where another tool reconciles the object.
     if unsafe := next(filter(deletes_claims_when_scaled, workloads), None):
         advice = "Set persistentVolumeClaimRetentionPolicy.whenScaled to Retain."
         raise BackupError(f"stopping {title_of(unsafe)} would delete its claims", advice)
     return workloads
+
+
+async def why_stopping_fails(
+    client: ApiClient, namespace: str, claims: Collection[str], workloads: Iterable[Object]
+) -> str:
+    """Return what would still use the claims if the workloads were stopped now. Raises BackupError for a dead node."""
+    pods, stopped = await pods_using(client, namespace, claims), {obj["metadata"]["uid"] for obj in workloads}
+    await require_no_dead_node(client, pods)
+    for job in await list_all(client, JOBS, namespace):
+        is_running = runs_pods(job) and not job["spec"].get("suspend")
+        if is_running and replica_claims(job, claims) and job["metadata"]["uid"] not in stopped:
+            return f"{title_of(job)} uses a claim, and has not finished"
+    ending = (pod for pod in pods if pod["metadata"].get("deletionTimestamp"))
+    return next((f"Pod {name_of(pod)} uses a claim, and has not terminated" for pod in ending), "")
+
+
+async def require_no_dead_node(client: ApiClient, pods: Sequence[Object]) -> None:
+    """Raises BackupError for a Pod on a dead node, which never ends and may still write."""
+    if stuck := await pods_on_dead_nodes(client, pods):
+        why = f"a claim is in use by Pod {name_of(stuck[0])} on node {node_of(stuck[0])}, which does not respond"
+        raise BackupError(why, "Start the node, or remove it from the cluster.", Reason.CLAIM_IN_USE)
 
 
 async def stop_workloads(client: ApiClient, workloads: Iterable[Object], *, hold: bool = True) -> None:
@@ -113,9 +148,8 @@ async def wait_until_unused(
         pods = await pods_using(client, namespace, claims)
         if will_set_aside:
             pods = await abandon_pods(client, pods)
-        elif stuck := await pods_on_dead_nodes(client, pods):
-            why = f"a claim is in use by Pod {name_of(stuck[0])} on node {node_of(stuck[0])}, which does not respond"
-            raise BackupError(why, "Start the node, or remove it from the cluster.", Reason.CLAIM_IN_USE)
+        else:
+            await require_no_dead_node(client, pods)
         return f"a claim is in use by Pod {', '.join(map(name_of, pods))}" if pods else ""
 
     await wait_until(obstacle, seconds, Reason.CLAIM_IN_USE)

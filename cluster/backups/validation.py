@@ -11,6 +11,7 @@ from collections.abc import Iterable
 
 import msgspec
 
+from cluster.backups.carrying.rules import account_patch, is_default_account
 from cluster.backups.errors import BackupError
 from cluster.backups.history.lines import Backup
 from cluster.backups.kinds import CLAIMS, kind_of, title_of
@@ -96,6 +97,8 @@ def fault_in_objects(objects: Iterable[Object]) -> str:
             if kind_of(obj) in (CLAIMS.kind, "Service") or pod_of(obj) is not None:
                 with contextlib.suppress(BackupError):  # its creation reports that, and other objects are restored
                     dict((pod_of(copy := cleaned(obj, namespace)) or copy)["spec"])
+            if is_default_account(obj):
+                account_patch(obj, obj, replaces=True)
         except (KeyError, TypeError, AttributeError, ValueError) as error:
             return f"{title_of(obj)[:300]} is malformed: {error!r}"
     return ""

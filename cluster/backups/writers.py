@@ -3,13 +3,13 @@
 import re
 from collections.abc import Callable, Iterable
 
+from cluster.backups.carrying.table import LAST_APPLIED
 from cluster.backups.kinds import FEDERATION, GROUP, MANAGED, SESSION, kind_of
 from cluster.backups.objects import HELM_NAME
 from cluster.machinery.objects import Object, annotations_of, labels_of
 
 DECLARED = f"{GROUP}/declared"
 """Annotation that, set to "true" or "false", overrides whether the object counts as declared by a person."""
-LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 KEYED_KINDS = ("ConfigMap", "Secret")
 """The kinds whose keys can have different writers."""
 KeyPath = tuple[str, ...]

@@ -9,6 +9,8 @@ from cluster.apiserver.registry.services import ServiceStrategy
 from cluster.apiserver.registry.strategies import DriverStrategy
 from cluster.apiserver.registry.strategy import Undo
 from cluster.apiserver.registry.workload_strategies import Generational, JobStrategy
+from cluster.backups.carrying.rules import drop_unless_set
+from cluster.backups.carrying.table import NO_ADDRESS, NODE_PORT
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.api import backup_schedules, cluster_profiles
@@ -32,7 +34,6 @@ from federation.apiserver.returning_members import ReturningMembers
 from federation.apiserver.views.member_request import RESPONSE_TIMEOUT
 from federation.apiserver.views.serving import CONNECTIONS, VIEWS, MemberViews
 from federation.multicluster.kinds import export_definition
-from federation.placement.rendering.member_owned import NO_ADDRESS, drop_chosen_node_ports
 from federation.placement.rendering.node_ports import PER_MEMBER, SHARED, mode_of
 
 PLUGINS_OFF = frozenset(
@@ -91,7 +92,7 @@ class ServiceTemplate(ServiceStrategy):
         self._fill_in(new)
         undo = await super().begin_update(new, old, dry_run=dry_run)
         if (mode_of(old), mode_of(new)) == (SHARED, PER_MEMBER):
-            drop_chosen_node_ports(new)
+            drop_unless_set(new, NODE_PORT)
         return undo
 
     def _fill_in(self, obj: Object) -> None:

@@ -16,6 +16,8 @@ from enum import Enum
 from typing import Any, NamedTuple
 
 from cluster.api.resources import Resource
+from cluster.backups.carrying.rules import needs_managed_fields
+from cluster.backups.carrying.table import Way
 from cluster.backups.finished_jobs import is_finished_job
 from cluster.client.discovery import preferred_resources
 from cluster.client.informer import Informer
@@ -25,7 +27,6 @@ from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref, ref_of
 from federation.placement.not_propagated import is_propagated, is_propagated_kind
-from federation.placement.rendering.member_owned import needs_managed_fields
 from federation.placement.rollout.revisions import REVISION, snapshot_source
 
 log = logging.getLogger(__name__)
@@ -213,7 +214,7 @@ class Templates:
         if name in self._syncing:
             self._syncing.pop(name).stop()
         log.debug("reading %s in %s", resource.qualified, resource.version)
-        informer = self._informer_of(resource, needs_managed_fields(*name))
+        informer = self._informer_of(resource, needs_managed_fields(*name, Way.TEMPLATE))
         kind = self._syncing[name] = _Kind(resource, informer)
         informer.add_handler(
             lambda obj: self._on_event(name, kind, None, obj),

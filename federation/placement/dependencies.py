@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
+from cluster.backups.carrying.table import IN_EVERY_NAMESPACE
 from cluster.machinery.objects import Object
 from federation.placement.workloads import BACKUP_SCHEDULE, group_kind, pod_template
 
@@ -30,7 +31,6 @@ _WORKLOADS = 7
 _CUSTOM = 8
 _LAST = {"APIService": 9, "ValidatingWebhookConfiguration": 9, "MutatingWebhookConfiguration": 9}
 """Applied last, because they affect later objects and the services that they call must be running."""
-_MADE_BY_MEMBERS = frozenset([("ServiceAccount", "default"), ("ConfigMap", "kube-root-ca.crt")])
 _SECRET_VOLUMES = {
     "azureFile": "secretName",
     "cephfs": "secretRef",
@@ -63,7 +63,7 @@ def dependencies_of(template: Object) -> tuple[Reference, ...]:
     named = {
         (kind, name)
         for kind, name in _referenced_names(template)
-        if isinstance(name, str) and name and (kind, name) not in _MADE_BY_MEMBERS
+        if isinstance(name, str) and name and (kind, name) not in IN_EVERY_NAMESPACE
     }
     return tuple(Reference("v1", kind, namespace, name) for kind, name in sorted(named))
 

@@ -194,6 +194,8 @@ class FakeMember:
         verb = _verb(method, name, query, request.headers.get("Content-Type", ""))
         self.requests[verb, resource.qualified] += 1
         if verb not in WRITES:
+            if error := behaves.unlisted.get(resource.kind):
+                raise error
             return await self._read(request, resource, Key(namespace, name), subresource, query)
         if behaves.throttled and random.random() < behaves.throttled:
             text = "the server has received too many requests and has asked us to try again later"

@@ -21,6 +21,9 @@ WARM_OPERATED = replace(OPERATED, replicas=2, copy_seconds=10, fencing=True, max
 BESIDE_OPERATOR = replace(OPERATED, cache="anywhere", web="anywhere", files="1Gi", deployed="before", copy_seconds=5)
 NOTEBOOK = Shape(deployed="in a member", accepted_loss=180, has_notebook=True)
 HISTORIES = {
+    "the pull secret of the account default fails over beside a dead API": History(
+        ["switch_over", "wait 20", "lose_site"], Shape(deployed="in a member", has_pull_secret=True, has_dead_api=True)
+    ),
     "a copy replaces a program's claim that an operator's application has left behind": History(
         ["switch_over", "wait 60", "lose_site"],
         replace(

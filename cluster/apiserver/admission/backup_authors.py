@@ -12,6 +12,7 @@ from cluster.backups.permissions import (
     TO_BACK_UP,
     TO_BIND,
     TO_DRILL,
+    TO_MERGE_ACCOUNT,
     TO_REPLACE_OBJECTS,
     TO_REPLACE_SECRETS,
     TO_RESTORE,
@@ -77,6 +78,7 @@ def _needed(resource: Resource, new: Object, old: Object) -> Iterable[Permission
             *(TO_SET_ASIDE if spec.get("existingData") == "SetAside" else ()),
             *(TO_REPLACE_SECRETS if spec.get("secrets") else ()),
             *_to_replace_objects(spec),
+            *(TO_MERGE_ACCOUNT if spec.get("defaultAccount") else ()),
             *(TO_STOP if spec.get("stopWorkloads") else ()),
         )
     if resource.qualified == kinds.DRILLS.qualified:

@@ -5,8 +5,9 @@ Source: k8s.io/kubernetes, pkg/registry/{apps,batch,core}/*/strategy.go.
 """
 
 from cluster.apiserver.registry.strategy import Strategy, keep
+from cluster.backups.kinds import CONTENTS
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.timestamps import format_time
 
 
@@ -117,7 +118,7 @@ class PersistentVolumeStrategy(Strategy):
 
 
 class ClaimStrategy(Strategy):
-    """Keeps a PVC's dataSource and dataSourceRef consistent."""
+    """Keeps a PVC's dataSource and dataSourceRef consistent, and the identity of its files."""
 
     def reset_for_create(self, obj: Object) -> None:
         obj["status"] = {"phase": "Pending"}
@@ -138,6 +139,9 @@ class ClaimStrategy(Strategy):
                 _drop_unknown(spec)
         _sync_data_sources(spec)
         _sync_data_sources(old_spec)
+        # Some operators remove the annotations that they do not know. A restored claim would then count as replaced.
+        if CONTENTS not in annotations_of(new) and CONTENTS in annotations_of(old) and spec.get("volumeName"):
+            new["metadata"]["annotations"] = annotations_of(new) | {CONTENTS: annotations_of(old)[CONTENTS]}
 
 
 def _drop_cross_namespace_source(spec: Object) -> None:

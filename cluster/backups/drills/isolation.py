@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from cluster.api.pod_references import containers_of
 from cluster.api.resources import by_kind
+from cluster.backups.carrying.table import IN_EVERY_NAMESPACE
 from cluster.backups.copy_pods import DEFAULT_USER
 from cluster.backups.errors import BackupError
 from cluster.backups.finished_jobs import is_finished_job
@@ -265,10 +266,7 @@ def missing_reference(workloads: Iterable[Object], present: Collection[tuple[str
     """Name an object without which a workload's Pods cannot start. `present` has kinds and names."""
     for workload in workloads:
         for kind, name in _references(effective_pod(workload)) if workload["spec"].get("replicas") != 0 else ():
-            if (kind, name) not in present and name != {
-                "ServiceAccount": "default",
-                "ConfigMap": "kube-root-ca.crt",
-            }.get(kind):
+            if (kind, name) not in present and (kind, name) not in IN_EVERY_NAMESPACE:
                 return f"{title_of(workload)} needs {kind} {name}, which a recovery would not have"
     return ""
 

@@ -8,13 +8,14 @@ from cluster.backups.claims import VOLUMES, volume_of
 from cluster.backups.drills.isolation import is_drill_namespace, namespace_for
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import CLAIMS
-from cluster.backups.selection import list_all
+from cluster.backups.selection import list_all, read_application
 from cluster.backups.waiting import wait_until
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import Conflict, NotFound
 
 _DELETION_SECONDS = 300
+_UNLISTED = {"NamespaceDeletionDiscoveryFailure", "NamespaceDeletionContentFailure"}
 
 
 async def create_namespace(client: ApiClient, source: str, preview_until: dt.datetime | None = None) -> Object:
@@ -32,10 +33,27 @@ async def create_namespace(client: ApiClient, source: str, preview_until: dt.dat
         if not is_drill_namespace(earlier):
             raise BackupError(f"namespace {name} exists, and no drill has created it")
         await delete_namespace(client, earlier)
+        await _finalize_if_empty(client, earlier)
         return f"namespace {name} of the previous {'preview' if preview_until else 'drill'} is still being deleted"
 
     await wait_until(remains, _DELETION_SECONDS)
     return await client.create(NAMESPACES, wanted)
+
+
+async def _finalize_if_empty(client: ApiClient, namespace: Object) -> None:
+    """
+    End a deletion that waits only for an API that cannot be listed.
+
+    Kubernetes keeps the namespace in case it has such objects, but a drill creates only built-in kinds.
+    """
+    conditions = (namespace.get("status") or {}).get("conditions") or ()
+    failures = {each["type"] for each in conditions if each["status"] == "True"}
+    if not failures or not failures <= _UNLISTED:
+        return
+    with contextlib.suppress(NotFound, Conflict):
+        left = await read_application(client, name_of(namespace), cluster_scoped=False, with_excluded=True)
+        if not (left.objects or left.pods or left.warnings):
+            await client.update(NAMESPACES, {**namespace, "spec": {"finalizers": []}}, subresource="finalize")
 
 
 async def delete_namespace(client: ApiClient, namespace: Object) -> None:

@@ -12,6 +12,7 @@ from typing import TypeVar
 from cluster.api.gateway_api.kinds import GRPC_ROUTES, HTTP_ROUTES, TLS_ROUTES
 from cluster.api.resources import NAMESPACES, SECRETS, SERVICES, Resource, by_kind, named
 from cluster.backups.backup import WARNING, Report
+from cluster.backups.carrying.rules import is_default_account
 from cluster.backups.creation import Author, copy_result
 from cluster.backups.drills import isolation
 from cluster.backups.drills.confinement import Confinement, confine
@@ -256,8 +257,8 @@ class Recovery:
         if (given := await self._given_objects()) is not None:
             local = [obj for kind in _LOCAL_KINDS for obj in await list_all(self._client, kind, self._source)]
             local = [obj for obj in local if not is_generated(obj) and name_of(obj) != spec.get("objectsFrom")]
-            written = [*filter(SavedObjects.of(spec).includes, saved), *copied]
-            written = [obj for obj in written if kind_of(obj) in KEYED_KINDS]
+            written = [*filter(SavedObjects.of(spec).with_pull_secrets(saved).includes, saved), *copied]
+            written = [obj for obj in written if kind_of(obj) in KEYED_KINDS or is_default_account(obj)]
             saved = [*filter(isolation.is_from_operator, saved), *with_saved([*local, *given], written)]
         objects = isolation.chosen(saved, spec)
         left_out = [f"it left out {part}" for obj in objects for part in isolation.omissions(obj)]

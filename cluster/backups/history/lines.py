@@ -71,6 +71,10 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
     """The claims for which it has the files, and the contents, of an earlier backup."""
     fingerprint: str = ""
     """A digest of the objects and of the files' metadata. Empty if a change could have left that the same."""
+    unread: tuple[str, ...] = ()
+    """The kinds and API versions that the cluster could not list."""
+    lacking: tuple[str, ...] = ()
+    """Those of them that the application uses. It has their objects only as far as the previous backup did."""
 
     @property
     def is_good(self) -> bool:

@@ -31,7 +31,7 @@ def fingerprint_of(backup: Backup, objects: Iterable[Object], claims: Mapping[st
     if not all(claims.values()):
         return ""
     digest = hashlib.sha256()
-    settings = backup.origin, backup.generation, backup.selection, backup.consistency
+    settings = backup.origin, backup.generation, backup.selection, backup.consistency, *backup.unread
     for part in (settings, claims, *map(_without_bookkeeping, objects)):
         digest.update(msgspec.json.encode(part, order="sorted"))
     return digest.hexdigest()[:32]

@@ -15,7 +15,8 @@ def kept(backups: Sequence[Backup], current: Backup, retention: Mapping[str, int
     Return the names of the backups to keep in the line of `current`. `backups` are in order.
 
     Each rule keeps the last backup of that many periods that have one. Unrelated backups are counted apart from the
-    good ones. The last backup of any contents is always kept, unless a good backup has a copy of all of it.
+    good ones. The last backup of any contents is always kept, unless a good backup has a copy of all of it. So
+    is the last one that lacks no object.
     """
     own = [entry for entry in backups if (entry.schedule, entry.origin) == (current.schedule, current.origin)]
     good = [entry for entry in own if entry.is_good]
@@ -73,7 +74,8 @@ def _descends(later: Backup, earlier: Backup) -> bool:
 
 
 def _by_rules(series: Sequence[Backup], retention: Mapping[str, int]) -> set[str]:
-    names = {entry.name for entry in series[-1:]}
+    complete = [entry for entry in series if not entry.lacking]
+    names = {entry.name for entry in (*series[-1:], *complete[-1:])}
     for rule, count in retention.items():
         periods: dict[str, str] = {}
         for entry in reversed(series):

@@ -14,15 +14,13 @@ from cluster.backups.errors import BackupError
 from cluster.backups.expected_pods import MAX_PODS
 from cluster.backups.history.contents import Contents, Files, contents_of, copy_of
 from cluster.backups.history.lines import Time
-from cluster.backups.kinds import CLAIMS, EXCLUDE, GROUP, kind_of, title_of
+from cluster.backups.kinds import CLAIMS, EXCLUDE, GROUP, STANDBY as STANDBY, kind_of, title_of
 from cluster.backups.validation import fault_in_summary
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_micro_time
 
-STANDBY = f"{GROUP}/standby"
-"""Label, set to "true", and annotation with the BackupSchedule's name, of a standby's claims and of its record."""
 FORMER_COPY = f"{GROUP}/former-copy"
 """Annotation of a standby's claim that the record is about to leave out: the record of its copy."""
 _NAME_LENGTH = 220

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Iterable, Sequence
+from dataclasses import replace
 
 from cluster.api.resources import SECRETS, Resource
 from cluster.backups.backup import WARNING
@@ -246,7 +247,7 @@ class RestoreRun(Run):
             source_namespace=spec.get("sourceNamespace") or self._namespace,
             repository=await self._repository(),
             choice=choice,
-            saved=SavedObjects.of(spec),
+            saved=replace(SavedObjects.of(spec), has_account=spec.get("defaultAccount", False)),
             storage_classes=spec.get("storageClasses") or {},
             existing_data=ExistingData(spec["existingData"]),
             stop_workloads=spec.get("stopWorkloads", False),

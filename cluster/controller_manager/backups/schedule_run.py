@@ -33,8 +33,10 @@ from cluster.backups.repository import Bucket
 from cluster.backups.restic_cache import ResticCache
 from cluster.backups.saved_objects import SavedObjects
 from cluster.backups.schedules import (
+    COMPLETE,
     CONTINUOUS,
     CURRENT,
+    HOOKS_RUN,
     INSTANT,
     INTACT,
     READY,
@@ -69,7 +71,7 @@ from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
-from cluster.wording import pluralize
+from cluster.wording import pluralize, printable
 
 _HOUR, _DAY = 3600.0, 86400.0
 _WATCH_SECONDS = 20
@@ -243,9 +245,14 @@ class ScheduleRun(Run):
         elif taken.is_checked:
             fields["lastCheckTime"] = fields["lastPruneTime"] = self._checked = format_time(utc_now())
             entries += [_condition(INTACT, "Checked"), *await self._check_protection()]
+        if not backup.request and (taken.unrun_hooks or condition(self._object, HOOKS_RUN)):
+            entries.append(
+                _condition(HOOKS_RUN, "NotRun" if taken.unrun_hooks else "Run", _sentence(taken.unrun_hooks))
+            )
         await self._set_conditions(
             self._ready(None),
             *entries,
+            _complete(taken),
             _continuous(taken.breaks, fields.get("lastBackup") or {"name": backup.parent}),
             _current(taken),
             *([] if self._spec.get("consistency") else [_instant(taken)]),
@@ -501,6 +508,18 @@ def _emptied(last: Object, url: str) -> Object:
     problem = f"All earlier backups have disappeared from the repository. The last one was from {last['time']}."
     advice = " If the bucket keeps versions, `provision backup rewind` restores them." * url.startswith("s3:")
     return _condition(INTACT, "Emptied", problem + advice)
+
+
+def _sentence(text: str) -> str:
+    return text and printable(f"{text[0].upper()}{text[1:]}.")
+
+
+def _complete(taken: Taken) -> Object:
+    if not taken.omission:
+        return _condition(COMPLETE, "Complete")
+    if taken.backup.lacking:
+        return _condition(COMPLETE, "Incomplete", _sentence(taken.omission))
+    return _condition(COMPLETE, "Unread", _sentence(taken.omission)) | {"status": "Unknown"}
 
 
 def _instant(taken: Taken) -> Object:

@@ -3,6 +3,7 @@
 from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest
+from cluster.backups.carrying.rules import is_default_account
 from cluster.machinery.objects import Object
 from federation.api.kinds import CLUSTER_VERSION, GROUP, SYSTEM_NAMESPACE
 from federation.api.refs import group_of
@@ -47,6 +48,8 @@ class PropagationWarnings(Plugin):
                 return "namespaces that begin with kube- belong to each cluster"
             if obj.get("type") == "kubernetes.io/service-account-token":
                 return "no token is written to it here either; use kubectl create token"
+            if is_default_account(obj):
+                return "change it in the member that runs the application, from where it fails over with the data"
             return "each cluster manages its own object of this name or with these labels"
         namespace_object = self.reader.get(resources.NAMESPACES, "", request.namespace) if request.namespace else None
         if namespace_object is not None and request.namespace != "default" and _is_local(namespace_object):

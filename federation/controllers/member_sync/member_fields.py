@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 
 import msgspec
 
+from cluster.backups.carrying.table import CLAIM_RECORDS
 from cluster.backups.kinds import kind_of
 from cluster.backups.saved_objects import SavedObjects
 from cluster.backups.writers import (
@@ -27,7 +28,6 @@ from cluster.backups.writers import (
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, copy_object, name_of
 from federation.controllers.member_sync.copies import owns
-from federation.placement.rendering.member_owned import CLAIM_RECORDS
 
 LEFT_KEYS = "federation.hanse.io/left-to-program"
 """Annotation: for each key that is left to a program, a digest of its value in the template."""

@@ -12,10 +12,11 @@ import orjson
 from cluster.acme.tls_secrets import supersedes
 from cluster.api.resources import Resource, by_kind
 from cluster.api.storage.classes import INSTANT_CLASS
+from cluster.backups.carrying.table import CLAIM_RECORDS, DATA_SOURCES
 from cluster.backups.kinds import CLAIMS
 from cluster.client.rest import PatchType
 from cluster.earlier_releases import for_releases_until
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.status_errors import ApiError, Conflict, Invalid, NotFound
 from federation.api.refs import Ref
 from federation.controllers.member_sync.copies import HANDED_OVER, LAST_APPLIED, Copy, copy_of, owns
@@ -86,7 +87,7 @@ class Writer:
         is_shared = rendered.is_program is not None or resource.qualified == CLAIMS.qualified
         if is_shared and isinstance(action, Apply) and (live := await self._live(resource, wanted)):
             await self._hand_over_records(resource, live)
-            wanted = without_program_keys(_with_converted_class(wanted, live), live, rendered.is_program)
+            wanted = without_program_keys(_as_claim_exists(wanted, live), live, rendered.is_program)
         if self._api.applies:
             if rendered.autoscaled:
                 await self._hand_over(action, resource, rendered, wanted)
@@ -134,7 +135,7 @@ class Writer:
         wanted = with_tracking_annotations(
             rendered.obj, generation=generation, adopted=True, uid=live["metadata"]["uid"]
         )
-        wanted = _with_converted_class(wanted, live)
+        wanted = _as_claim_exists(wanted, live)
         if resource.qualified in _WORKLOADS and is_orphaned(live):
             return await self._adopt_orphan(resource, rendered, generation, live)
         wanted = without_program_keys(wanted, live, rendered.is_program)
@@ -167,7 +168,7 @@ class Writer:
             raise Conflict(f"{resource.qualified} {rendered.obj['metadata']['name']} has just been deleted")
         wanted = with_tracking_annotations(rendered.obj, generation=None, adopted=copy.adopted, uid=copy.uid)
         wanted = without_program_keys(wanted, live, rendered.is_program)
-        return not await self._would_change(resource, _with_converted_class(wanted, live), live)
+        return not await self._would_change(resource, _as_claim_exists(wanted, live), live)
 
     async def set_status(self, resource: Resource, ref: Ref, uid: str, patch: Object) -> Object:
         metadata = {"namespace": ref.namespace, "name": ref.name, "uid": uid}
@@ -240,12 +241,19 @@ class Writer:
         return await self._api.patch(resource, wanted["metadata"], patch, patch_type)
 
 
-def _with_converted_class(wanted: Object, live: Object | None) -> Object:
-    """Return a claim with the class `instant` if the member's has that. Its template names the class from before."""
+def _as_claim_exists(wanted: Object, live: Object | None) -> Object:
+    """
+    Return a claim as the member has it, where that cannot be changed and its template describes only its beginning.
+
+    A conversion has given it the class `instant`, or a restore has created it without its data source.
+    """
     if (wanted["apiVersion"], wanted["kind"]) != (CLAIMS.api_version, CLAIMS.kind) or live is None:
         return wanted
+    is_copy = not annotations_of(live).keys().isdisjoint(CLAIM_RECORDS)
+    lacking = [name for name in DATA_SOURCES if is_copy and name not in live["spec"]]
+    spec = {name: value for name, value in wanted["spec"].items() if name not in lacking}
     is_converted = live["spec"].get("storageClassName") == INSTANT_CLASS
-    return {**wanted, "spec": {**wanted["spec"], "storageClassName": INSTANT_CLASS}} if is_converted else wanted
+    return {**wanted, "spec": spec | ({"storageClassName": INSTANT_CLASS} if is_converted else {})}
 
 
 def _with_last_applied(wanted: Object) -> Object:

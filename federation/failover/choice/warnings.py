@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from cluster.backups.kinds import MAY_BE_EMPTIED
-from cluster.backups.schedules import RETENTION_COMPLETE, failure_of, why_destructible
+from cluster.backups.schedules import RETENTION_COMPLETE, failure_of, omission_of, overlooked_hooks, why_destructible
 from cluster.problems import Problem
 from federation.failover.choice.availability import node_warnings, readiness_warnings
 from federation.failover.choice.drills import failed_drills
@@ -66,6 +66,10 @@ def warnings_for(state: DataState, situation: Situation) -> Iterator[Problem]:
         yield Problem(
             Reason.LOCAL_SECRETS, f"{why}; add them to the schedule's spec.secrets if the data depends on them"
         )
+    if why := omission_of({"spec": spec, "status": situation.status}):
+        yield Problem(Reason.OBJECTS_NOT_READ, why)
+    if why := overlooked_hooks({"spec": spec, "status": situation.status}):
+        yield Problem(Reason.HOOKS_NOT_RUN, why)
     if why := why_destructible({"spec": spec, "status": situation.status}):
         yield Problem(Reason.BACKUPS_DESTRUCTIBLE, why)
     if why := failure_of({"spec": spec, "status": situation.status}, RETENTION_COMPLETE):

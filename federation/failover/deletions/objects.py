@@ -3,10 +3,12 @@
 from collections.abc import Iterable, Sequence
 
 from cluster.api.resources import Resource
+from cluster.backups.carrying.rules import drop_fields, stays
+from cluster.backups.carrying.table import Way
 from cluster.backups.finished_jobs import is_finished_job
 from cluster.backups.helm_records import read_release, write_release
 from cluster.backups.kinds import CLAIMS, SCHEDULES
-from cluster.backups.objects import HELM_NAMESPACE, in_creation_order, is_generated, is_helm_record
+from cluster.backups.objects import HELM_NAMESPACE, in_creation_order, is_helm_record
 from cluster.machinery.objects import Object, annotations_of, copy_object, labels_of, name_of
 from federation.api import resources as own
 from federation.api.owners import owners_of
@@ -18,7 +20,6 @@ from federation.placement.rollout.revisions import snapshot_source
 
 _PROPAGATING = (own.PROPAGATION_POLICIES, own.CLUSTER_PROPAGATION_POLICIES)
 POLICIES = (*_PROPAGATING, own.OVERRIDE_POLICIES, own.DNS_POLICIES, own.SCALING_SCHEDULES)
-_METADATA = ("name", "namespace", "labels", "annotations")
 _UNINSTALLED = ("uninstalling", "uninstalled")
 
 
@@ -31,7 +32,7 @@ def is_kept(resource: Resource, obj: Object) -> bool:
     if is_policy(obj) or resource.qualified == "namespaces":
         return True
     is_owned = resource.namespaced or is_shared_part(obj)
-    return is_owned and is_propagated_kind(resource) and not (is_generated(obj) or snapshot_source(obj))
+    return is_owned and is_propagated_kind(resource) and not (stays(obj, Way.UNDO) or snapshot_source(obj))
 
 
 def is_shared_part(obj: Object) -> bool:
@@ -90,21 +91,8 @@ def in_restore_order(objects: Iterable[Object]) -> list[Object]:
 
 def to_create(obj: Object) -> Object:
     """Return the object without what the API server has assigned to it. Its owners and managers follow later."""
-    wanted = {field: value for field, value in copy_object(obj).items() if field != "status"}
-    wanted["metadata"] = {field: value for field, value in wanted["metadata"].items() if field in _METADATA}
-    match obj["apiVersion"], obj["kind"]:
-        case "v1", "Namespace":
-            wanted.pop("spec", None)
-        case "batch/v1", "Job" if not obj["spec"].get("manualSelector"):
-            wanted["spec"].pop("selector", None)
-            for labeled in (wanted, wanted["spec"]["template"]):
-                for label in ("controller-uid", "batch.kubernetes.io/controller-uid"):
-                    labels_of(labeled).pop(label, None)
-        case "v1", "Secret" if obj.get("type") == "kubernetes.io/service-account-token":
-            wanted.pop("data", None)
-            annotations_of(wanted).pop("kubernetes.io/service-account.uid", None)
-        case _:
-            pass
+    wanted = copy_object(obj)
+    drop_fields(wanted, Way.UNDO)
     return (
         _mark_installed(wanted)
         if is_helm_record(wanted) and labels_of(wanted).get("status") in _UNINSTALLED

@@ -10,11 +10,13 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field
 
 from cluster.api.resources import ALL, by_kind, named
+from cluster.backups.carrying.rules import is_default_account
 from cluster.backups.creation import create_objects
 from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.backups.privileges import namespace_administrator
 from cluster.backups.saved_objects import SavedObjects, restore_objects
 from cluster.backups.selection import list_all, read_application
+from cluster.backups.unread import Unread
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, labels_of, name_of
 from federation.api.refs import Ref, ref_of
@@ -40,6 +42,7 @@ class MemberObjects:
     """Cluster-scoped objects that the namespace needs."""
     callers: list[Object] = field(default_factory=list)
     """Webhook configurations and APIServices that call a Service of the namespace."""
+    unread: Unread = field(default_factory=Unread)
 
     @property
     def all(self) -> list[Object]:
@@ -48,10 +51,6 @@ class MemberObjects:
 
 def is_left_behind(obj: Object) -> bool:
     return MOVED in labels_of(obj) and not is_managed(obj)
-
-
-def is_default_account(obj: Object) -> bool:
-    return (obj["kind"], name_of(obj)) == ("ServiceAccount", "default")
 
 
 def moving(objects: Sequence[Object], request: Request) -> list[Object]:
@@ -74,7 +73,8 @@ def _owners(obj: Object) -> set[str]:
     return {owner["uid"] for owner in obj["metadata"].get("ownerReferences") or ()}
 
 
-async def read_moving(source: Site, request: Request) -> MemberObjects:
+async def read_moving(source: Site, request: Request, planned: Iterable[Ref] = ()) -> MemberObjects:
+    """Raises Refused if a kind cannot be read that the namespace is known to use, such as one of those `planned`."""
     if request.objects:
         return MemberObjects()
     application = await read_application(source.client, source.namespace, with_excluded=True)
@@ -82,11 +82,19 @@ async def read_moving(source: Site, request: Request) -> MemberObjects:
         raise Refused(f"some objects in {source.name} are {application.warnings[0]}")
     schedules = (obj for obj in application.objects if obj["kind"] == SCHEDULES.kind and is_managed(obj))
     saved = [SavedObjects.of(schedule["spec"]) for schedule in schedules]  # `carry_saved` replaces these in the target
-    namespaced = [obj for obj in moving(application.objects, request) if not any(each.includes(obj) for each in saved)]
+    saved = [each.with_pull_secrets(application.objects) for each in saved]
+    kinds = (*(f"{ref.kind}.{ref.group}" for ref in planned), *(kind for each in saved for kind in each.kinds))
+    if lacking := ", ".join(kind for kind in application.lacks(kinds) if kind not in request.excluded):
+        raise Refused(f"the namespace uses {lacking}, and {source.name} cannot list {application.unread}")
+    namespaced = [
+        obj
+        for obj in moving(application.objects, request)
+        if is_default_account(obj) or not any(each.includes(obj) for each in saved)
+    ]
     callers = await _callers(source, namespaced, request)
     shared = {ref_of(obj): obj for obj in (*await _permissions(source, namespaced), *application.cluster_objects)}
     needed = [obj for ref, obj in shared.items() if ref not in map(ref_of, callers) and not _is_unwanted(obj, request)]
-    return MemberObjects(namespaced, moving(needed, request), callers)
+    return MemberObjects(namespaced, moving(needed, request), callers, application.unread)
 
 
 def _is_unwanted(obj: Object, request: Request) -> bool:
@@ -165,9 +173,13 @@ async def create_all(target: Site, objects: MemberObjects, record: MoveRecord) -
 async def carry_saved(federation: ApiClient, source: Site, target: Site, record: MoveRecord) -> list[str]:
     """Give the target the objects that belong to the data of the stopped application. Return the warnings."""
     warnings: list[str] = []
-    for name in record.templates.schedules:
-        schedule = await get_or_none(federation, SCHEDULES, name, source.namespace)
-        saved = await SavedObjects.of(schedule["spec"]).read(source.client, source.namespace) if schedule else []
+    schedules = [
+        await get_or_none(federation, SCHEDULES, name, source.namespace) for name in record.templates.schedules
+    ]
+    selections = [SavedObjects.of(schedule["spec"]) for schedule in schedules if schedule]
+    # Even an empty selection has the account `default`, which creating the objects would not change.
+    for selection in selections or [SavedObjects()] * (not record.request.objects):
+        saved = await selection.read(source.client, source.namespace)
         wanted = [obj for obj in saved if not record.request.excludes(ref_of(obj))]
         await restore_objects(target.client, target.namespace, wanted, warnings.append, replace=True)
     return [f"Warning: in {target.name}, {warning}." for warning in warnings]

@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from cluster.api.resources import NAMESPACES
+from cluster.backups.carrying.rules import is_default_account
 from cluster.backups.claim_groups import claim_groups
 from cluster.backups.history.contents import ClaimSet
 from cluster.backups.inventory import is_ordinary
@@ -26,7 +27,7 @@ from federation.failover.members.workloads import Workloads, is_ready
 from federation.failover.moves import privileges
 from federation.failover.moves.claims import has_volume
 from federation.failover.moves.findings import Findings, check_claims, check_identity, check_source
-from federation.failover.moves.member_objects import MemberObjects, is_default_account, read_moving
+from federation.failover.moves.member_objects import MemberObjects, read_moving
 from federation.failover.moves.policies import CHOOSE_DATA, Move, refs_of
 from federation.failover.moves.record import Claims, MoveRecord
 from federation.failover.moves.target_checks import check_target, plan_templates
@@ -71,7 +72,9 @@ async def plan_move(federation: ApiClient, request: Request, source: Site, targe
         raise Refused(f"{source.name} has no namespace {request.namespace}")
     running = await _between_backups(source)
     templates = await planner.plan(member)
-    objects = await read_moving(source, request)
+    objects = await read_moving(source, request, (*refs_of(templates.policies), *templates.followers))
+    if objects.unread:
+        findings.warn(f"{source.name} cannot list {objects.unread}, so any such objects stay there")
     own = [ref_of(obj) for obj in objects.all if not is_default_account(obj)]
     refs = [*refs_of(templates.policies), *templates.followers, *own]
     if not any(ref.namespace for ref in refs):

@@ -291,7 +291,7 @@ class _Move:
             await self._state.report(f"Warning: in {target.name}, {warning}.")
 
     async def _read_objects(self) -> MemberObjects:
-        objects = await read_moving(self._source, self._state.request)
+        objects = await read_moving(self._source, self._state.request, self._record.objects)
         await privileges.require_planned(self._target, self._record, objects)
         return objects
 

@@ -101,6 +101,8 @@ class Reason(StrEnum):
     OTHER_CLAIMS = "OtherClaims", "The namespace has claims that no application's backups include."
     UNKNOWN_CLAIMS = "UnknownClaims", "No claim of an operator was found, so all that the schedule selects count."
     LOCAL_SECRETS = "LocalSecrets", "The Pods use Secrets that a standby does not get."
+    OBJECTS_NOT_READ = "ObjectsNotRead", "The last backup could not read an API, and lacks its current objects."
+    HOOKS_NOT_RUN = "HooksNotRun", "A Pod declares a hook that is not run, and the schedule names no consistency."
     BACKUPS_DESTRUCTIBLE = "BackupsDestructible", "The repository's keys can destroy the backups, or that is unknown."
     RETENTION_UNDECIDED = "RetentionUndecided", "Backups from before a move or a failover are kept until you decide."
     CLOCK_AHEAD = "ClockAhead", "The clock of the cluster with the data is ahead."

@@ -7,6 +7,7 @@ The status and the operations ask the same question.
 import asyncio
 
 from cluster.api import resources
+from cluster.backups.carrying.rules import is_default_account
 from cluster.backups.history.contents import is_lost
 from cluster.backups.inventory import InventoryReader, why_not_ready
 from cluster.backups.kinds import DEFINITIONS, RESTORES
@@ -50,7 +51,7 @@ async def what_standby_lacks(
                 problem = problem or await _lacks_objects(data, member, cluster, situation)
                 problem = problem or await _claim_in_use(member, cluster, state, situation)
                 problem = problem or await _lacks_nodes(data, member, cluster, situation, sites)
-            return problem or await _lacks_upgrade(member, cluster)
+            return problem or await _lacks_upgrade(member, cluster, situation)
     except FAILURES as error:
         return Problem(Reason.REPOSITORY_NOT_CHECKED, f"cannot check standby {cluster}: {describe_failure(error)}")
 
@@ -168,10 +169,13 @@ async def _lacks_nodes(
     return Problem(Reason.CANNOT_SCHEDULE, f"in standby {cluster}, {why}") if why else None
 
 
-@for_releases_until("0.2.0")
-async def _lacks_upgrade(member: ApiClient, cluster: str) -> Problem | None:
+@for_releases_until("0.5.0")
+async def _lacks_upgrade(member: ApiClient, cluster: str, situation: Situation) -> Problem | None:
     schema = (await member.get(DEFINITIONS, RESTORES.qualified))["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
-    if "dryRun" in schema["properties"]["spec"]["properties"]:
+    if "dryRun" not in (fields := schema["properties"]["spec"]["properties"]):
+        lacks = "it restores no Secret, tries no older backup, and needs a writable repository to replace old claims"
+    elif "defaultAccount" not in fields and any(map(is_default_account, situation.checks.carried.get(cluster, ()))):
+        lacks = "from a backup, it does not restore the settings of the ServiceAccount default"
+    else:
         return None
-    lacks = "it restores no Secret, tries no older backup, and needs a writable repository to replace old claims"
     return Problem(Reason.OUTDATED_MEMBER, f"standby {cluster} runs an earlier release: {lacks}")

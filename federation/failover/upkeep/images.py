@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from cluster.api.resources import NODES
+from cluster.backups.saved_objects import pull_secrets_of
 from cluster.backups.standby.images import Pull, missing_images, pull_for, pull_images
 from cluster.clock import monotonic
 from cluster.machinery.objects import Key, Object, name_of
@@ -43,6 +44,9 @@ class PullImages(Job):
         storage, problems = self.tools.standbys.storage(self.key, self.cluster, cached=True), list[str]()
         self._pulled = {entry: time for entry, time in self._pulled.items() if monotonic() < time + PULL_SECONDS}
         pulls = {*self.checks.needs.pulls, *map(pull_for, self.data.pod_specs(self.key, self.cluster))}
+        if secrets := tuple(pull_secrets_of(copy.saved if (copy := await storage.read()) else ())):
+            # The standby's account gets these only with the data. Kubernetes gives them to a Pod that has none.
+            pulls = {each._replace(secrets=each.secrets or secrets * (each.account == "default")) for each in pulls}
         for name in sorted({await storage.copies.node_of(claim) for claim in await storage.claims()}):
             node = await storage.client.get(NODES, name)
             problems += filter(None, [await self._pull(node, pull) for pull in sorted(pulls)])

@@ -3,12 +3,11 @@
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
-from cluster.api.acme.names import is_managed_secret
-from cluster.backups.finished_jobs import is_finished_job
+from cluster.backups.carrying.rules import is_changed_account, stays
+from cluster.backups.carrying.table import ENDPOINT_KINDS, LOCAL, Way, is_token
 from cluster.backups.kinds import CLAIMS, EXCLUDE, SCHEDULES, kind_of, title_of
-from cluster.backups.objects import HELM_NAME, is_helm_record
-from cluster.backups.saved_objects import is_custom, stays_in_cluster
-from cluster.backups.standby.record import STANDBY
+from cluster.backups.objects import HELM_NAME
+from cluster.backups.saved_objects import is_custom
 from cluster.backups.workloads import pod_of
 from cluster.backups.writers import DECLARED, KEYED_KINDS, keys_written_by
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
@@ -24,7 +23,6 @@ from federation.placement.not_propagated import is_propagated
 from federation.placement.workloads import pod_template
 
 _SERVICE = "kubernetes.io/service-name"
-_LEADER = "control-plane.alpha.kubernetes.io/leader"
 _TOOL_GROUPS = (
     "fluxcd.io", "fluxcd.controlplane.io", "helm.cattle.io", "fleet.cattle.io", "kappctrl.k14s.io", "carvel.dev",
     "helm.crossplane.io", "configsync.gke.io", "operators.coreos.com", "app.terraform.io", "pulumi.com",
@@ -44,6 +42,8 @@ class Contents:
     claims: list[str] = field(default_factory=list)
     """Claims that no manifest accounts for, and that the schedule must name."""
     limits: list[str] = field(default_factory=list)
+    has_account: bool = False
+    """Whether the ServiceAccount `default` has changes, which travel with the data."""
 
     @property
     def secrets(self) -> list[str]:
@@ -81,34 +81,43 @@ def names_class(claim: Object) -> bool:
     )
 
 
-def _is_transient(obj: Object) -> bool:
-    """A Job that expires during the promotion would be created and run again."""
-    return _LEADER in annotations_of(obj) or (is_finished_job(obj) and "ttlSecondsAfterFinished" in obj["spec"])
-
-
 def _belongs_to_federation(obj: Object) -> bool:
-    is_marked = labels_of(obj).keys() & {STANDBY, IMPORTED} or is_own(obj) or is_managed_secret(obj)
+    is_marked = IMPORTED in labels_of(obj) or is_own(obj)
     is_repository = (obj["kind"], name_of(obj)) == ("Secret", secret_name(obj["metadata"]["namespace"]))
-    return bool(is_marked) or is_repository or is_managed(obj) or is_retained(obj) or is_left_behind(obj)
+    return is_marked or is_repository or is_managed(obj) or is_retained(obj) or is_left_behind(obj)
+
+
+def _remedy(obj: Object) -> str:
+    """Return what to do about an object that a federation cannot place, or "" if nobody would expect that it does."""
+    if labels_of(obj).get(LOCAL) == "true":
+        return ""
+    if is_token(obj):
+        return "A token is valid in one cluster, so give Pods a projected token instead."
+    return "Create it in each standby too." if kind_of(obj) in ENDPOINT_KINDS else ""
 
 
 def sort_contents(objects: Sequence[Object], authors: Authors, federated: Collection[str] = ()) -> Contents:
     """`federated` has the names of the Secrets that the federation already has a template for."""
-    contents, running = Contents(), long_running(objects)
+    has_account = any(is_changed_account(obj) and not stays(obj, Way.DATA) for obj in objects)
+    contents, running = Contents(has_account=has_account), long_running(objects)
     workloads = [obj for obj in objects if pod_template(obj) is not None and not obj["metadata"].get("ownerReferences")]
     patterns = {name for obj in workloads if is_managed(obj) or authors.is_declared(obj) for name in claims_of(obj)}
     selecting = {name_of(obj) for obj in objects if kind_of(obj) == "Service" and obj["spec"].get("selector")}
     for obj in objects:
         kind, name, is_owned = kind_of(obj), name_of(obj), bool(obj["metadata"].get("ownerReferences"))
-        if is_helm_record(obj) or _belongs_to_federation(obj) or _is_transient(obj):
+        if stays(obj, Way.TAKEOVER) or _belongs_to_federation(obj):
             continue
         if not is_propagated(obj):
             if pod_template(obj) is not None:
                 contents.limits.append(f"{title_of(obj)} is labeled as local, so it does not fail over.")
+            elif (remedy := _remedy(obj)) and not is_owned and labels_of(obj).get(_SERVICE) not in selecting:
+                contents.staying.append(obj)
+                if authors.is_declared(obj):
+                    contents.limits.append(f"{title_of(obj)} does not fail over. {remedy}")
         elif kind == "Secret" and name in federated:
             contents.promoted.extend([] if is_owned else [obj])
-        elif is_owned or (obj["kind"] == "EndpointSlice" and labels_of(obj).get(_SERVICE) in selecting):
-            contents.saved.extend([] if stays_in_cluster(obj) else [obj])
+        elif is_owned:
+            contents.saved.extend([] if stays(obj, Way.DATA) else [obj])
         elif kind == "Pod":
             contents.limits.append(f"Pod {name} has no workload, so it does not fail over.")
         elif obj["kind"] == SCHEDULES.kind:
@@ -120,7 +129,7 @@ def sort_contents(objects: Sequence[Object], authors: Authors, federated: Collec
                 contents.claims.append(name)
         elif not is_tools_own(obj) and authors.is_declared(obj):
             contents.promoted.append(obj)
-        elif obj in running or is_tools_own(obj) or stays_in_cluster(obj):
+        elif obj in running or is_tools_own(obj) or stays(obj, Way.DATA):
             contents.staying.append(obj)
         else:  # a cluster's own controller writes what the application may not, such as a cloud's resources
             (contents.saved if kind in KEYED_KINDS or authors.accounts_writing(obj) else contents.staying).append(obj)

@@ -89,6 +89,8 @@ def _steps(plan: Plan) -> Iterator[str]:
     yield f"Back up {_when(spec['schedule'])} to {plan.repository.url}/{plan.options.namespace}."
     if kinds := sorted(SavedObjects.of(spec).kinds):
         yield f"Restore with the data what programs write of these kinds, now and later: {', '.join(kinds)}."
+    if plan.takeover.contents.has_account:
+        yield "Restore the settings of the ServiceAccount default with the data. Keep changing it in the member."
     if plan.is_warm and "warmStandby" in data:
         yield "Keep a warm standby, with recovery points."
     if data.get("fencing"):

@@ -1,12 +1,15 @@
 """Reads the federation and its members, and plans the protection of a namespace. Changes nothing."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from cluster.api.quota import is_terminal
 from cluster.api.resources import NAMESPACES
 from cluster.backups.errors import BackupError
 from cluster.backups.finished_jobs import JOBS, is_finished_job
-from cluster.backups.kinds import SCHEDULES, WORKLOADS
+from cluster.backups.history.lines import Consistency
+from cluster.backups.hooks import unrun_hooks
+from cluster.backups.kinds import SCHEDULES, WORKLOADS, kind_of
 from cluster.backups.selection import Application, list_all, read_application
 from cluster.backups.workloads import effective_pod
 from cluster.client.rest import ApiClient, get_or_none
@@ -154,6 +157,7 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
     promoter, ready = Promoter(client, primary, member), {each: federation.ready.get(each) for each in clusters}
     takeover = await plan_takeover(promoter, options, application, stored.workloads, ready, pin_priority)
     contents = takeover.contents
+    unread = _unread_limits(application, takeover, primary)
 
     abilities = {each: abilities_of(federation.clusters[each]) for each in clusters}
     warm = {each for each in standbys if abilities[each].warm_standby}
@@ -205,6 +209,7 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
         settings, stored.schedule, (stored.policy, policy), repository.url, check,
         claims=contents.claims, secrets=contents.secrets, savedObjects=saving.entries,
     )  # fmt: skip
+    limits += [*unread, *_hook_limits([*application.pods, *stored.workloads], schedule, is_warm=is_warm)]
     classes = await claims.missing_classes(member, reachable, copied, templates, warm)
     if allows_snapshots:
         with_snapshots = await snapshots.standbys_with_snapshots(reachable, copied, classes)
@@ -288,7 +293,26 @@ async def _read_application(member: ApiClient, name: str) -> Application:
     # Finished Jobs were read in the form in which they are created elsewhere.
     jobs = {name_of(job): job for job in await list_all(member, JOBS, name)}
     objects = [obj | jobs.get(name_of(obj), {}) if is_finished_job(obj) else obj for obj in found.objects]
-    return Application({**identity, **namespace}, objects, found.cluster_objects, found.pods)
+    return replace(found, namespace={**identity, **namespace}, objects=objects)
+
+
+def _unread_limits(application: Application, takeover: Takeover, cluster: str) -> list[str]:
+    """Raises WrongInputError if the plan would lack objects that the application is known to have."""
+    if lacking := application.lacks(map(kind_of, takeover.releases.current)):
+        why = f"the application has objects of {', '.join(lacking)}, and {cluster} cannot list {application.unread}"
+        raise rejected(why, "Repeat the command when it can.")
+    remedy = "If the application has such objects, repeat this command when it can."
+    return [f"{cluster} cannot list {application.unread}. {remedy}"] if application.unread else []
+
+
+def _hook_limits(users: Sequence[Object], schedule: Object, *, is_warm: bool) -> Iterator[str]:
+    runs_hooks = schedule["spec"].get("consistency") == Consistency.HOOKS
+    active = [obj for obj in users if not is_terminal(obj)]
+    if hooks := unrun_hooks(active, runs_hooks):
+        can_run = hooks != unrun_hooks(active, runs_hooks=True)
+        yield f"In backups, {hooks}." + " Add --consistency hooks to run them." * can_run
+    if is_warm and runs_hooks:
+        yield "Hooks run only for backups. The warm standby gets instant copies without them."
 
 
 def _priority(stored: Stored) -> int:

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable
 
 from cluster.api.resources import Resource
+from cluster.backups.carrying.table import IN_EVERY_NAMESPACE
 from cluster.backups.kinds import SESSION
 from cluster.backups.standby.record import STANDBY
 from cluster.client.discovery import preferred_resources
@@ -17,7 +18,6 @@ PAGE = 500
 CONCURRENCY = 8
 _NO_OBJECTS = frozenset({404, 405})
 _DERIVED_KINDS = frozenset({"Event", "Endpoints", "EndpointSlice", "Lease", "ServiceImport"})
-_CREATED_IN_EVERY_NAMESPACE = frozenset({("ServiceAccount", "default"), ("ConfigMap", "kube-root-ca.crt")})
 _TOKEN_OF = "kubernetes.io/service-account.name"  # noqa: S105 - an annotation's name
 _OWN_LABELS = frozenset({STANDBY, SESSION, "federation.hanse.io/failover"})
 """Those of a warm standby, a running backup and a check of the repository."""
@@ -39,7 +39,7 @@ def keeps_namespace(resource: Resource, obj: Object, *, requested: bool) -> bool
         is_managed(obj)
         or is_retained(obj)
         or metadata.get("ownerReferences")  # its owner decides
-        or (resource.kind, metadata["name"]) in _CREATED_IN_EVERY_NAMESPACE
+        or (resource.kind, metadata["name"]) in IN_EVERY_NAMESPACE
         or _TOKEN_OF in (metadata.get("annotations") or {})
         or _IMPORTED in (metadata.get("labels") or {})
     )

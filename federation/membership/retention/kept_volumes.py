@@ -8,8 +8,9 @@ it. Its own policy is in an annotation. Applying that policy again does exactly 
 import contextlib
 from collections.abc import Collection
 
-from cluster.api.resources import SECRETS
+from cluster.api.resources import SECRETS, SERVICE_ACCOUNTS
 from cluster.api.storage.claims import is_bound_to
+from cluster.backups.carrying.rules import is_changed_account
 from cluster.backups.claims import VOLUMES, volume_of
 from cluster.backups.kinds import CLAIMS, SESSION
 from cluster.backups.selection import list_all
@@ -60,6 +61,9 @@ class Keeper:
         for record in await list_all(self._member, SECRETS, namespace, STANDBY):
             await self.keep_object(record)
             await self._delete(record)
+        for account in () if is_left else await list_all(self._member, SERVICE_ACCOUNTS, namespace):
+            if is_changed_account(account):
+                await self.keep_object(account)
         for claim in await list_all(self._member, CLAIMS, namespace):
             if not is_left:
                 await self.keep_claim(claim)

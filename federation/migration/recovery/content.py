@@ -7,6 +7,7 @@ import orjson
 
 from cluster.api.defaults import apply_defaults
 from cluster.api.resources import by_kind
+from cluster.backups.carrying.table import MARKS
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 from federation.controllers.member_sync.copies import LAST_APPLIED, item_of, own_fields
@@ -14,7 +15,6 @@ from federation.failover.choice.stopping import without_stop
 from federation.failover.inventory.patterns import as_fields
 from federation.membership.retention.stateful_sets import POLICY_FIELD, users_policy
 from federation.placement.kind_rules import Path, value_at
-from federation.placement.rendering import member_owned
 from federation.placement.workloads import BACKUP_SCHEDULE, group_kind
 
 DRILL: Path = ("spec", "drill")
@@ -61,10 +61,9 @@ def comparable(applied: Object, ignored: Iterable[Path] = ()) -> Object:
     if policy := users_policy(normalized):
         normalized["spec"][POLICY_FIELD] = policy
     metadata = normalized["metadata"]
-    for field, table in (("labels", member_owned.LABELS), ("annotations", member_owned.ANNOTATIONS)):
-        prefixes = tuple(name for name, _ in table if name.endswith("/"))
+    for field in ("labels", "annotations"):
         metadata[field] = {
-            key: value for key, value in (metadata.get(field) or {}).items() if not key.startswith(prefixes)
+            key: value for key, value in (metadata.get(field) or {}).items() if not key.startswith(MARKS)
         }
     if (resource := by_kind(normalized["apiVersion"], normalized["kind"])) is not None:
         apply_defaults(resource, normalized)

@@ -4,7 +4,15 @@ from dataclasses import dataclass, field
 
 from cluster.backups.drills.schedule import describe_drill
 from cluster.backups.kinds import DRILLS, SCHEDULES
-from cluster.backups.schedules import RETENTION_COMPLETE, failure_of, problem_of, why_destructible
+from cluster.backups.schedules import (
+    COMPLETE,
+    RETENTION_COMPLETE,
+    failure_of,
+    omission_of,
+    overlooked_hooks,
+    problem_of,
+    why_destructible,
+)
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import key_of
@@ -19,6 +27,7 @@ class Backups:
     drills: list[str] = field(default_factory=list)
     destructible: dict[str, str] = field(default_factory=dict)
     undecided: dict[str, str] = field(default_factory=dict)
+    omissions: dict[str, str] = field(default_factory=dict)
 
 
 async def read_backups(client: ApiClient) -> Backups:
@@ -31,4 +40,9 @@ async def read_backups(client: ApiClient) -> Backups:
     undecided = {
         str(key_of(each)): printable(why) for each in schedules if (why := failure_of(each, RETENTION_COMPLETE))
     }
-    return Backups(lines, suspended, results, destructible, undecided)
+    notes = {
+        str(key_of(each)): ("" if failure_of(each, COMPLETE) else omission_of(each), overlooked_hooks(each))
+        for each in schedules
+    }
+    omissions = {key: printable(" ".join(filter(None, texts))) for key, texts in notes.items() if any(texts)}
+    return Backups(lines, suspended, results, destructible, undecided, omissions)

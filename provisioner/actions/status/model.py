@@ -219,6 +219,8 @@ class ClusterStatus:
     """For a BackupSchedule's NAMESPACE/NAME: how its keys could destroy the backups, or why that is unknown."""
     undecided_retention: dict[str, str] = field(default_factory=dict)
     """For a BackupSchedule's NAMESPACE/NAME: which backups of earlier origins are kept until its owner decides."""
+    backup_omissions: dict[str, str] = field(default_factory=dict)
+    """For a BackupSchedule's NAMESPACE/NAME: which other APIs it could not read, and which hooks it does not run."""
     lacks_renewal_timer: bool = False
     """Whether some certificates are renewed only by a command, and this machine has no timer for that."""
     acknowledged: dict[str, str] = field(default_factory=dict)

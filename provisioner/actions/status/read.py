@@ -201,6 +201,7 @@ async def read_status(run: Run) -> ClusterStatus:
         suspended_schedules=backups.suspended,
         destructible_backups=backups.destructible,
         undecided_retention=backups.undecided,
+        backup_omissions=backups.omissions,
         lacks_renewal_timer=home.kind == CLUSTER and not run.spec.renews_all_certificates and not is_scheduled(home),
         maintenance_window=await _window(run, has_api=nodes is not None),
         acknowledged=read_acknowledged(home, now.date()),

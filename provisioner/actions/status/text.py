@@ -103,6 +103,10 @@ def left_behind(status: ClusterStatus) -> Iterator[Advice]:
         namespace, _, name = key.partition("/")
         listing = f"kubectl get backupschedule {name} -n {namespace} -o jsonpath='{{.status.wouldExpire}}'"
         yield Advice(listing, f"BackupSchedule {key}: {why}", finding=f"retention.{namespace}.{name}")
+    for key, why in status.backup_omissions.items():
+        namespace, _, name = key.partition("/")
+        command = f"kubectl describe backupschedule {name} -n {namespace}"
+        yield Advice(command, f"BackupSchedule {key}: {why}", finding=f"omissions.{namespace}.{name}")
 
 
 def _window(status: ClusterStatus) -> Iterator[str]:

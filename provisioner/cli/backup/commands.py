@@ -89,11 +89,14 @@ def create(selector: Selector, consistency: Consistency | None, **given: Any) ->
             consistency=consistency or Consistency.LIVE,
             image=target.image,
         )
-        created = target.run(lambda client: back_up(client, request, target.report)).backup
+        taken = target.run(lambda client: back_up(client, request, target.report))
+        created, omissions = taken.backup, list(filter(None, (taken.omission, taken.unrun_hooks)))
         contents = f"{pluralize(created.objects, 'object')}, and {decimal(created.bytes)}"
         target.print_result(
             f"Created backup {created.name} with {contents} in {pluralize(len(created.claims), 'claim')}.",
+            *(f"Note that {omission}." for omission in omissions),
             backup=msgspec.to_builtins(created),
+            omissions=omissions,
             repository=str(target.repository.of(target.namespace).location),
         )
 
@@ -115,6 +118,9 @@ def _row(entry: Backup) -> tuple[str, ...]:
     note = "" if entry.is_good else "unrelated contents" if entry.unrelated else "replaced files"
     if entry.earlier:
         note = f"earlier files of {', '.join(each.claim for each in entry.earlier)}"
+    if entry.unread:
+        gap = f"lacks {', '.join(entry.lacking)}" if entry.lacking else f"could not read {', '.join(entry.unread)}"
+        note = "; ".join(filter(None, (note, gap)))
     return entry.name, f"{entry.time:%Y-%m-%d %H:%M:%S %Z}", entry.consistency.lower(), *contents, entry.origin, note
 
 

@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
 from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import ApiError
 
 WRITES = frozenset({"create", "update", "patch", "apply", "delete", "deletecollection"})
 
@@ -23,6 +24,10 @@ class Peculiarities:
     bookmarks: bool = True
     without_groups: Collection[str] = ()
     """API groups, or group versions such as `policy/v1`, that are not served."""
+    dead_apis: Collection[str] = ()
+    """Group versions whose APIService is unavailable. Call `Api.refresh` after a change."""
+    unlisted: Mapping[str, ApiError] = field(default_factory=dict)
+    """Kinds whose reads fail, with the error."""
 
     latency: float = 0.0
     """Delay before each response and each watch event."""

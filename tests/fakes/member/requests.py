@@ -18,7 +18,7 @@ from cluster.api.custom_resource import CustomResource
 from cluster.api.resources import NAMESPACES, Resource, served as built_in_resources
 from cluster.api.schema import schemas
 from cluster.apiserver.custom_resources import definitions
-from cluster.apiserver.discovery.api_groups import Discovery, Document, wants_aggregated
+from cluster.apiserver.discovery.api_groups import AggregatedGroupVersion, Discovery, Document, wants_aggregated
 from cluster.clock import utc_now
 from cluster.machinery.decode import decode_yaml, media_type
 from cluster.machinery.field_selectors import FieldSelector
@@ -31,6 +31,7 @@ from cluster.machinery.status_errors import (
     BadRequest,
     MethodNotAllowed,
     NotFound,
+    ServiceUnavailable,
     UnsupportedMediaType,
 )
 from cluster.machinery.timestamps import format_time
@@ -101,7 +102,10 @@ class Api:
     def document(self, path: str, accept: str) -> Document | None:
         """Return the discovery document for a path, or None if there is none."""
         if self._discovery is None:
-            self._discovery = Discovery(self._resources().values(), "192.0.2.1:6443")
+            dead = [AggregatedGroupVersion(*each.split("/"), 1000, 15) for each in self.behaves.dead_apis]
+            self._discovery = Discovery(self._resources().values(), "192.0.2.1:6443", dead)
+        if "/".join(path.strip("/").split("/")[1:3]) in self.behaves.dead_apis:
+            raise ServiceUnavailable("service unavailable")
         discovery = self._discovery
         aggregated = self.behaves.aggregated_discovery and wants_aggregated(accept)
         match path.strip("/").split("/"):

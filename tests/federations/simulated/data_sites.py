@@ -189,6 +189,11 @@ class Site:
             finally:
                 await self._kill(*self._programs)
 
+    def lose_apis(self, *versions: str) -> None:
+        """Make these group versions unavailable, and no others."""
+        self.member.behaves.dead_apis = versions
+        self.member.api.refresh()
+
     # What the site has.
 
     @property

@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from cluster.api.resources import CONFIG_MAPS, NAMESPACES
+from cluster.api.resources import CONFIG_MAPS, NAMESPACES, SERVICE_ACCOUNTS
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.kinds import DEFINITIONS
 from cluster.machinery.objects import copy_object
@@ -26,13 +26,14 @@ from tests.federations.simulated.staged_application import put
 
 _STATE = {"position": "100"}
 """What the database's program keeps in ConfigMaps."""
+_ACCOUNT = {"imagePullSecrets": [{"name": "registry"}]}
 
 
 @contextlib.asynccontextmanager
 async def installed(
     home: Path, seed: int, shape: Shape, *, has_twin: bool, has_names: bool
 ) -> AsyncIterator[DataHistory]:
-    """After the block, check that the database has its ConfigMaps wherever it has its data."""
+    """After the block, check that the database has its ConfigMaps and its account wherever it has its data."""
     settings = {"names": NAMES[: 2 + shape.has_north], "pulls": shape.pulls, "warm": bool(shape.copy_seconds)}
     settings |= {"nodes": dict.fromkeys(NAMES[: 2 - shape.has_idle_standby], shape.nodes), "has_names": has_names}
     settings |= {"has_probes": shape.has_probes, "manifests": shape.rules() if shape.deployed else shape.manifests()}
@@ -43,6 +44,8 @@ async def installed(
         east, has_state = history.sites["east"], shape.deployed == "in a member" and not has_twin
         for site in filter(None, (*history.sites.values(), east.twin)):
             site.namespaces, site.has_journal = (NAMESPACE, FRONT), shape.has_journal
+            if shape.has_dead_api:
+                site.lose_apis("solver.test/v1alpha1")
         east.nodes.has_twin = has_twin or bool(shape.front)
         if shape.deployed:
             await _deploy(history, shape)
@@ -50,6 +53,8 @@ async def installed(
                 member = history.commands.members["east"]
                 await member.create(CONFIG_MAPS, {"metadata": {"name": "cursor"}, "data": _STATE}, namespace=NAMESPACE)
                 await member.patch(CONFIG_MAPS, "settings", {"data": _STATE}, namespace=NAMESPACE)
+            if shape.has_pull_secret:
+                await history.commands.members["east"].patch(SERVICE_ACCOUNTS, "default", _ACCOUNT, namespace=NAMESPACE)
             await _protect(history, shape)
         first_write = east.volume[:1]
         yield history
@@ -58,6 +63,9 @@ async def installed(
                 data = (site.member.get(CONFIG_MAPS, name, NAMESPACE) or {}).get("data", {})
                 is_right = data.items() >= _STATE.items() or site.volume[:1] != first_write
                 assert is_right, f"WRONG: {site.name} has the data without ConfigMap {name}: {data}"
+            if shape.has_pull_secret and site.has_database and site.volume[:1] == first_write:
+                account = site.member.get(SERVICE_ACCOUNTS, "default", NAMESPACE)
+                assert account.items() >= _ACCOUNT.items(), f"WRONG: {site.name} has the data without the pull secret"
 
 
 async def _deploy(history: DataHistory, shape: Shape) -> None:

@@ -73,6 +73,8 @@ class Shape:
     """What each Pod requests."""
     has_journal: bool = False
     """Whether each claim has a small file that shrinks from time to time, and at each start."""
+    has_pull_secret: bool = False
+    """Whether someone gives the account `default` in the member a pull secret."""
     has_probes: bool = False
     """Whether the application has one address that answers while all its workloads run."""
     published: str = ""
@@ -108,6 +110,8 @@ class Shape:
     """Whether there is a second standby, which has such a pool too."""
     pulls: bool = False
     """Whether `north` is in pull mode."""
+    has_dead_api: bool = False
+    """Whether each site has an APIService that is unavailable, and that the application does not use."""
 
     def changed_fields(self) -> dict[str, object]:
         values = {each.name: getattr(self, each.name) for each in fields(self)}
@@ -149,6 +153,7 @@ class Shape:
             (self.is_group, self.front),
             (self.front, self.deployed == "in a member"),
             (self.published or self.has_notebook or self.accepted_loss or self.is_quorum, self.deployed),
+            (self.has_pull_secret, self.deployed == "in a member"),
             (self.cache == self.web == "apart" or (self.is_spread and self.cache == "apart"), self.nodes == 3),
             (self.bandwidth, self.copy_seconds),
             (self.pulls, self.has_north),
@@ -311,4 +316,7 @@ def draw_shape(chance: random.Random, *, has_twin: bool = False) -> Shape:
             )
             shape.has_idle_standby = shape.nodes == 1 and often(0.6)
     shape.cpus = 2 * (not (shape.has_north or shape.has_idle_standby) and often(0.5))
+    later = random.Random(str(chance.getstate()))  # it takes nothing from `chance`, so each seed keeps its events
+    shape.has_pull_secret = later.random() < 0.4 and shape.deployed == "in a member"
+    shape.has_dead_api = later.random() < 0.15
     return shape

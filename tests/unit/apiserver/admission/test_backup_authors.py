@@ -48,6 +48,7 @@ def write(kind, fields, old=None):
         (DRILLS, {"spec": {"schedule": "@daily"}}, ["secrets", "networkpolicies", "persistentvolumeclaims"]),
         (SCHEDULES, {"spec": {"drill": {"schedule": "@daily"}}}, ["persistentvolumeclaims"]),
         (RESTORES, {"spec": {"savedObjects": ["ConfigMap"]}}, ["secrets", "configmaps"]),
+        (RESTORES, {"spec": {"defaultAccount": True}}, ["serviceaccounts"]),
         (SCHEDULES, {"spec": {"savedObjects": ["ConfigMap/a.b"]}}, ["secrets", "configmaps"]),
         (resources.LEASES, LEASE, ["deployments"]),
     ],

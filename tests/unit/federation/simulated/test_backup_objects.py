@@ -15,17 +15,23 @@ from cluster.api import resources
 from cluster.backups import kinds, restore
 from cluster.backups.catalog import Backup, Consistency, Record
 from cluster.backups.claim_groups import ClaimGroup
+from cluster.backups.claims import set_contents
 from cluster.backups.creation import create_objects
+from cluster.backups.drills.namespace import create_namespace
 from cluster.backups.errors import BackupError
+from cluster.backups.history.contents import Contents, contents_of
 from cluster.backups.privileges import CannotLimit, find_privileged
 from cluster.backups.repository import ClaimDirectory, Repository
+from cluster.backups.saved_objects import SavedObjects, restore_objects
 from cluster.backups.selection import list_all, read_application
 from cluster.backups.session import LEASE_SECONDS, Session, open_session
 from cluster.backups.stopping import can_stop, start_workloads, stop_workloads, wait_until_unused, workloads_using
 from cluster.backups.volumes import ClaimSnapshot, Volumes
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.objects import labels_of
+from cluster.machinery.objects import copy_object, labels_of
+from cluster.machinery.status_errors import ApiError
+from tests.federations import carried_objects
 from tests.federations.simulated.stack import real_member, running_apiserver
 from tests.waiting import until
 
@@ -345,3 +351,119 @@ async def test_nothing_is_written_if_rights_cannot_be_limited(client):
             with pytest.raises(CannotLimit):
                 await find_privileged(other, [role("reader", "pods")], "shop")
     await client.delete(BINDINGS, "cluster-admin", namespace="shop")
+
+
+async def new_namespace(client, name):
+    await client.create(resources.NAMESPACES, {"metadata": {"name": name}})
+    await until(lambda: list_all(client, resources.SERVICE_ACCOUNTS, name))
+
+
+async def test_restored_objects_are_equal_and_can_be_upgraded(client):
+    await new_namespace(client, "equal")
+    for obj in carried_objects.OBJECTS:
+        await carried_objects.apply(client, "equal", obj)
+    source, original = await read_application(client, "equal"), await carried_objects.contents(client, "equal")
+    await client.delete(resources.NAMESPACES, "equal")
+    await until(lambda: is_gone(client, "equal"))
+    await new_namespace(client, "equal")
+
+    await create_objects(client, source.objects, "equal")
+
+    assert await carried_objects.contents(client, "equal") == original
+    for obj in carried_objects.OBJECTS:
+        await carried_objects.apply(client, "equal", carried_objects.upgraded(obj))
+
+    await client.delete(resources.SERVICES, "fixed", namespace="equal")
+    taken = {"clusterIP": original["Service fixed"]["spec"]["clusterIP"], "ports": [{"port": 80}]}
+    await client.create(resources.SERVICES, {"metadata": {"name": "other", "namespace": "equal"}, "spec": taken})
+    [title] = (await create_objects(client, source.objects, "equal")).created
+    assert title.startswith("Service fixed (with other addresses than its manifest names")
+
+
+async def is_gone(client, namespace):
+    return namespace not in [each["metadata"]["name"] for each in await list_all(client, resources.NAMESPACES)]
+
+
+async def test_the_account_default_keeps_what_the_target_has_given_it(client):
+    async def account(namespace, secret, **metadata):
+        patch = {"metadata": metadata, "imagePullSecrets": [{"name": secret}]}
+        await client.patch(resources.SERVICE_ACCOUNTS, "default", patch, namespace=namespace)
+
+    async def restored():
+        warnings = []
+        await restore_objects(client, "there", await SavedObjects().read(client, "here"), warnings.append, replace=True)
+        live = await client.get(resources.SERVICE_ACCOUNTS, "default", namespace="there")
+        return [each["name"] for each in live["imagePullSecrets"]], live["metadata"]["annotations"], warnings
+
+    for name in ("here", "there"):
+        await new_namespace(client, name)
+    assert await SavedObjects().read(client, "here") == []
+    await account("here", "registry", annotations={"role": "a"})
+    await account("there", "own", annotations={"role": "b", "zone": "west"})
+
+    secrets, annotations, [warning] = await restored()
+    assert (secrets, annotations) == (["own", "registry"], {"role": "a", "zone": "west"})
+    assert "the previous data of ServiceAccount default is in Secret" in warning
+
+    await account("there", "own", labels={"federation.hanse.io/local": "true"})
+    assert (await restored())[0] == ["own"]
+
+
+async def test_a_selector_takes_the_pull_secrets_of_an_account(client):
+    assert "Secret login" in titles(await read_application(client, "shop", "app=web"))
+
+
+async def test_a_restored_claim_keeps_its_identity_when_an_operator_replaces_its_annotations(client):
+    spec = {**OBJECTS[0]["spec"]["volumeClaimTemplates"][0]["spec"], "volumeName": "disk"}
+    claim = await client.create(kinds.CLAIMS, {"metadata": {"name": "log", "namespace": "default"}, "spec": spec})
+    await set_contents(client, claim, restored := Contents("log", "copy", (("original", 7),)))
+
+    patch = [{"op": "add", "path": "/metadata/annotations", "value": {"operator.test/delete-claim": "false"}}]
+    claim = await client.patch(kinds.CLAIMS, "log", patch, namespace="default", patch_type="json")
+
+    assert contents_of(claim) == restored
+
+
+async def test_a_workload_that_cannot_be_stopped_is_found_beforehand(client):
+    await new_namespace(client, "rollout")
+    owner = await client.create(resources.CONFIG_MAPS, {"metadata": {"name": "operator", "namespace": "rollout"}})
+    reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": "operator", "uid": owner["metadata"]["uid"]}
+    spec = copy_object(OBJECTS[1]["spec"])
+    spec["template"]["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    metadata = {"name": "web", "namespace": "rollout", "ownerReferences": [{**reference, "controller": True}]}
+    await client.create(resources.named("replicasets.apps"), {"metadata": metadata, "spec": spec})
+    await until(lambda: list_all(client, resources.PODS, "rollout"))
+
+    with pytest.raises(BackupError, match="has no built-in workload that could start it again"):
+        await workloads_using(client, "rollout", ["data"])
+
+
+async def test_a_dead_api_and_a_dead_conversion_webhook_stop_no_reading_and_no_drill(client):
+    services, absent = resources.named("apiservices.apiregistration.k8s.io"), {"namespace": "shop", "name": "absent"}
+    schema = {"openAPIV3Schema": {"type": "object"}}
+    versions = [{"name": name, "served": True, "storage": name == "v1", "schema": schema} for name in ("v1", "v2")]
+    spec = {"group": "notes.test", "scope": "Namespaced", "names": {"kind": "Note", "plural": "notes"}}
+    definition = {"metadata": {"name": "notes.notes.test"}, "spec": spec | {"versions": versions}}
+    await client.create(kinds.DEFINITIONS, definition)
+    notes = resources.Resource("notes.test", "v1", "notes", "Note", True)
+    note = {"apiVersion": notes.api_version, "kind": notes.kind, "metadata": {"name": "a", "namespace": "shop"}}
+    await until(lambda: client.create(notes, note), ignore=(ApiError,))
+    before, drill = await read_application(client, "shop"), await create_namespace(client, "shop")
+    webhook = {"conversionReviewVersions": ["v1"], "clientConfig": {"service": absent}}
+    conversion = {"spec": {"conversion": {"strategy": "Webhook", "webhook": webhook}}}
+    await client.patch(kinds.DEFINITIONS, "notes.notes.test", conversion)
+    dead = {"group": "solver.test", "version": "v1", "service": absent, "insecureSkipTLSVerify": True}
+    dead |= {"groupPriorityMinimum": 1000, "versionPriority": 15}
+    await client.create(services, {"metadata": {"name": "v1.solver.test"}, "spec": dead})
+
+    async def read_without_both():
+        application = await read_application(client, "shop")
+        return application if application.unread.names == ("Note.notes.test", "solver.test/v1") else None
+
+    assert titles(await until(read_without_both)) == titles(before) - {"Note a"}
+    assert (await create_namespace(client, "shop"))["metadata"]["uid"] != drill["metadata"]["uid"]
+    assert await SavedObjects(entries=["ConfigMap"]).read(client, "shop")
+    with pytest.raises(BackupError, match=r"the data includes Puzzle\.solver\.test"):
+        await SavedObjects(entries=["Puzzle.solver.test"]).read(client, "shop")
+    await client.delete(services, "v1.solver.test")
+    await client.patch(kinds.DEFINITIONS, "notes.notes.test", {"spec": {"conversion": None}})

@@ -9,26 +9,31 @@ from pathlib import Path
 
 import pytest
 
-from cluster.api.resources import CONFIG_MAPS, NAMESPACES, PODS, SECRETS
+from cluster.api.resources import CONFIG_MAPS, NAMESPACES, PODS, SECRETS, SERVICE_ACCOUNTS
 from cluster.backups.backup import BackupRequest, back_up
 from cluster.backups.catalog import list_backups
 from cluster.backups.claims import VOLUMES, set_aside
 from cluster.backups.drills.isolation import preview_name
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import contents_of, is_lost, is_retained, lost_patch
-from cluster.backups.kinds import BINDING, CLAIMS, SCHEDULES
+from cluster.backups.history.lines import Consistency
+from cluster.backups.hooks import annotation
+from cluster.backups.kinds import BINDING, CLAIMS, DEFINITIONS, SCHEDULES
 from cluster.backups.rebinding import advance_rebinding, rebind
-from cluster.backups.restore import RestoreRequest, restore_application
-from cluster.backups.schedules import problem_of
+from cluster.backups.restore import ExistingData, RestoreRequest, restore_application
+from cluster.backups.schedules import overlooked_hooks, problem_of
 from cluster.backups.session import open_session
 from cluster.backups.stopping import start_workloads, stop_workloads
 from cluster.clock import utc_now
 from cluster.machinery.labels import Selector
-from tests.fakes.member.controllers import STATEFUL_SETS
-from tests.federations.simulated import data_restic
+from cluster.machinery.objects import copy_object
+from cluster.machinery.status_errors import InternalError
+from tests.fakes.member.controllers import JOBS, STATEFUL_SETS
+from tests.federations.simulated import data_applications as manifests, data_machines, data_restic
 from tests.federations.simulated.backup_commands import provision_backup
 from tests.federations.simulated.backup_sites import REPOSITORY, backup_sites, saved
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
+from tests.federations.simulated.data_workloads import DATABASE_DEFINITION, DATABASES
 from tests.long_runs import long_run
 
 RELEASED = Path(__file__).parents[3] / "released" / "backups-0.2.0.json"
@@ -342,3 +347,110 @@ async def test_a_backup_of_an_older_release_ends_with_its_record(tmp_path):
         record.time = "2031-02-03T06:05:06.123456189+02:00"  # as restic writes it
         (listed,) = await list_backups(east.client, NAMESPACE, REPOSITORY)
         assert listed.end == dt.datetime(2031, 2, 3, 4, 5, 7, tzinfo=dt.UTC)
+
+
+@pytest.mark.parametrize("fault", ["APIService", "conversion webhook"])
+async def test_a_backup_keeps_the_objects_that_it_cannot_read_and_says_so(tmp_path, fault):
+    def fail(site, is_down):
+        if fault == "APIService":
+            site.lose_apis(*[DATABASES.api_version] * is_down)
+        else:
+            site.member.behaves.unlisted = {DATABASES.kind: InternalError("the webhook is down")} if is_down else {}
+
+    async with backup_sites(tmp_path, "east", "west") as (bucket, east, west):
+        for site in (east, west):
+            site.member.put(DEFINITIONS, copy_object(DATABASE_DEFINITION))
+        await east.start_database()
+        fail(east, True)
+        assert (await east.schedule(retention={"last": 1}))["lastBackup"]["claims"] == [CLAIM]
+        assert (east.reason("Ready"), east.reason("Complete")) == ("Completed", "Unread")
+        assert not problem_of(east.member.get(SCHEDULES, NAME, NAMESPACE), utc_now())
+
+        fail(east, False)
+        await east.create(DATABASES, "other", spec=manifests.database("other", 0)[1]["spec"])
+        await east.backups(2)
+        complete = east.status["lastBackup"]["name"]
+        assert east.reason("Complete") == "Complete"
+        fail(east, True)
+        await east.backups(3)
+
+        assert list(saved(bucket)) == [complete, east.status["lastBackup"]["name"]]
+        problem = problem_of(east.member.get(SCHEDULES, NAME, NAMESPACE), utc_now())
+        assert f"lacks the current objects of {DATABASES.kind}.{DATABASES.group}; it has 1 such object" in problem
+        assert f"lacks {DATABASES.kind}" in await provision_backup(east, "list")
+        lines = []
+        await restore_application(west.client, RESTORE, lines.append, privileged=True)
+        assert west.member.get(DATABASES, "other", NAMESPACE)
+        assert "older than the files" in lines[1]
+
+        fail(east, False)
+        await east.backups(2)
+        assert (east.reason("Complete"), len(saved(bucket))) == ("Complete", 1)
+
+
+async def test_hooks_that_are_not_run_are_named(tmp_path):
+    async with backup_sites(tmp_path, "east") as (_, east):
+        await east.start_database()
+        hooks = {annotation("pre", "command"): "sync", "post.hook.restore.velero.io/command": "load"}
+        await east.edit(STATEFUL_SETS, template={"metadata": {"annotations": hooks}})
+        await asyncio.sleep(15)
+
+        result = (await provision_backup(east, "create")).splitlines()[-1]
+        await east.schedule()
+
+        for text in (result, overlooked_hooks(east.member.get(SCHEDULES, NAME, NAMESPACE))):
+            assert "backup hooks of Pod db-0 are not run, because the consistency is not Hooks" in text
+            assert "post.hook.restore.velero.io/command of Pod db-0 are not run" in text
+        await east.edit(STATEFUL_SETS, template={"metadata": {"annotations": None}})
+        await east.until(lambda: east.reason("HooksRun") == "Run")
+
+
+async def test_nothing_is_stopped_while_a_job_runs_but_a_restore_stops_the_job(tmp_path, monkeypatch):
+    request = BackupRequest(namespace=NAMESPACE, repository=REPOSITORY, consistency=Consistency.STOPPED)
+    monkeypatch.setattr(data_machines, "JOB_SECONDS", 450)
+    async with backup_sites(tmp_path, "east") as (_, east):
+        await east.start_database()
+        east.is_idle = True
+        kind, report = manifests.cron_job("report", claims=[CLAIM])
+        await east.create(kind, "report", spec=report["spec"])
+        await east.until(lambda: east.member.objects(JOBS, NAMESPACE))
+        pod = east.member.get(PODS, f"{NAME}-0", NAMESPACE)["metadata"]["uid"]
+
+        with pytest.raises(BackupError, match=r"was not stopped, because after 300 s, Job report-\d+ uses a claim"):
+            await back_up(east.client, request, print)
+        assert east.member.get(PODS, f"{NAME}-0", NAMESPACE)["metadata"]["uid"] == pod
+        assert not east.member.get(kind, "report", NAMESPACE)["spec"].get("suspend")
+
+        assert (await back_up(east.client, request, print)).backup.claims == (CLAIM,), "it waits for the Job's end"
+
+        await east.until(lambda: any(job["status"].get("active") for job in east.member.objects(JOBS, NAMESPACE)))
+        await restore_application(east.client, replace(RESTORE, existing_data=ExistingData.BACK_UP), print)
+        assert not any(job["spec"].get("suspend") for job in east.member.objects(JOBS, NAMESPACE))
+
+
+async def test_no_backup_is_taken_without_the_workloads(tmp_path):
+    async with backup_sites(tmp_path, "east") as (_, east):
+        await east.start_database()
+        east.member.behaves.aggregated_discovery = False
+        east.lose_apis("apps/v1")
+        with pytest.raises(BackupError, match="the API apps/v1 is unavailable"):
+            await back_up(east.client, BackupRequest(namespace=NAMESPACE, repository=REPOSITORY), print)
+
+
+async def test_a_restore_names_a_dropped_data_source_and_changes_the_account_only_on_request(tmp_path):
+    secrets = {"imagePullSecrets": [{"name": "registry"}]}
+    _, clone = manifests.claim("files")
+    clone["spec"]["dataSourceRef"] = {"apiGroup": "copies.test", "kind": "Destination", "name": "files"}
+    async with backup_sites(tmp_path, "east", "west") as (_, east, west):
+        await east.start_database()
+        await east.create(CLAIMS, "files", spec=clone["spec"])
+        await east.client.patch(SERVICE_ACCOUNTS, "default", secrets, namespace=NAMESPACE)
+        await east.schedule(schedule="@yearly")
+
+        for is_asked in (False, True):
+            await west.restore(existingData="SetAside", claims=[CLAIM], defaultAccount=is_asked)
+            assert (west.member.get(SERVICE_ACCOUNTS, "default", NAMESPACE).items() >= secrets.items()) == is_asked
+
+        lines = []
+        await restore_application(west.client, replace(RESTORE, existing_data=ExistingData.BACK_UP), lines.append)
+        assert "claim files is restored without its data source" in "\n".join(lines)

@@ -7,10 +7,13 @@ from unittest import mock
 
 import pytest
 
-from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, SECRETS, Resource, named
+from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, SECRETS, SERVICE_ACCOUNTS, Resource, named
+from cluster.backups.carrying import rules
+from cluster.backups.carrying.table import Way
 from cluster.backups.claims import set_contents
 from cluster.backups.history.contents import Contents, contents_of
-from cluster.backups.kinds import CLAIMS, CONTENTS, DEFINITIONS
+from cluster.backups.hooks import annotation
+from cluster.backups.kinds import CLAIMS, CONTENTS, DEFINITIONS, RESTORES
 from cluster.backups.objects import HELM_NAME, HELM_NAMESPACE, RBAC
 from cluster.backups.selection import list_all
 from cluster.client.rest import get_or_none
@@ -27,9 +30,9 @@ from federation.migration import promote
 from federation.migration.pinned_policies import pin, selector_for
 from federation.migration.progress import read_placement
 from federation.placement.not_propagated import LOCAL
-from federation.placement.rendering import member_owned
 from tests.fakes import virtual_time
 from tests.fakes.member.controllers import STATEFUL_SETS
+from tests.federations import carried_objects
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import MOVED, NAMES, starting_application
 from tests.federations.simulated.data_protection import BUCKET, helm_record, install, protect, protector
@@ -336,12 +339,12 @@ async def test_what_an_earlier_release_has_taken_over_is_returned_or_corrected(s
     binder = entries[0] | {"manager": "binder", "operation": "Update", "fieldsV1": {"f:spec": {"f:volumeName": {}}}}
     await sites.write(east, CLAIMS, "files", metadata={"managedFields": [*entries, binder]})
     await asyncio.sleep(2)
-    claim_kind = ("", CLAIMS.kind)
-    earlier_fields = tuple(each for each in member_owned.KINDS[claim_kind] if each.path[-1] != CONTENTS)
+    by_kind = rules._FIELDS[Way.TEMPLATE]
+    earlier_fields = [each for each in by_kind[CLAIMS.kind] if each[0].path[-1] != CONTENTS]
     with (
         mock.patch.multiple(Authors, is_declared=lambda *_: True, programs_in=lambda *_: frozenset()),
         mock.patch.object(promote, "with_present_fields", lambda entries, _: entries),
-        mock.patch.dict(member_owned.KINDS, {claim_kind: earlier_fields}),
+        mock.patch.dict(by_kind, {CLAIMS.kind: earlier_fields}),
     ):
         await protect(history, loss_seconds=60, drills=False)
     assert await sites.federated(CONFIG_MAPS) == ["cursor", "empty"]
@@ -402,3 +405,121 @@ async def test_no_status_during_a_takeover_finds_fault_with_a_healthy_applicatio
         await protect(sites.history, drills=False)
     assert "NoBackup" in reasons
     assert reasons & {"ApplicationDown", "NotReady", "RunsInStandby"} == set()
+
+
+async def fail_over_unchanged(sites, seconds):
+    """After a failover, the objects are as they were, and the next upgrade works. A copy takes `seconds`."""
+    history, east, west = sites.history, sites.east, sites.west
+    for site in (east, west):
+        site.lose_apis("solver.test/v1")
+    for obj in carried_objects.OBJECTS:
+        await carried_objects.apply(sites.client(east), NAMESPACE, obj)
+    hook = {"metadata": {"annotations": {annotation("pre", "command"): "sync"}}}
+    await sites.client(east).patch(STATEFUL_SETS, NAME, {"spec": {"template": hook}}, namespace=NAMESPACE)
+    await asyncio.sleep(15)
+
+    lines = await protect(history, loss_seconds=60)
+
+    assert lines[-1] == f"Namespace {NAMESPACE} is Protected."
+    for part in ("ServiceAccount default with the data", "east cannot list solver.test/v1", "Add --consistency hooks"):
+        assert part in "\n".join(lines)
+    before = await sites.protected()
+    assert {"ObjectsNotRead", "HooksNotRun"} <= {warning["reason"] for warning in before["warnings"]}
+
+    # The member gets another pull secret after the protection.
+    await sites.write(east, SECRETS, "mirror", manager="kubectl-create", data={"key": encoded("a")})
+    account = carried_objects.upgraded(carried_objects.OBJECTS[1])
+    await carried_objects.apply(sites.client(east), NAMESPACE, account)
+    await asyncio.sleep(seconds)
+    original, at_start = await carried_objects.contents(sites.client(east), NAMESPACE), []
+
+    def note_account(change):
+        if change.place == ("", "pods") and change.stored.key == (NAMESPACE, f"{NAME}-0"):
+            at_start.append(sites.read(west, SERVICE_ACCOUNTS, "default").get("imagePullSecrets"))
+
+    west.member.api.store.listeners.append(note_account)
+    await east.change(power=False)
+    await sites.runs_in(west, before)
+    await asyncio.sleep(10)
+
+    assert at_start[0] == account["imagePullSecrets"]
+    assert sites.read(west, SECRETS, "mirror")["data"] == {"key": encoded("a")}
+    assert await carried_objects.contents(sites.client(west), NAMESPACE) == original
+    for obj in map(carried_objects.upgraded, carried_objects.OBJECTS):
+        obj["metadata"]["labels"]["version"] = "3"
+        await carried_objects.apply(sites.client(west) if name_of(obj) == "default" else sites.api, NAMESPACE, obj)
+    await asyncio.sleep(10)
+    upgraded = await carried_objects.contents(sites.client(west), NAMESPACE)
+    assert {obj["metadata"]["labels"]["version"] for obj in upgraded.values()} == {"3"}
+
+
+@in_member(warm=True)
+async def test_a_warm_standby_gets_the_same_objects_and_a_move_brings_their_changes_back(sites):
+    await fail_over_unchanged(sites, 12)
+    await sites.api.delete(named("jobs.batch"), "later", namespace=NAMESPACE)  # it would block the move
+    await sites.east.change(power=True)
+    await asyncio.sleep(30)
+    await sites.protected()
+
+    await sites.history.commands.command("west", "east").move()
+
+    await asyncio.sleep(10)
+    east, west = (sites.read(site, SERVICE_ACCOUNTS, "default") for site in (sites.east, sites.west))
+    assert labels_of(east) == labels_of(west) == {"version": "3"}
+
+
+@in_member()
+async def test_a_failover_from_a_backup_gives_the_same_objects_and_adopts_a_claim_that_was_a_clone(sites):
+    kind, clone = manifests.claim("files")
+    source = {"apiGroup": "snapshot.storage.k8s.io", "kind": "VolumeSnapshot", "name": "first"}
+    clone["spec"] |= {"dataSource": source, "dataSourceRef": source}
+    await install(sites.history, [(kind, clone), manifests.deployment("web", claims=["files"])])
+
+    await fail_over_unchanged(sites, 40)
+
+    claim = sites.read(sites.west, CLAIMS, "files")
+    assert "dataSource" not in claim["spec"]
+    assert (await read_placement(sites.api, ref_of(claim))).reports["west"].state == "Applied"
+
+
+@in_member()
+async def test_an_unavailable_api_that_the_application_uses_stops_its_takeover_and_its_move(sites):
+    history, east = sites.history, sites.east
+    east.member.put(DEFINITIONS, definition(NOTES))
+    await sites.write(east, NOTES, "note")
+    owner = {"apiVersion": NOTES.api_version, "kind": NOTES.kind, "name": "note"}
+    owner["uid"] = sites.read(east, NOTES, "note")["metadata"]["uid"]
+    await sites.write(east, SECRETS, "generated", metadata={"ownerReferences": [owner]})
+    east.lose_apis(NOTES.api_version)
+
+    with pytest.raises(WrongInputError, match=r"has objects of Note\.notes\.test"):
+        await protect(history, seconds=0)
+    with pytest.raises(promote.Refused, match=r"uses Note\.notes\.test"):
+        await history.commands.command("east", "west").move()
+    assert east.has_database
+
+
+@in_member()
+async def test_the_plan_and_the_status_name_what_a_standby_would_not_get(sites):
+    east, west, endpoints = sites.east, sites.west, named("endpoints")
+    token = {"annotations": {"kubernetes.io/service-account.name": "default"}}
+    subsets = [{"addresses": [{"ip": "192.0.2.7"}], "ports": [{"port": 5432}]}]
+    for obj in (
+        manifest(named("services"), "outside", spec={"ports": [{"port": 5432}]}),
+        manifest(endpoints, "outside", subsets=subsets),
+        manifest(SECRETS, "token", token, type="kubernetes.io/service-account-token"),
+        manifest(SERVICE_ACCOUNTS, "default", imagePullSecrets=[{"name": "registry"}]),
+    ):
+        await carried_objects.apply(sites.client(east), NAMESPACE, obj)
+    earlier = copy_object(west.member.get(DEFINITIONS, RESTORES.qualified))
+    del earlier["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"][
+        "defaultAccount"
+    ]
+    west.member.put(DEFINITIONS, earlier)
+
+    plan = "\n".join(await protect(sites.history, loss_seconds=60, drills=False))
+
+    assert "Endpoints outside does not fail over. Create it in each standby too." in plan
+    assert "Secret token does not fail over. A token is valid in one cluster" in plan
+    await asyncio.sleep(70)
+    assert "does not restore the settings of the ServiceAccount default" in str((await sites.protected())["warnings"])
