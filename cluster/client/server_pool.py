@@ -15,6 +15,7 @@ import socket
 import ssl
 import sys
 import time
+import weakref
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from http import HTTPStatus
 from types import TracebackType
@@ -102,6 +103,7 @@ class ServerPool:
         self._sessions: dict[bool, aiohttp.ClientSession] = {}
         """One for requests, and one without a connection limit for streams, so that watches never delay requests."""
         self._streams: set[aiohttp.ClientResponse] = set()
+        self._websockets = weakref.WeakSet[aiohttp.ClientWebSocketResponse]()
         self._watch_starts = Pacer()
         self._in_flight = 0
         self._has_exited = False
@@ -110,6 +112,7 @@ class ServerPool:
         self._server = 0
         self._servers_file: ServersFile | None = None
         self._disconnected = False
+        self._certificate_errors: dict[str, str] = {}
         self._returned = asyncio.Event()
         self.returns = 0
         """Number of times the servers became reachable again after an outage; see `wait_return`."""
@@ -154,6 +157,7 @@ class ServerPool:
         self.config = config
         self._credentials = Credentials(config, self._token_source)
         self._servers_file = None
+        self._certificate_errors.clear()
         await self._reconnect()
 
     async def _reconnect(self) -> None:
@@ -166,6 +170,20 @@ class ServerPool:
     def server(self) -> str:
         """Base URL of the server that is currently tried first."""
         return self.config.servers[self._server % len(self.config.servers)]
+
+    @property
+    def is_in_use(self) -> bool:
+        """Whether `close` would interrupt a request, a stream or a WebSocket."""
+        return bool(self._in_flight or self._streams) or not all(each.closed for each in self._websockets)
+
+    @property
+    def certificate_error(self) -> str:
+        """
+        Why a server's certificate was rejected, if that was the last attempt to reach it and none has responded since.
+
+        It outlasts the request, which may fail on another server, or still wait for one that is down.
+        """
+        return next(iter(self._certificate_errors.values()), "")
 
     async def request(
         self,
@@ -204,16 +222,16 @@ class ServerPool:
                     error = self._error_of(response, content)
                     after = response.headers.get("Retry-After", "")
             except aiohttp.ClientConnectorError as failure:  # never sent
-                self._disconnected = True
+                self._mark_failed(address, failure)
                 waited_for_servers = 0 if self._next_server(server) else waited_for_servers + 1
                 if waited_for_servers >= len(self.config.servers):
                     raise self._unreachable(method, path, failure) from failure
                 continue
             except aiohttp.ClientHttpProxyError as failure:  # the proxy rejected the request
-                self._disconnected = True
+                self._mark_failed(address, failure)
                 raise self._unreachable(method, path, failure) from failure
             except DISCONNECTED as failure:
-                self._disconnected = True
+                self._mark_failed(address, failure)
                 waited_for_servers += 1
                 self._next_server(server)
                 is_unsent = isinstance(failure, aiohttp.ConnectionTimeoutError) and len(self.config.servers) > 1
@@ -268,7 +286,7 @@ class ServerPool:
         if self._credentials.uses_exec_plugin:
             await self._log_in()
         session = self._sessions.get(True) or self._start_session(streaming=True)
-        return await session.ws_connect(
+        opened = await session.ws_connect(
             self.server + path,
             params=params,
             protocols=protocols,
@@ -278,6 +296,8 @@ class ServerPool:
             server_hostname=self.config.tls_server_name or None,
             proxy=http_proxy(self.config.proxy_url),
         )
+        self._websockets.add(opened)
+        return opened
 
     async def wait_return(self, known: int, seconds: float) -> None:
         """Wait up to `seconds` until any request succeeds after an outage, so that `returns` differs from `known`."""
@@ -305,7 +325,15 @@ class ServerPool:
                 "%s %s took %.0f s; all %d connections were in use", method, path, now - began, self._connections
             )
 
+    def _mark_failed(self, server: str, failure: BaseException) -> None:
+        self._disconnected = True
+        if isinstance(failure, aiohttp.ClientConnectorCertificateError):
+            self._certificate_errors[server] = _untrusted(server, failure)
+        else:
+            self._certificate_errors.pop(server, None)
+
     def _mark_reachable(self) -> None:
+        self._certificate_errors.clear()
         self._connect_wait = CONNECT_TIMEOUT
         if self._disconnected:
             self.came_back()
@@ -442,6 +470,11 @@ class ServerPool:
         if isinstance(failure, aiohttp.ConnectionTimeoutError) and len(self.config.servers) == 1:
             self._connect_wait = min(2 * self._connect_wait, MAX_CONNECT_TIMEOUT)
         tried = ", ".join(self.config.servers)
+        if isinstance(failure, aiohttp.ClientConnectorCertificateError):
+            return ServiceUnavailable(
+                f"{method} {path} was not sent: {self.certificate_error or _untrusted(tried, failure)}. "
+                "Check the server's certificate, and the CA and the address in the kubeconfig."
+            )
         if self.config.proxy_url:
             proxy = without_credentials(self.config.proxy_url)
             return ServiceUnavailable(
@@ -453,6 +486,10 @@ class ServerPool:
             f"no response to {method} {path} from {tried}: {why(failure)}. "
             "Check that kube-apiserver is running and reachable."
         )
+
+
+def _untrusted(server: str, failure: BaseException) -> str:
+    return f"{server} is not trusted: {why(failure)}"
 
 
 def _retry_wait(code: int, retry_after: str) -> float | None:

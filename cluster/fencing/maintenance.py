@@ -50,6 +50,11 @@ def announcements_in(config_map: Object) -> dict[str, Announcement]:
     return valid
 
 
+def keeps_pods_running(reason: str) -> bool:
+    """Return whether an announcement's reason is a command that restarts only services."""
+    return reason.startswith("provision ") and not reason.startswith("provision os-update")
+
+
 def new_announcement(reason: str, seconds: int = SECONDS) -> Announcement:
     return Announcement(secrets.token_hex(6), reason[:300], min(seconds, _MAX_SECONDS))
 

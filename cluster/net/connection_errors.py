@@ -15,6 +15,7 @@ _UNKNOWN_AUTHORITY = frozenset({2, 18, 19, 20, 21, 27})
 """OpenSSL's verify codes for a chain that ends in no trusted certificate."""
 _EXPIRED = frozenset({9, 10})
 _OTHER_NAME = frozenset({62, 63, 64})
+EXPIRED_CERTIFICATE = "certificate has expired or is not yet valid"
 
 
 class ResponseTooLarge(aiohttp.ClientPayloadError):
@@ -69,7 +70,7 @@ def _certificate(error: BaseException) -> str:
     if code in _UNKNOWN_AUTHORITY:
         return failed + "certificate signed by unknown authority"
     if code in _EXPIRED:
-        return failed + "certificate has expired or is not yet valid"
+        return failed + EXPIRED_CERTIFICATE
     if code in _OTHER_NAME:
         return failed + "certificate is not valid for the requested name"
     return failed + str(getattr(error, "verify_message", "") or _reason(error))

@@ -9,6 +9,7 @@ import argparse
 import asyncio
 import logging
 import os
+import socket
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -110,7 +111,15 @@ async def _run_until_stopped(options: argparse.Namespace, member: ClientConfig) 
     pins = tuple(options.discovery_token_ca_cert_hash)
     authority = await asyncio.to_thread(_authority, member)
     invited = AgentOptions(
-        options.cluster, options.federation_server, options.token_file, pins, shown, authority, options.tunnel
+        options.cluster,
+        options.federation_server,
+        options.token_file,
+        pins,
+        shown,
+        authority,
+        options.tunnel,
+        member_kubeconfig=Path(options.kubeconfig) if options.kubeconfig else None,
+        pod="" if options.kubeconfig else socket.gethostname(),
     )
     notify_ready()
     if options.kubeconfig or "HTTPS_PROXY" in map(str.upper, os.environ):

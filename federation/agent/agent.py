@@ -12,9 +12,10 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from federation.agent.cluster_status import report
-from federation.agent.heartbeat import send_heartbeats
+from federation.agent.heartbeat import announce_restart, send_heartbeats
 from federation.agent.leave import depart
 from federation.agent.login import USER_AGENT, AgentOptions, Login
+from federation.agent.member_access import follow_kubeconfig
 from federation.agent.peer_probes import observe
 from federation.agent.propagation import propagate
 from federation.agent.tunnel_client import serve_tunnels
@@ -52,6 +53,7 @@ async def run(invited: AgentOptions, member_config: ClientConfig) -> None:
         except ApiError as error:
             log.warning("cannot install the kinds of backups yet: %s", error)
         watchers = (partial(observe, federation, invited.cluster), partial(_until_leaving, name=invited.cluster))
+        is_leaving = False
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(login.run(), name="login")
@@ -61,11 +63,17 @@ async def run(invited: AgentOptions, member_config: ClientConfig) -> None:
                 )
                 tasks.create_task(report(federation, member, invited.cluster), name="facts")
                 tasks.create_task(propagate(reading, federation, own, invited.cluster, watchers), name="propagation")
+                if path := invited.member_kubeconfig:
+                    tasks.create_task(follow_kubeconfig(path, (member, member_probe, own)), name="kubeconfig")
                 if invited.tunnel:
                     tunnels = serve_tunnels(federation, own, invited.cluster, lambda: login.private_servers)
                     tasks.create_task(tunnels, name="tunnel")
         except* LeavingError:
+            is_leaving = True
             await depart(federation, member, invited.cluster)
+        finally:
+            if invited.pod and not is_leaving:
+                await announce_restart(heartbeats, member_probe, invited.cluster, invited.pod)
 
 
 async def _until_leaving(clusters: Informer, name: str) -> None:

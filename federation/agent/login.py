@@ -60,6 +60,10 @@ class AgentOptions:
     """CA of that API server in PEM format."""
     tunnel: bool = True
     """Whether the federation may access this cluster's API, for views, logs, exec, DNS and Service imports."""
+    member_kubeconfig: Path | None = None
+    """The file with the credentials for this cluster, if the agent does not run in a Pod."""
+    pod: str = ""
+    """The name of its Pod, if it does."""
 
 
 @dataclass(slots=True)

@@ -16,8 +16,9 @@ def confirm_lost(clusters: tuple[str, ...], federation: str | None, as_json: boo
     """
     Confirm that unreachable members are down, so that they fail over.
 
-    A federation that loses several members together may be cut off itself, and then moves nothing. Check first that the
-    members no longer serve clients. The confirmation ends when a member responds again.
+    A federation that loses several members together may be cut off itself, and then moves nothing. Neither does it give
+    up a member at whose address a server answers with another certificate. Check first that the members no longer serve
+    clients. The confirmation ends when a member responds again.
     """
 
     with report_errors(as_json):

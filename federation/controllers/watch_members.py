@@ -1,5 +1,5 @@
 """
-Maintains each Cluster's health status. For push-mode members it also collects facts and renews the token.
+Maintains each Cluster's health status. For push-mode members it also collects facts and keeps the access current.
 
 Members are probed concurrently, so a hung member delays no other. Pull-mode members are tracked by their Leases and
 report their own facts. The status is written only when it changes. federation.membership.health interprets the results.
@@ -15,35 +15,34 @@ from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key, Object, annotations_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.controllers.member_sync.deletion_brake import DELETIONS_WAIT
 from federation.membership import facts, health
-from federation.membership.agents import HEARTBEAT, is_pull, lease_name
+from federation.membership.access import USER_AGENT, keep_access
+from federation.membership.agents import EXCUSE, HEARTBEAT, is_pull, lease_name
 from federation.membership.cluster_status import status_of
 from federation.membership.health import CREDENTIALS_MISSING, PROBE_INTERVAL, Health, Isolation, Miss, isolation_of
-from federation.membership.heartbeats import Heartbeats, is_late
+from federation.membership.heartbeats import Heartbeats, excuse_in, is_late
 from federation.membership.isolation.evidence import Evidence
-from federation.membership.isolation.holds import is_confirmed_lost, is_isolated_from
-from federation.membership.join import follow_masters, renew
+from federation.membership.isolation.holds import confirmed_start, is_confirmed_lost, is_isolated_from
 from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
 from federation.membership.peer_probes import peer_votes
 from federation.membership.probe import Prober
+from federation.membership.remedies import restarts_only_services
 from federation.membership.tokens import renewal_time
+from federation.membership.trust import bundle_in, succeeds, with_bundle
 
 log = logging.getLogger(__name__)
 
-USER_AGENT = "hanse-federation-controller-manager"
 FACTS_INTERVAL, FACTS_SECONDS = 30.0, 15.0
 """Seconds between fact collections, and the timeout of each."""
 MAX_BACKOFF = 2.0  # maximum backoff in seconds while the API server is down
 STATUS_WRITERS = 16
 """Concurrent status writes. No member is probed until all of a round are done."""
-RENEW_INTERVAL = 60.0
-"""Seconds between attempts to renew a token that is due."""
 MAX_BACKDATING = 30.0
 """The seconds that an election may take. A follower that saw a longer outage may have been cut off itself."""
 
@@ -71,13 +70,13 @@ class ClusterStatusController:
         self.secrets = Informer(client, resources.SECRETS, namespace=SYSTEM_NAMESPACE, last_backoff=MAX_BACKOFF)
         self.leases = Informer(client, resources.LEASES, namespace=SYSTEM_NAMESPACE, label_selector=HEARTBEAT)
         self._heartbeats = Heartbeats()
+        self._excuses = Heartbeats(lambda lease: annotations_of(lease).get(EXCUSE, ""))
         self._clients = MemberClients(USER_AGENT)
         self._prober = Prober()
         self._health: dict[str, Health] = {}
         self._facts: dict[str, Object] = {}
         self._due: dict[str, float] = {}
         """When each member's facts are next collected."""
-        self._renewed: dict[str, float] = {}
         self._isolation = Isolation()
         self._has_judged = False
         self._evidence = Evidence(client, clock=clock)
@@ -174,10 +173,11 @@ class ClusterStatusController:
     async def _round(self, tasks: asyncio.TaskGroup) -> None:
         present = self._present()
         push = {name for name, cluster in present.items() if not is_pull(cluster)}
-        for known in (self._health, self._facts, self._due, self._renewed, self._collectors):
+        for known in (self._health, self._facts, self._due, self._collectors):
             for name in [name for name in known if name not in present]:
                 del known[name]
-        self._heartbeats.forget_others(present.keys() - push)
+        for beats in (self._heartbeats, self._excuses):
+            beats.forget_others(present.keys() - push)
         for name, cluster in present.items():
             if name not in self._health and (stored := self._stored_health(cluster)):
                 self._health[name] = stored
@@ -223,10 +223,12 @@ class ClusterStatusController:
                 self._evidence.forget()
 
     def _collect_if_due(self, name: str, cluster: Object, tasks: asyncio.TaskGroup) -> None:
-        if is_pull(cluster):
-            return  # its agent reports the facts
         current = self._health.get(name, Health())
-        if current.phase == health.READY and self._clock() >= self._due.get(name, 0.0):
+        if is_pull(cluster):  # its agent reports the facts
+            reported = bundle_in(cluster.get("status") or {})
+            if reported and reported != (known := bundle_in(cluster["spec"])) and succeeds(reported, known):
+                tasks.create_task(self._accept_bundle(cluster, reported), name=f"CAs of {name}")
+        elif current.phase == health.READY and self._clock() >= self._due.get(name, 0.0):
             self._due[name] = self._clock() + FACTS_INTERVAL
             task = self._collectors.get(name)
             if task is None or task.done():
@@ -240,10 +242,12 @@ class ClusterStatusController:
         return self.secrets.get(Key(SYSTEM_NAMESPACE, secret_name(cluster)))
 
     async def _probe(self, name: str, cluster: Object) -> None:
-        requested = self._clock()
+        requested, secret = self._clock(), self._secret(cluster)
         try:
             miss = await self._prober.probe(
-                self._member(cluster).client, lambda: self._record_answer(name, self._clock())
+                self._member(cluster).client,
+                lambda: self._record_answer(name, self._clock()),
+                is_administrator=secret is not None and renewal_time(secret) is not None,
             )
         except MemberError as error:
             miss = Miss(str(error), CREDENTIALS_MISSING)
@@ -257,16 +261,30 @@ class ClusterStatusController:
 
     def _record_missed_probe(self, name: str, miss: Miss, least: int = health.MISSES) -> None:
         """Record a missed probe, taking other agents' probe results into account."""
+        before, now = self._health.get(name, Health()), self._clock()
+        cluster = self.clusters.get(Key("", name)) or {"metadata": {}}
+        if miss.reason in health.LOCKED_OUT:
+            is_lost = is_confirmed_lost(cluster)
+            self._set_health(name, health.after_lockout(before, now, miss, is_confirmed_lost=is_lost), miss.message)
+            return
         others = peer_votes(name, self.clusters.list(), self._health)
         message = f"{miss.message}; {others}" if str(others) else miss.message
-        before, now = self._health.get(name, Health()), self._clock()
-        after = health.after_miss(before, now, message, reason=miss.reason, vouched=others.vouched, least=least)
+        is_recent = before.answered is not None and now - before.answered < health.RESTART_SECONDS
+        is_restart = miss.reason == health.AGENT_RESTARTING or (is_recent and restarts_only_services(cluster))
+        vouched = others.vouched or is_restart
+        after = health.after_miss(before, now, message, reason=miss.reason, vouched=vouched, least=least)
         self._set_health(name, after, message)
 
     def _check_heartbeat(self, name: str, *, arriving: bool) -> None:
         before, now = self._health.get(name, Health()), self._clock()
         lease = self.leases.get(Key(SYSTEM_NAMESPACE, lease_name(name)))
         received = self._heartbeats.observe(name, lease, now, utc_now())
+        excused = self._excuses.observe(name, lease, now, utc_now())
+        if lease is not None and excused is not None and (excuse := excuse_in(lease)):
+            is_restart = excuse.reason == health.AGENT_RESTARTING
+            if not is_late(excused, now) or (is_restart and now - excused < health.RESTART_SECONDS):
+                self._record_missed_probe(name, excuse)
+                return
         if received is not None and not is_late(received, now):
             self._record_answer(name, received)
             return
@@ -284,11 +302,10 @@ class ClusterStatusController:
         self._health[name] = after
 
     async def _collect_facts(self, name: str, cluster: Object) -> None:
-        """Collect the member's facts and renew its token if it is due."""
+        """Collect the member's facts, and keep the access to it current. A failure of one does not stop the other."""
         try:
             member = self._member(cluster).client
             async with asyncio.timeout(FACTS_SECONDS):
-                await self._maintain_credentials(name, cluster, member)
                 collected = await facts.collect(member, cluster)
         except TimeoutError:
             log.warning("cannot collect facts from cluster %s: no response within %g s", name, FACTS_SECONDS)
@@ -299,28 +316,25 @@ class ClusterStatusController:
             self._facts[name] = collected
             if first and name in self._health:
                 await self._update_status(name)
+        await self._keep_access(name)
 
-    async def _maintain_credentials(self, name: str, cluster: Object, member: ApiClient) -> None:
-        secret = self._secret(cluster)
-        due = renewal_time(secret) if secret is not None else None
-        tried = self._clock() - self._renewed.get(name, float("-inf")) < RENEW_INTERVAL
-        if secret is None or due is None:
+    async def _keep_access(self, name: str) -> None:
+        if (cluster := self.clusters.get(Key("", name))) is None or (secret := self._secret(cluster)) is None:
             return
-        await self._follow_masters(name, member, secret)
-        if tried or due > utc_now():
-            return
-        self._renewed[name] = self._clock()
         try:
-            await renew(self._client, member, secret)
-            log.info("renewed the token for cluster %s", name)
-        except NotFound:
-            log.info("cluster %s left while its token was renewed", name)
+            async with asyncio.timeout(FACTS_SECONDS):
+                await keep_access(self._client, cluster, secret, self._member(cluster).client)
+        except (TimeoutError, ApiError, MemberError) as error:
+            log.warning("cannot update the access to cluster %s: %s", name, str(error) or "no response")
 
-    async def _follow_masters(self, name: str, member: ApiClient, secret: Object) -> None:
+    async def _accept_bundle(self, cluster: Object, bundle: bytes) -> None:
+        """Give a pull-mode member's Cluster the CAs that its agent reports, with which other agents probe it."""
+        metadata = cluster["metadata"]
+        change = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "spec": with_bundle(bundle)}
         try:
-            await follow_masters(self._client, name, member, secret)
-        except (NotFound, Conflict):
-            log.info("cluster %s left or rejoined while its API server addresses were updated", name)
+            await self._client.patch(CLUSTERS, metadata["name"], change)
+        except ApiError as error:  # retried in the next round
+            log.info("the CAs of cluster %s are not up to date: %s", metadata["name"], error)
 
     def _agent_conditions(self, status: Object) -> list[Object]:
         """Return the conditions that an agent may report. Health is determined by the federation only."""
@@ -347,6 +361,7 @@ class ClusterStatusController:
             self._facts.get(name),
             now,
             offline_since=format_time(utc_now() - dt.timedelta(seconds=backdating)),
+            outage_start=confirmed_start(cluster),
             isolated=name in self._isolation.doubtful,
             missing_evidence=self._evidence.missing,
             more=self._agent_conditions(before) if is_pull(cluster) else self.more_conditions(name),

@@ -11,7 +11,7 @@ from federation.api.resources import CLUSTERS
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.host.control_plane import client
 from federation.host.home import Home
-from federation.membership.isolation.holds import CONFIRMED_LOST, outage_start
+from federation.membership.isolation.holds import CONFIRMED_LOST, confirmable_start
 from federation.membership.taints import Change, apply_taint_changes, as_text, read_change
 
 TRIES = 5
@@ -66,7 +66,7 @@ async def confirm_lost(home: Home, names: Sequence[str]) -> None:
     """Confirm the current outage of each cluster, or of none if one responds. Raises FederateError."""
 
     def confirmation(cluster: Object) -> Object:
-        if start := outage_start(cluster):
+        if start := confirmable_start(cluster):
             return {"metadata": {"annotations": {CONFIRMED_LOST: start}}}
         raise WrongInputError(
             f"cluster {name_of(cluster)} is not lost",

@@ -65,6 +65,8 @@ HEARTBEAT = f"{API_GROUP}/heartbeat"
 """Label on heartbeat Leases. Its value is the cluster name."""
 FOLLOWS_SERVERS = for_releases_until("0.4.0")(f"{API_GROUP}/follows-servers")
 """Label on the heartbeat of an agent whose watches continue after the federation's servers have changed."""
+EXCUSE = f"{API_GROUP}/excuse"
+"""Annotation of a heartbeat Lease: why its agent does not renew it, although the member's API server answers."""
 
 
 def is_heartbeat(lease: Any) -> bool:

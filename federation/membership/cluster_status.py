@@ -7,8 +7,20 @@ The conditions are Ready and Offline, as in Federation v1, and Isolated when the
 from collections.abc import Iterable
 
 from cluster.machinery.objects import Object, name_of
+from cluster.net.connection_errors import EXPIRED_CERTIFICATE
 from cluster.problems import Problem
-from federation.membership.health import CREDENTIALS_MISSING, CREDENTIALS_REJECTED, PENDING, READY, SUSPECT, Health
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.membership.agents import is_pull
+from federation.membership.health import (
+    CERTIFICATE_REJECTED,
+    CREDENTIALS_MISSING,
+    CREDENTIALS_REJECTED,
+    LOCKED_OUT,
+    PENDING,
+    READY,
+    SUSPECT,
+    Health,
+)
 
 _READY = {
     PENDING: ("Unknown", "NotProbedYet"),
@@ -32,6 +44,7 @@ def status_of(
     *,
     isolated: bool,
     offline_since: str = "",
+    outage_start: str = "",
     missing_evidence: str = "",
     more: Iterable[Object] = (),
 ) -> Object:
@@ -44,6 +57,7 @@ def status_of(
         now: RFC 3339.
         isolated: the federation considers itself cut off from this member and others.
         offline_since: when a member that becomes Offline did so, if that was before `now`.
+        outage_start: since when the member has not been Ready, if an administrator has confirmed that outage.
         missing_evidence: why the federation cannot rule out its isolation.
         more: additional conditions, without times.
     """
@@ -63,22 +77,47 @@ def status_of(
         same = old.get("status") == condition["status"]
         began = offline_since if offline_since and gone and condition is offline else now
         condition["lastTransitionTime"] = old.get("lastTransitionTime", now) if same else began
-        if same and old.get("reason") == condition["reason"] and condition["type"] != "Isolated":
+        is_specific = condition["type"] == "Isolated" or condition["reason"] == CERTIFICATE_REJECTED
+        if same and old.get("reason") == condition["reason"] and not is_specific:
             # Keep the first message. Later probe failures add nothing and would cause a write every two seconds.
             condition["message"] = old.get("message", condition["message"])
+    if outage_start and gone:
+        ready["lastTransitionTime"] = outage_start  # the confirmation refers to it
     managed = OWN_CONDITIONS | {entry["type"] for entry in wanted}
     wanted += [entry for entry in before.get("conditions") or () if entry["type"] not in managed]
     return {**before, **(facts or {}), "phase": health.phase, "conditions": wanted}
 
 
+def _ready_condition(cluster: Object) -> Object:
+    conditions = (cluster.get("status") or {}).get("conditions") or ()
+    return next((condition for condition in conditions if condition["type"] == "Ready"), {})
+
+
+def is_locked_out(cluster: Object) -> bool:
+    """Return whether a server answers for the member, but the federation cannot use it and has not given it up."""
+    return _ready_condition(cluster).get("reason") in LOCKED_OUT and cluster["status"].get("phase") == SUSPECT
+
+
 def credential_problem(cluster: Object) -> Problem | None:
     """Return the problem of a member that the federation cannot log in to, which says nothing about its health."""
-    name = name_of(cluster)
-    for condition in (cluster.get("status") or {}).get("conditions") or ():
-        if condition["type"] == "Ready" and condition.get("reason") in (CREDENTIALS_MISSING, CREDENTIALS_REJECTED):
-            message = f"the federation cannot log in to {name}: {condition.get('message')}"
-            return Problem(condition["reason"], message, f"federate join {name} --kubeconfig FILE")
-    return None
+    name, ready = name_of(cluster), _ready_condition(cluster)
+    if ready.get("reason") != CREDENTIALS_MISSING and not is_locked_out(cluster):
+        return None
+    message = f"the federation cannot log in to {name}: {ready.get('message')}"
+    command = f"federate join {name} --kubeconfig FILE"
+    if EXPIRED_CERTIFICATE in message:  # joining would fail too
+        message += "; check the clocks, and renew the certificates"
+        command = "" if cluster["status"].get("upstream") else f"provision certs rotate {name}"
+    elif is_pull(cluster) and ready["reason"] == CREDENTIALS_REJECTED:
+        message += "; restore the agent's ServiceAccount and its role, and then restart the agent"
+        command += " --pull"
+    elif is_pull(cluster):  # a Pod gets its CA and its token from the kubelet
+        message += "; if the agent runs with --kubeconfig, update that file instead"
+        command = f"kubectl --kubeconfig FILE -n {SYSTEM_NAMESPACE} rollout restart deployment federation-agent"
+    if is_locked_out(cluster):
+        message += f". Nothing fails over. If {name} is lost and another server answers at its address, "
+        message += f"run `federate confirm-lost {name}`"
+    return Problem(ready["reason"], message, command)
 
 
 def _condition(kind: str, status: str, reason: str, message: str) -> Object:

@@ -5,6 +5,8 @@ Eviction and DNS use the same phases. Two missed probes make a member Suspect, e
 Unreachable, and one response Ready again. If at least half of the members (and more than one), or the last reachable
 one, fail within one window, the federation considers itself isolated. Isolation ends when fewer are failing and the
 rest have had the usual time to respond. Evidence or an administrator can also end it; see `lost_alone`.
+
+A member that answers, but with a certificate error or by rejecting the credentials, is Suspect however long that lasts.
 """
 
 import math
@@ -26,12 +28,18 @@ PENDING, READY, SUSPECT, UNREACHABLE = "Pending", "Ready", "Suspect", "Unreachab
 LEAVING = "Leaving"
 """The phase of a member that is being unregistered. The leave procedure sets it, and nothing overrides it."""
 CREDENTIALS_MISSING, CREDENTIALS_REJECTED = "CredentialsMissing", "CredentialsRejected"
+CERTIFICATE_REJECTED = "CertificateRejected"
+LOCKED_OUT = frozenset({CREDENTIALS_REJECTED, CERTIFICATE_REJECTED})
+"""The reasons of a miss at which a server has answered."""
+AGENT_RESTARTING = "AgentRestarting"
+RESTART_SECONDS = 60.0
+"""How long a member is at most Suspect if it has announced a restart of its agent or of its API server."""
 
 
 class Miss(NamedTuple):
     message: str
     reason: str = ""
-    """Set if the federation's credentials are at fault, so that the member itself may be healthy."""
+    """Set if the federation's credentials or a certificate are at fault, so that the member itself may be healthy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +89,22 @@ def after_miss(
     return replace(missed, phase=phase, since=now, doubted=doubted)
 
 
+def after_lockout(health: Health, now: float, miss: Miss, *, is_confirmed_lost: bool) -> Health:
+    """
+    Return the health after a miss at which a server has answered.
+
+    That ends an outage as a response does. The server may be a stranger at the address of a lost member, which only an
+    administrator can tell.
+    """
+    if is_confirmed_lost:
+        since = health.since if health.phase == UNREACHABLE else now
+        return lost_alone(replace(health, phase=UNREACHABLE, since=since, message=miss.message, reason=miss.reason))
+    if health.phase == READY and health.misses + 1 < MISSES:
+        return replace(health, answered=now, misses=health.misses + 1, message=miss.message, reason=miss.reason)
+    since = health.since if health.phase == SUSPECT else now
+    return Health(SUSPECT, now, misses=1, since=since, doubted=now, message=miss.message, reason=miss.reason)
+
+
 def lost_alone(health: Health) -> Health:
     """Record that an Unreachable member's outage is its own, and no sign of isolation. That lasts until it responds."""
     return replace(health, doubted=-math.inf) if health.phase == UNREACHABLE else health
@@ -103,7 +127,8 @@ def isolation_of(before: Isolation, members: Mapping[str, Health], now: float) -
     known = {name: health for name, health in members.items() if health.phase != PENDING}
     doubtful = {name for name, health in known.items() if health.phase != READY}
     since = before.since if before.isolated else now
-    failed_together = {name for name in doubtful if (known[name].doubted or now) >= since - WINDOW}
+    silent = {name for name in doubtful if known[name].reason not in LOCKED_OUT}
+    failed_together = {name for name in silent if (known[name].doubted or now) >= since - WINDOW}
     standing = len(known) - len(doubtful - failed_together)
     is_last = standing == 1 < len(known)
     if failed_together and 2 * len(failed_together) >= standing and (len(failed_together) > 1 or is_last):

@@ -5,12 +5,13 @@ A heartbeat is a change to the member's Lease, timed by the local clock. The mem
 """
 
 import datetime as dt
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.timestamps import parse_time
-from federation.membership.health import PROBE_INTERVAL
+from federation.membership.agents import EXCUSE
+from federation.membership.health import AGENT_RESTARTING, LOCKED_OUT, PROBE_INTERVAL, Miss
 
 LATE = 1.5 * PROBE_INTERVAL
 """Seconds after which a heartbeat is missed. Two punctual heartbeats may fall into the same probe round."""
@@ -18,17 +19,34 @@ NEW = 10.0
 """A Lease seen for the first time counts as a heartbeat if it is younger than this many seconds."""
 
 
+def _renew_time(lease: Object) -> str:
+    return str((lease.get("spec") or {}).get("renewTime") or "")
+
+
+def excuse_text(miss: Miss, now: str) -> str:
+    """Return the annotation EXCUSE. The time makes each report a change."""
+    return f"{now} {miss.reason} {miss.message}"
+
+
+def excuse_in(lease: Object) -> Miss | None:
+    _, reason, message = (*annotations_of(lease).get(EXCUSE, "").split(" ", 2), "", "")[:3]
+    is_known = reason in LOCKED_OUT or reason == AGENT_RESTARTING
+    return Miss(f"its agent reports that {message}"[:1024], reason) if is_known else None
+
+
 @dataclass(slots=True)
 class Heartbeats:
+    beat_of: Callable[[Object], str] = _renew_time
+    """Returns the part of a Lease whose changes count."""
     _renewed: dict[str, str] = field(default_factory=dict)
-    """The last seen renewTime of each member's Lease."""
+    """The last seen beat of each member's Lease."""
     _last_seen: dict[str, float] = field(default_factory=dict)
 
     def observe(self, name: str, lease: Object | None, now: float, clock: dt.datetime) -> float | None:
         """Return the time of the last heartbeat on the `now` clock, or None if none was seen. `clock` is wall time."""
         if lease is None:
             return self._last_seen.get(name)
-        renewed = str((lease.get("spec") or {}).get("renewTime") or "")
+        renewed = self.beat_of(lease)
         before = self._renewed.get(name)
         self._renewed[name] = renewed
         if before is None and not _is_new(lease, clock):

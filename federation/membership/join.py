@@ -6,7 +6,6 @@ Uses the user's kubeconfig. Rolls back on failure, and is safe to repeat, which 
 
 import base64
 import dataclasses
-import logging
 from collections.abc import Sequence
 
 from cluster.api import resources
@@ -32,8 +31,6 @@ from federation.membership.tokens import (
     secret_of,
     with_token,
 )
-
-log = logging.getLogger(__name__)
 
 USER_AGENT = "hanse-federation-join"
 POLL_SECONDS = 0.2  # seconds between checks of whether a new member is Ready
@@ -215,46 +212,7 @@ async def _put_secret(federation: ApiClient, secret: Object) -> bool:
     try:
         await federation.create(resources.SECRETS, secret)
     except AlreadyExists:
-        await _replace(federation, secret)
+        changed = {"data": secret["data"], "metadata": {"annotations": secret["metadata"]["annotations"]}}
+        await federation.patch(resources.SECRETS, secret["metadata"]["name"], changed, namespace=SYSTEM_NAMESPACE)
         return False
     return True
-
-
-async def renew(federation: ApiClient, member: ApiClient, secret: Object) -> None:
-    """Store a new token in the member's Secret. Raises ApiError, or NotFound if the member has left."""
-    token = await request_token(member)
-    renewed = secret_of(secret["metadata"]["name"], kubeconfig_with(member.config, token.text), token)
-    await _replace(federation, renewed)
-
-
-async def follow_masters(federation: ApiClient, name: str, member: ApiClient, secret: Object) -> None:
-    """
-    Add newly discovered API servers to the member's Cluster and to the Secret that joining created.
-
-    Raises ApiError, or NotFound if the member has left.
-    """
-    config = member.config
-    servers = await all_servers(member)
-    if set(servers) <= set(config.servers):
-        return
-    text = kubeconfig_with(dataclasses.replace(config, servers=servers), config.token)
-    data = {"kubeconfig": base64.b64encode(text).decode()}
-    # Write conditionally, because a new leader may have stored a newer token.
-    metadata = {"resourceVersion": secret["metadata"]["resourceVersion"]}
-    await federation.patch(
-        resources.SECRETS,
-        secret["metadata"]["name"],
-        {"metadata": metadata, "data": data},
-        namespace=SYSTEM_NAMESPACE,
-        patch_type="merge",
-    )
-    spec = {"serverAddressByClientCIDRs": addresses_of(servers)}
-    await federation.patch(CLUSTERS, name, {"spec": spec}, patch_type="merge")
-    log.info("the servers of cluster %s are now %s", name, ", ".join(servers))
-
-
-async def _replace(federation: ApiClient, secret: Object) -> None:
-    changed = {"data": secret["data"], "metadata": {"annotations": secret["metadata"]["annotations"]}}
-    await federation.patch(
-        resources.SECRETS, secret["metadata"]["name"], changed, namespace=SYSTEM_NAMESPACE, patch_type="merge"
-    )

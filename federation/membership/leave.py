@@ -19,6 +19,7 @@ from federation.membership import bootstrap_tokens
 from federation.membership.abilities import is_upstream_member
 from federation.membership.agents import is_pull, lease_name
 from federation.membership.backup_kinds import remove_backup_kinds
+from federation.membership.cluster_status import is_locked_out
 from federation.membership.health import LEAVING, READY, SUSPECT
 from federation.membership.left_behind import left_behind
 from federation.membership.member_clients import MemberClients, MemberError, secret_name
@@ -50,7 +51,8 @@ class HasDataError(LeaveError):
 def why_data_stays(cluster: Object, placements: Iterable[Object], *, force: bool) -> str:
     """Return why the member must not leave. Only a member that is gone may leave its applications to a failover."""
     name, phase = cluster["metadata"]["name"], (cluster.get("status") or {}).get("phase")
-    if force and phase not in (READY, SUSPECT):
+    may_be_gone = phase not in (READY, SUSPECT) or is_locked_out(cluster)
+    if force and may_be_gone:
         return ""
     for spec in (placement["spec"] for placement in placements):
         if (spec.get("data") or {}).get("cluster") == name:
@@ -58,7 +60,7 @@ def why_data_stays(cluster: Object, placements: Iterable[Object], *, force: bool
             return (
                 f"it has the current data of BackupSchedule {namespace}/{schedule}, and would keep running the "
                 "application. Move it with `federate migrate move --with-data`, or remove failover.data from its policy"
-                + ("" if phase in (READY, SUSPECT) else ". With --force, a standby restores the last backup")
+                + (". With --force, a standby restores the last backup" if may_be_gone else "")
             )
     return ""
 

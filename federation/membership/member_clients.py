@@ -122,7 +122,7 @@ class MemberClients:
         self._known: dict[str, Member] = {}
         self._seen: dict[str, tuple[str, ...]] = {}
         """The Cluster UID and generation and the Secret version that each client was built from."""
-        self._retired: list[ApiClient] = []
+        self._retired: list[Member] = []
 
     def member(self, cluster: Object, secret: Object | None) -> Member:
         """Return the member's client, rebuilding it if its inputs changed. Raises MemberError."""
@@ -152,18 +152,23 @@ class MemberClients:
         self._seen.pop(name, None)
         known = self._known.pop(name, None)
         if known is not None:
-            self._retired.append(known.client)
+            self._retired.append(known)
 
     def in_use(self, names: Collection[str]) -> list[ApiClient]:
-        """Return the clients that `close_unused` leaves open."""
+        """Return the current clients of these members."""
         return [member.client for name, member in self._known.items() if name in names]
 
     async def close_unused(self, names: Collection[str]) -> None:
-        """Close replaced clients and the clients of members not in `names`."""
+        """
+        Close the clients of members not in `names`, and the replaced ones that are idle.
+
+        A new token or CA must not interrupt a user's watch or a standby's copy.
+        """
         for name in [known_name for known_name in self._known if known_name not in names]:
             self._retire(name)
-        while self._retired:
-            await self._retired.pop().close()
+        while unused := [old for old in self._retired if old.name not in names or not old.client.is_in_use]:
+            self._retired.remove(unused[0])
+            await unused[0].client.close()
 
     async def close(self) -> None:
         await self.close_unused(())

@@ -9,6 +9,7 @@ import datetime as dt
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from cluster.fencing.maintenance import keeps_pods_running
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.membership.turns import REMEDY, WINDOW, Phase, turn_of
@@ -87,10 +88,20 @@ def requested_turns(cluster: Object) -> dict[str, int]:
     return {REMEDY + entry["name"]: entry[DOWNTIME] for entry in entries if DOWNTIME in entry}
 
 
+def _announcements(cluster: Object) -> list[Object]:
+    entries = (cluster.get("status") or {}).get("remedies") or ()
+    return [entry for entry in entries if entry["name"].startswith(_ANNOUNCED) and "failover" in entry]
+
+
 def is_announced(cluster: Object) -> bool:
     """Return whether the cluster has announced maintenance that has not expired."""
-    entries = (cluster.get("status") or {}).get("remedies") or ()
-    return any(entry["name"].startswith(_ANNOUNCED) and "failover" in entry for entry in entries)
+    return bool(_announcements(cluster))
+
+
+def restarts_only_services(cluster: Object) -> bool:
+    """Return whether it has, and none of that maintenance stops its Pods."""
+    reasons = [entry.get("reason", "") for entry in _announcements(cluster)]
+    return bool(reasons) and all(map(keeps_pods_running, reasons))
 
 
 def why_data_stays(cluster: Object, now: dt.datetime) -> str:

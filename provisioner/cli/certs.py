@@ -8,6 +8,7 @@ import click
 from cluster.clock import utc_now
 from cluster.earlier_releases import for_releases_until
 from cluster.wording import pluralize
+from provisioner.actions.certs.federation_gate import JOIN_AGAIN
 from provisioner.actions.certs.rotate import read_host_certificates, renew_certificates
 from provisioner.actions.certs.rotate_ca import AuthorityRotation
 from provisioner.actions.certs.rotation_stages import describe_rotation, stage_before, stages_ahead
@@ -134,16 +135,25 @@ def _schedule(name: str, remove: bool, as_json: bool) -> None:
     help="Stop after this stage (default: drop, or retire if drop has been reached).",
 )
 @click.option("--rollback", is_flag=True, help="Roll back one stage.")
+@click.option(
+    "--allow-lockout",
+    is_flag=True,
+    help="Continue although a federation and its members would lose contact until `federate join`.",
+)
 @DRY_RUN_PLAN
 @JSON
 @ASK_BECOME_PASS
-def rotate_ca(name: str, until: str | None, rollback: bool, dry_run: bool, digest: str, as_json: bool) -> None:
+def rotate_ca(
+    name: str, until: str | None, rollback: bool, allow_lockout: bool, dry_run: bool, digest: str, as_json: bool
+) -> None:
     """
     Rotate all CAs in stages, without downtime. Also rotates the ServiceAccount signing key.
 
     trust: both the old and new CAs are trusted. sign: the new CAs sign. drop: the old CAs are no longer trusted.
     retire: tokens signed with the old key are no longer accepted. Each stage ends with a health gate. --rollback
     reverts any stage except retire.
+
+    In a member of a federation, sign and retire wait until the federation is prepared for them.
     """
     if rollback and until:
         raise click.UsageError("--rollback reverts one stage and cannot be combined with --stage")
@@ -153,7 +163,7 @@ def rotate_ca(name: str, until: str | None, rollback: bool, dry_run: bool, diges
         dead = bool(invalid_authorities(pki, utc_now()))
         wanted = Stage(until) if until else None
         stages = (stage_before(rotation),) if rollback else stages_ahead(rotation, wanted, dead=dead)
-        rotating = AuthorityRotation(run, rotation, stages, back=rollback, dead=dead)
+        rotating = AuthorityRotation(run, rotation, stages, back=rollback, dead=dead, allow_lockout=allow_lockout)
         if not should_execute_plan(rotating.plan().plan, digest, dry_run=dry_run, as_json=as_json):
             return
         if stages:
@@ -164,3 +174,5 @@ def rotate_ca(name: str, until: str | None, rollback: bool, dry_run: bool, diges
             click.echo(
                 f"If federate created this federation, run `federate init {name}` to pick up the new kubeconfig."
             )
+        elif stages and (allow_lockout or dead) and not as_json:
+            click.echo(f"If the cluster is a member of a federation, {JOIN_AGAIN}.")

@@ -172,10 +172,13 @@ class FakeMember:
 
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
         behaves, path, method = self.behaves, request.rel_url.path, request.method
+        token = request.headers.get("Authorization", "").removeprefix("Bearer ")
+        if behaves.rejects_issued_tokens and token in self.api.tokens:
+            raise Unauthorized("Unauthorized")
         if path in ("/readyz", "/livez", "/healthz"):
             self._fail_in_bursts()
             return web.Response(text="ok")
-        self._authenticate(request.headers.get("Authorization", ""))
+        self._authenticate(token)
         self._fail_in_bursts()
         if path == "/version":
             major, minor = behaves.version.lstrip("v").split(".")[:2]
@@ -216,9 +219,8 @@ class FakeMember:
             request.transport.abort()
         return response
 
-    def _authenticate(self, header: str) -> None:
+    def _authenticate(self, token: str) -> None:
         expected = self.behaves.token
-        token = header.removeprefix("Bearer ")
         if expected and token != expected and token not in self.api.tokens:
             raise Unauthorized("Unauthorized")
 

@@ -31,6 +31,30 @@ INDIRECT = {
     "provision pools autoscale": "tests/machines/test_8_autoscaler.py",  # the autoscaler's service starts it
 }
 """The commands that another program starts, and a test in which it does."""
+IN_A_MEMBER = "tests/soak/test_member_upkeep.py"
+"""It runs the commands that change a cluster against a member with a protected application."""
+NOT_IN_A_MEMBER = {
+    "it changes no cluster": (
+        "backup list", "certs status", "diagnose", "etcd collect", "etcd recovery-key", "etcd snapshots", "etcd status",
+        "etcd upload", "grafana", "inventory", "kubeconfig", "notify test", "pools list", "preflight", "report",
+        "runbook list", "runbook show", "schema", "secrets status", "status", "ui",
+    ),
+    "it changes only the operator's machine or a bucket": (
+        "backup delete", "backup rewind", "bundle export", "bundle import", "bundle remove", "certs schedule",
+        "images export-agent", "nodes accept-key", "state attach", "state detach", "state export", "state import",
+        "state recover", "state share", "state unlock",
+    ),
+    "it is a loss, or it follows one": (
+        "adopt", "backup restore-lost", "destroy", "etcd restore-on-new-hosts", "machines kill", "machines start",
+    ),
+    "it stops the application, or replaces its data, on request": ("backup restore", "nodes move-volume"),
+    "it is the earlier name of an option of `etcd repair`": ("etcd defragment", "etcd replace"),
+    "it needs a cloud, and does what `nodes add` and `nodes remove` do": (
+        "pools add", "pools autoscale", "pools remove", "pools scale", "pools update",
+    ),
+    "it only runs other commands": ("runbook run",),
+}  # fmt: skip
+"""The other commands of `provision`, by reason."""
 
 _PROGRAMS = {"provision": provision, "federate": federate}
 _HELPERS = {

@@ -40,6 +40,12 @@ HISTORIES = {
     "a replica takes over after its policy was deleted and restored": History(
         ["undo_deletion policy 20", "wait 70", "lose_site"], Shape(is_replicated=True)
     ),
+    "a member that rejects the federation's token keeps its application": History(
+        ["lockout 100", "wait 110", "calm"], Shape(deployed="in a member", copy_seconds=10)
+    ),
+    "a member is lost while it rejects the federation's token": History(
+        ["lockout 100", "wait 30", "lose_site"], Shape(copy_seconds=10, fencing=True)
+    ),
     "larger volumes": History(["expand", "wait 20", "lose_site"], Shape(copy_seconds=10, fencing=True, replicas=2)),
     "a larger shared claim": History(
         ["expand", "wait 20", "lose_site"], Shape(web="anywhere", files="1Gi", shares_files=True)

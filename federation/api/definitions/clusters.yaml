@@ -45,7 +45,7 @@ spec:
                 description: The Secret in federation-system that holds a kubeconfig or token for this cluster.
                 properties:
                   name: {type: string, maxLength: 253}
-              caBundle: {type: string, format: byte, description: PEM of the CAs that sign the API's certificate.}
+              caBundle: {type: string, format: byte, description: PEM of the CAs that sign the API's certificate. It follows a rotation.}
               syncMode:
                 type: string
                 enum: [Push, Pull]
@@ -364,6 +364,11 @@ spec:
                     type: {type: string, maxLength: 253}
                     reason: {type: string, maxLength: 253}
                     message: {type: string, maxLength: 4096}
+              caBundle:
+                type: string
+                format: byte
+                maxLength: 65536
+                description: The CAs that a pull-mode member publishes. They replace spec.caBundle if both have a CA in common.
               sightings:
                 type: array
                 maxItems: 1000

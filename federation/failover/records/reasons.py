@@ -28,7 +28,7 @@ class Reason(StrEnum):
     READING_REPOSITORY = "ReadingRepository", "The first start waits until a cluster has read the repository."
     MOVE_UNFINISHED = "MoveUnfinished", "An unfinished move of an earlier release pauses the failover."
     MOVE_STUCK = "MoveStuck", "A move has stopped the application, and can neither start it nor go back by itself."
-    CANNOT_LOG_IN = "CannotLogIn", "The federation's credentials for the cluster with the data are missing or rejected."
+    CANNOT_LOG_IN = "CannotLogIn", "Credentials or a certificate lock the federation out of the cluster with the data."
     DATA_DELETED = "DataDeleted", "The last backup has only claims that a user has deleted, so no failover begins."
     FAILOVER_SUSPENDED = "FailoverSuspended", "A ClusterRemedy suspends the failover."
     FEDERATION_ISOLATED = "FederationIsolated", "The federation assumes that it has lost its own connection."

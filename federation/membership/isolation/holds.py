@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from cluster.machinery.objects import Object, name_of
 from cluster.problems import Problem
-from federation.membership.cluster_status import credential_problem
+from federation.membership.cluster_status import credential_problem, is_locked_out
 from federation.membership.health import SUSPECT, UNREACHABLE, Health
 from federation.membership.peer_probes import peer_votes
 from federation.membership.remedies import SUSPEND
@@ -32,9 +32,21 @@ def outage_start(cluster: Object) -> str:
     return str(_condition(cluster, "Ready").get("lastTransitionTime") or "") if _phase(cluster) == UNREACHABLE else ""
 
 
+def confirmable_start(cluster: Object) -> str:
+    """Return since when the member may be lost, or an empty string. In a lockout, a stranger may be answering."""
+    if is_locked_out(cluster):
+        return str(_condition(cluster, "Ready").get("lastTransitionTime") or "")
+    return outage_start(cluster)
+
+
+def confirmed_start(cluster: Object) -> str:
+    """Return the start of the member's outage if an administrator has confirmed it, or else an empty string."""
+    start = confirmable_start(cluster)
+    return start if (cluster["metadata"].get("annotations") or {}).get(CONFIRMED_LOST) == start else ""
+
+
 def is_confirmed_lost(cluster: Object) -> bool:
-    start = outage_start(cluster)
-    return bool(start) and (cluster["metadata"].get("annotations") or {}).get(CONFIRMED_LOST) == start
+    return bool(confirmed_start(cluster))
 
 
 def failover_holds(clusters: Iterable[Object]) -> list[Problem]:

@@ -10,13 +10,14 @@ from datetime import datetime
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.fencing import federation_trust
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden, NotFound
 from cluster.machinery.timestamps import parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 
-ID, NAME = "federation.hanse.io/federation-id", "federation.hanse.io/federation-name"
+ID, NAME = federation_trust.FEDERATION_ID, "federation.hanse.io/federation-name"
 CLUSTER_UID, SEQUENCE = "federation.hanse.io/cluster-uid", "federation.hanse.io/sync-sequence"
 RELEASED_UNTIL = "federation.hanse.io/released-until"
 """An annotation of a Cluster: the time until which the federation does not mark the member."""
@@ -55,6 +56,8 @@ class Mark:
         """Return the annotations for a merge patch, which removes those of empty fields."""
         sequence = str(self.sequence) if self.cluster_uid else ""
         values = {ID: self.federation, NAME: self.name, CLUSTER_UID: self.cluster_uid, SEQUENCE: sequence}
+        if not self.federation:
+            values[federation_trust.ANNOTATION] = ""
         return {key: value or None for key, value in values.items()}
 
 
@@ -69,6 +72,10 @@ async def read_mark(member: ApiClient) -> Mark | None:
         namespace = await member.get(resources.NAMESPACES, SYSTEM_NAMESPACE)
     except (NotFound, Forbidden):
         return None
+    return mark_in(namespace)
+
+
+def mark_in(namespace: Object) -> Mark:
     annotations = namespace["metadata"].get("annotations") or {}
     sequence = annotations.get(SEQUENCE) or ""
     number = int(sequence) if sequence.isascii() and sequence.isdecimal() else 0

@@ -14,6 +14,7 @@ from cluster.clock import utc_now
 from cluster.pki.service_account_key import PUBLIC_FILE, key_ids
 from cluster.wording import pluralize
 from inventory.model import Role
+from provisioner.actions.certs.federation_gate import affects_federation, require_no_agents, wait_for_federation
 from provisioner.actions.certs.rotation_gates import running_pods, wait_settled
 from provisioner.actions.certs.rotation_stages import restarts_etcd, starts_new_rotation
 from provisioner.actions.execute import execute
@@ -50,7 +51,16 @@ RESTART_TIMEOUT = 30.0
 
 
 class AuthorityRotation:
-    def __init__(self, run: Run, progress: CaRotation, stages: tuple[Stage, ...], *, back: bool, dead: bool) -> None:
+    def __init__(
+        self,
+        run: Run,
+        progress: CaRotation,
+        stages: tuple[Stage, ...],
+        *,
+        back: bool,
+        dead: bool,
+        allow_lockout: bool = False,
+    ) -> None:
         """
         Args:
             progress: The current state of the rotation.
@@ -58,10 +68,12 @@ class AuthorityRotation:
             back: Whether this is a rollback.
             dead: Whether a CA has expired or is not yet valid. TLS then fails until new certificates are signed, so
                 earlier stages have no gate and all etcd members restart together.
+            allow_lockout: Continue although a federation and its members would lose contact.
         """
         self._run, self._pki = run, run.home.pki
         self._progress, self._stages = progress, stages
         self._back, self._dead = back, dead
+        self._prevents_lockout = not (allow_lockout or dead)
 
     def plan(self) -> PlanBuilder:
         run, builder = self._run, PlanBuilder("rotate-ca", self._run.spec.name)
@@ -70,6 +82,13 @@ class AuthorityRotation:
             if stage is Stage.RETIRE:
                 tokens = Action(f"{stage}/tokens", "check that no Pod still has a token signed with the old key")
                 builder.add(tokens, run_once(self._check_tokens))
+            if self._prevents_lockout and affects_federation(now, stage, back=self._back):
+                if not run.spec.federation:
+                    wait = Action(f"{stage}/federation", f"wait until the federation, if any, is prepared for {stage}")
+                    builder.add(wait, run_once(partial(wait_for_federation, run, stage)))
+                elif stage is Stage.SIGN:
+                    agents = Action(f"{stage}/agents", "check that no member is in pull mode")
+                    builder.add(agents, run_once(partial(require_no_agents, run)))
             changes = (Difference("CAs", now.effect, stage.effect),) if now is not stage else ()
             issue = Action(f"{stage}/authorities", f"issue the certificates for stage {stage}", changes=changes)
             builder.add(issue, step_for(self._issue, self._is_issued, stage))

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from cluster.api.resources import CONFIG_MAPS, NAMESPACES
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.fencing import federation_trust
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.maintenance.handshake import NOTICE_SECONDS, Handshake, store_request
@@ -24,8 +25,8 @@ _NO_TURN = "To reboot without a turn, add --no-turn. Applications then stay here
 
 
 async def is_federation_member(client: ApiClient) -> bool:
-    namespace = await get_or_none(client, NAMESPACES, "federation-system")
-    return "federation.hanse.io/federation-id" in annotations_of(namespace or {})
+    namespace = await get_or_none(client, NAMESPACES, federation_trust.NAMESPACE)
+    return federation_trust.FEDERATION_ID in annotations_of(namespace or {})
 
 
 class FederationTurn:

@@ -155,7 +155,8 @@ def application(sites: Sites, data: str = "") -> str:
 
 
 @contextlib.contextmanager
-def running_sites(east_nodes: int = 1) -> Iterator[Sites]:
+def running_sites(east_nodes: int = 1, pulling: str = "") -> Iterator[Sites]:
+    """`pulling` names a site that joins in pull mode."""
     home = pathlib.Path(os.environ.get("HANSE_TEST_HOME", HOME))
     home.mkdir(parents=True, exist_ok=True)
     operator = Operator(home, str(BIN / "kubectl"))
@@ -194,11 +195,16 @@ def running_sites(east_nodes: int = 1) -> Iterator[Sites]:
             endpoint = stack.enter_context(seaweedfs(folder / "bucket", address))
             sites = Sites(operator, *clusters, f"s3:{endpoint}/{BUCKET}", guests)
         api_port, dns_port = free_ports(2)
-        sites.federate(
-            "init", NAME, "--dns-zone=fed.example.com", f"--secure-port={api_port}", f"--dns-port={dns_port}"
-        )
+        options = [
+            f"--secure-port={api_port}",
+            f"--dns-port={dns_port}",
+            *[f"--bind-address={address}"] * bool(pulling),
+        ]
+        sites.federate("init", NAME, "--dns-zone=fed.example.com", *options)
         for site in (sites.east, sites.west):
-            sites.federate("join", site.name, f"--kubeconfig={site.kubeconfig}", f"--federation={NAME}")
+            mode = ["--pull"] * (site.name == pulling)
+            sites.federate("join", site.name, f"--kubeconfig={site.kubeconfig}", f"--federation={NAME}", *mode)
+        sites.federation.kubectl("wait", "--for=condition=Ready", "clusters", "--all", "--timeout=110s")
         note("the sites are ready")
         try:
             yield sites

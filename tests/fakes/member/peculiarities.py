@@ -53,6 +53,8 @@ class Peculiarities:
     clock_skew: float = 0.0
     token: str = ""
     """The only accepted bearer token, apart from those issued by TokenRequest. Empty disables authentication."""
+    rejects_issued_tokens: bool = False
+    """Respond with 401 to the tokens from TokenRequests, as after the loss of their signing key."""
     validates: bool = True
     """Validate objects as upstream does, which takes half of a write's time."""
     ready: bool = True

@@ -124,7 +124,8 @@ def without_sockets(members: Iterable[FakeMember]) -> contextlib.AbstractContext
             client._disconnected = True
             raise ServiceUnavailable(f"{method} {path}: connection refused")
         client._mark_reachable()
-        return await _serve(member, method, path, **arguments)
+        headers = {**client.credentials(), **(arguments.pop("headers", None) or {})}
+        return await _serve(member, method, path, headers=headers, **arguments)
 
     return mock.patch.object(ApiClient, "request", request)
 

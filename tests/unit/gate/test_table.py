@@ -7,7 +7,7 @@ import sys
 from tests.groups.group import ROOT
 from tests.groups.packages import PACKAGE_SETS
 from tests.groups.table import FIXED, ONLY_LONG, POOL, SETS, SHORT_FORMS, TOO_SLOW
-from tests.machines.commands import EXEMPT, INDIRECT, command_lines, unused_commands
+from tests.machines.commands import EXEMPT, IN_A_MEMBER, INDIRECT, NOT_IN_A_MEMBER, command_lines, unused_commands
 from tests.slow_files import SLOW_FILES
 from tests.structure import PACKAGES
 
@@ -93,3 +93,11 @@ def test_every_command_runs_on_real_hosts_in_some_group():
 
     assert set(unused) == {*EXEMPT, *INDIRECT}, "run the command in a test on hosts; see tests/machines/commands.py"
     assert set(INDIRECT.values()) <= files
+
+
+def test_every_command_that_changes_a_cluster_runs_in_a_member():
+    unused = unused_commands(command_lines((ROOT / IN_A_MEMBER).read_text()))
+
+    of_clusters = {name for name in unused if not name.startswith(("federate ", "provision federation "))}
+    explained = {f"provision {name}" for names in NOT_IN_A_MEMBER.values() for name in names}
+    assert of_clusters == explained, f"add a case to {IN_A_MEMBER}, or a reason to tests/machines/commands.py"

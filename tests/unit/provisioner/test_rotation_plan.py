@@ -98,3 +98,27 @@ def test_same_state_gives_the_same_plan() -> None:
     first, second = (plan_rotation(SPEC, CaRotation(TRUST, whole=False), stages) for _ in range(2))
     assert first.digest == second.digest
     assert first.digest != plan_rotation(SPEC, CaRotation(), stages).digest
+
+
+@pytest.mark.parametrize(
+    ("now", "stages", "options", "waits"),
+    [
+        (Stage.START, (TRUST, SIGN, DROP), {}, ["sign"]),
+        (DROP, (RETIRE,), {}, ["retire"]),
+        (DROP, (TRUST,), {}, []),
+        (SIGN, (SIGN, DROP), {}, []),
+        (DROP, (SIGN,), {"back": True}, []),
+        (SIGN, (TRUST,), {"back": True}, ["trust"]),
+        (TRUST, (Stage.START,), {"back": True}, ["start"]),
+        (Stage.START, (TRUST, SIGN, DROP), {"allow_lockout": True}, []),
+        (Stage.START, (TRUST, SIGN, DROP), {"dead": True}, []),
+    ],
+)
+def test_a_stage_that_could_lock_the_federation_out_waits_for_it_first(now, stages, options, waits) -> None:
+    rotation = AuthorityRotation(
+        planning_run(SPEC), CaRotation(now), stages, **{"back": False, "dead": False} | options
+    )
+
+    ids = [action.id for action in rotation.plan().plan]
+    followers = [after for action, after in itertools.pairwise(ids) if action.endswith("/federation")]
+    assert followers == [f"{stage}/authorities" for stage in waits]

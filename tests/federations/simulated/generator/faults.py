@@ -255,6 +255,20 @@ async def federation_outage(world: World, seconds: str, how: str) -> None:
         world.for_a_while(f"an outage of the federation ({how})", seconds, end)
 
 
+async def lockout(world: World, seconds: str) -> None:
+    """`east` is healthy, but rejects the federation's token."""
+    story, behaves = world.story, world.sites["east"].member.behaves
+    if not story.has_federation or world.is_secret_missing or "east" not in world.members:
+        return
+
+    def set_lockout(is_on: bool) -> None:
+        behaves.rejects_issued_tokens = world.is_secret_missing = is_on
+        story.has_credential = not is_on
+
+    set_lockout(True)
+    world.for_a_while("east rejecting the federation's token", seconds, lambda: set_lockout(False))
+
+
 async def missing_credential(world: World, which: str, seconds: str) -> None:
     """The Secret of the `member` or the `repository` is deleted and created again."""
     api, story = world.stack.api, world.story

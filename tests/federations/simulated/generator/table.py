@@ -113,6 +113,7 @@ EVENTS = {
     "announced_reboot": _fault(1, faults.announced_reboot, _SECONDS),
     "windows": _fault(12, faults.windows, applies=lambda s: s.is_quick and s.fencing and s.copy_seconds),
     "upgrade_member": _harmless(2, faults.upgrade_member, _MEMBER, "3 8 15"),
+    "lockout": _harmless(2, faults.lockout, _LONGER),
     "slow_member": _harmless(2, faults.slow_member, _MEMBER, _LONGER, "1 2.5 4"),
     "slow_member_without_bucket": _harmless(2, faults.slow_member_without_bucket, _LONGER, "1 2.5 4"),
     "wrong_clock": _fault(4, faults.wrong_clock, _SITE, "-7200 -40 40 7200 31536000", _SECONDS),

@@ -1,12 +1,15 @@
 """Member phases from probe results, and detection of the federation's own isolation."""
 
 from federation.membership.health import (
+    CERTIFICATE_REJECTED,
     READY,
     SUSPECT,
     UNREACHABLE,
     Health,
     Isolation,
+    Miss,
     after_answer,
+    after_lockout,
     after_miss,
     isolation_of,
 )
@@ -91,3 +94,25 @@ def test_losing_the_last_reachable_member_counts_as_isolation() -> None:
     assert not isolation_of(returning, {"a": after_answer(dead, 1000), "b": doubtful}, 1008).isolated
     assert not isolation_of(cut_off, {"a": dead, "b": after_answer(doubtful, 1000)}, 1000).isolated
     assert not isolation_of(Isolation(), {"b": doubtful}, 905).isolated
+
+
+def locked_out(health: Health, *times: float, is_confirmed_lost: bool = False) -> Health:
+    for now in times:
+        health = after_lockout(health, now, Miss("x509", CERTIFICATE_REJECTED), is_confirmed_lost=is_confirmed_lost)
+    return health
+
+
+def test_member_that_answers_with_a_certificate_error_is_lost_only_when_it_falls_silent() -> None:
+    suspect = locked_out(HEALTHY, *range(102, 200, 2))
+
+    assert [locked_out(HEALTHY, 102).phase, suspect.phase] == [READY, SUSPECT]
+    assert missed(suspect, 200, 202).phase == SUSPECT, "its API server may only be restarting"
+    assert (lost := missed(suspect, 200, 202, 204, 206)).phase == UNREACHABLE
+    assert locked_out(lost, 208).phase == SUSPECT
+    assert {locked_out(health, 208, is_confirmed_lost=True).phase for health in (suspect, lost)} == {UNREACHABLE}
+
+
+def test_members_that_answer_with_certificate_errors_suspend_no_other_failover() -> None:
+    members = dict.fromkeys("ab", locked_out(HEALTHY, 102, 104)) | dict.fromkeys("cd", HEALTHY)
+
+    assert not isolation_of(Isolation(), members, 104).isolated

@@ -18,9 +18,10 @@ from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.controllers.watch_members import ClusterStatusController
+from federation.membership.access import keep_access
 from federation.membership.corefile import MemberDnsSettings
 from federation.membership.facts import collect
-from federation.membership.join import JoinError, follow_masters, join
+from federation.membership.join import JoinError, join
 from federation.membership.leave import LeaveError, leave
 from federation.membership.member_clients import member_config
 from federation.membership.member_dns import configure
@@ -95,7 +96,7 @@ async def test_new_member_api_servers_are_discovered(federation: ApiClient, memb
         await user.create(resources.ENDPOINT_SLICES, slices)
         before = await federation.get(resources.SECRETS, "cluster-growing", namespace="federation-system")
         async with ApiClient(member_config(cluster, before)) as own:
-            await follow_masters(federation, "growing", own, before)
+            await keep_access(federation, cluster, before, own)
         changed = await federation.get(resources.SECRETS, "cluster-growing", namespace="federation-system")
         kept = member_config(cluster, changed)
         assert {known, another} <= set(kept.servers)
@@ -103,7 +104,7 @@ async def test_new_member_api_servers_are_discovered(federation: ApiClient, memb
         spec = (await federation.get(CLUSTERS, "growing"))["spec"]
         assert another in [address["serverAddress"] for address in spec["serverAddressByClientCIDRs"]]
         async with ApiClient(kept) as own:
-            await follow_masters(federation, "growing", own, changed)
+            await keep_access(federation, cluster, changed, own)
         again = await federation.get(resources.SECRETS, "cluster-growing", namespace="federation-system")
         assert again["metadata"]["resourceVersion"] == changed["metadata"]["resourceVersion"]
         assert await leave(federation, "growing") == []

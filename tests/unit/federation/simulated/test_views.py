@@ -244,6 +244,20 @@ async def test_watch_merges_events_from_all_members(federated):
     assert await federated.watched(f"resourceVersion={events[-1]['object']['metadata']['resourceVersion']}") == []
 
 
+async def test_watch_continues_when_a_members_token_is_replaced(federated):
+    east = federated.members["east"]
+    async with federated.open_watch(await federated.version()) as watch:
+        await asyncio.sleep(1)
+        await join(federated.api.client, "east", east.client.config)
+        for _ in range(2):  # the first request replaces the member's client, and the second would close the old one
+            await federated.version()
+
+        await east.patch(PODS, "only-east", {"metadata": {"labels": {"token": "new"}}})
+
+        event = json.loads(await asyncio.wait_for(watch.content.readline(), 10))
+    assert (event["type"], *place(event["object"])) == ("MODIFIED", "east", "only-east")
+
+
 async def test_watch_without_a_version_sends_initial_events_and_a_bookmark(federated):
     events = await federated.watched(
         "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
