@@ -95,6 +95,24 @@ HISTORIES = {
         ),
         seed=1020113,
     ),
+    "a backup that is seconds newer does not send the application past its warm standby": History(
+        ["lose_site"],
+        Shape(
+            when_scaled="Delete",
+            is_spread=True,
+            cache="apart",
+            web="apart",
+            files="1Gi",
+            shares_files=True,
+            has_cron_job=True,
+            lacks_labels=True,
+            copy_seconds=20,
+            schedule="@every 15s",
+            nodes=3,
+            has_north=True,
+        ),
+        seed=1020414,
+    ),
 }
 
 

@@ -92,7 +92,15 @@ def places(
         for place in _in_cluster(cluster, state, situation, findings)
     )
     listed = [replace(place, obstacle=_obstacle(place, state, situation, findings)) for place in found]
-    return sorted(listed, key=lambda place: _worth(place, state, situation), reverse=True)
+    warm = {place.cluster for place in listed if place.source == Kind.COPY and place.obstacle is None}
+    beside_copy = [place for place in listed if place.source == Kind.BACKUP and place.cluster in warm]
+
+    def rank(place: Place) -> tuple[float, bool]:
+        """A backup that is too little newer than a usable copy comes after that copy in every cluster."""
+        same = next((each for each in beside_copy if place.source == Kind.BACKUP and each.time < place.time), None)
+        return _worth(same or place, state, situation), same is None
+
+    return sorted(listed, key=rank, reverse=True)
 
 
 def hand_over(state: DataState, situation: Situation, cluster: str) -> Place:
