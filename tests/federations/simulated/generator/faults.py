@@ -222,6 +222,7 @@ async def damage_backup(world: World) -> None:
     wanted = {"record", f"origin={world.story.status['origin']}", f"schedule={world.history.schedule}"}
     records = [each.tags for each in world.bucket.snapshots() if wanted <= {*each.tags}]
     records = [tags for tags in records if "unrelated=true" not in tags]
+    records = [tags for tags in records if any(tag.startswith("claim=") for tag in tags)]  # the first one is empty
     if len(records) > 1 and not world.predictions.has_hidden_damage:
         world.tell("* the newest backup is damaged")
         for snapshot in world.bucket.snapshots():

@@ -10,14 +10,14 @@ import yaml
 
 from cluster.api.resources import NAMESPACES, PODS, SERVICES, named
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import CLAIMS, DEFINITIONS, SCHEDULES
+from cluster.backups.kinds import CLAIMS, DEFINITIONS
 from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Key
 from cluster.machinery.patches import merge_patch
-from federation.api.refs import Ref
+from federation.failover.applications.reading import read_data_state
 from federation.failover.dry_runs.planned import Planned, operated_pod
 from federation.failover.dry_runs.prerequisites import copy_prerequisites
 from federation.failover.dry_runs.target import ask
-from federation.migration.progress import read_placement
 from federation.migration.promote import Refused
 from tests.fakes.fake_member import FakeMember
 from tests.federations.simulated.moved_database import SETS, apply, install, running_sites
@@ -302,8 +302,8 @@ async def test_priority_class_of_an_override_is_a_hold_and_blocks_a_move_until_i
     what = await install(sites, "with standby")
 
     async def refused():
-        placed = await read_placement(sites.federation, Ref(SCHEDULES.group, SCHEDULES.kind, sites.namespace, "db"))
-        return [hold for hold in placed.data.holds if hold.reason == "StandbyCannotStart"]
+        state = await read_data_state(sites.federation, Key(sites.namespace, "db"))
+        return [hold for hold in state.holds if hold.reason == "StandbyCannotStart"]
 
     await asyncio.sleep(20)
     assert await refused() == []
