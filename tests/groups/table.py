@@ -122,6 +122,7 @@ _ONLY_IN_POOL = {
     "simulated-groups": _simulated(4, "groups"),
     "simulated-specs": _simulated(2, "protected_applications"),
     "simulated-keys": _simulated(2, "key_replacement"),
+    "simulated-rotations": _simulated(2, "member_rotation"),
     "simulated-windows": _simulated(3, "window_controller drains"),
     "simulated-leases": _simulated(6, "lease_faults fenced_pods"),
     "simulated-move-to-hosts": _simulated(1, "move_to_hosts"),
