@@ -6,6 +6,7 @@ argument, and the machine's PID 1 by its root directory. Both must be killed, be
 supervisor.
 """
 
+import contextlib
 import errno
 import os
 import signal
@@ -203,3 +204,17 @@ def end_machine(name: str, root: Path) -> None:
                 why=f"processes {left} or interface {link.name} are still there after {_STOP_TIMEOUT:g} s",
                 next_step="Run again. If it still fails, check with `ps` whether these processes are in state D.",
             )
+    _end_frozen_processes(name)
+
+
+def _end_frozen_processes(name: str) -> None:
+    """Kill the Pods that fencing has paused. With cgroup v1, a killed process ends only when it is thawed."""
+    groups = [Path(folder) for folder, _, _ in os.walk(_CGROUPS / "freezer" / "hanse" / name)]
+    for group in groups:
+        with contextlib.suppress(FileNotFoundError):
+            for process in (group / "cgroup.procs").read_text().split():
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(int(process), signal.SIGKILL)
+    for group in groups:
+        with contextlib.suppress(FileNotFoundError):
+            (group / "freezer.state").write_text("THAWED")
