@@ -180,8 +180,9 @@ async def limit_history(world: World) -> None:
     origins.discard(owner.member.get(NAMESPACES, NAMESPACE)["metadata"]["uid"])
     left = [name for name, origin in backups(world).items() if origin in origins]
     world.tell(f"  earlier origins have the backups {left}")
-    # Files that a move has copied completely need no backup. Claims that were given up have not been copied.
-    may_stay = claims * len(origins) if world.predictions.given_up or world.shape.is_replicated else 0
+    # Files that a move has copied completely need no backup. Claims that are no longer used have not been copied.
+    has_left_claims = world.predictions.given_up or (world.shape.replicas == 1 and owner.claim(f"data-{NAME}-1"))
+    may_stay = claims * len(origins) if has_left_claims or world.shape.is_replicated else 0
     world.expect(len(left) <= may_stay, f"retention has spared {left}")
 
 
