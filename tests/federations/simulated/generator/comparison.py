@@ -61,6 +61,8 @@ class Comparison(Predictions):
         story, bucket = self._story, self._story.bucket
         has_bucket = not (bucket.is_down or bucket.is_read_only or site.name in bucket.cut_off_nodes)
         has_credential = story.has_credential or site is not self._home
+        if not has_bucket and site.member.behaves.latency and self._outage_time >= unix_time() - 1:
+            return True  # a federation that has just started needs several requests to renew the lease
         return not has_bucket and not (story.has_federation and has_credential and site.has_api and site.is_connected)
 
     def _current_outage(self) -> str:
