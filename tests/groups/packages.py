@@ -79,7 +79,9 @@ _GROUPS = {
     "federation/host/protection/": (
         "simulated-protection simulated-keys data-histories bucket-keys key-replacement upgrade-of-protection"
     ),
-    "federation/membership/": f"{_FEDERATION} federated-members stolen-member upstream-member",
+    "federation/membership/": (
+        f"{_FEDERATION} simulated-rotations federated-members stolen-member upstream-member member-upkeep"
+    ),
     "federation/migration/": "quick-federation simulated-moves federation-rebuild",
     "federation/multicluster/": "quick-histories federation federated-features",
     "federation/placement/": "quick-histories properties placement-histories federation-histories rollouts",
@@ -91,6 +93,7 @@ _GROUPS = {
     ),
     "provisioner/actions/": f"{_OPERATIONS} operator-histories-on-hosts maintenance runbooks guides kill-points",
     "provisioner/actions/autoscaler/": "autoscaling",
+    "provisioner/actions/certs/": "simulated-rotations certificates member-upkeep",
     "provisioner/actions/etcd/": "maintenance single-master offsite",
     "provisioner/actions/nodes/": "maintenance masters renumbering",
     "provisioner/actions/os_update/": f"{_WINDOWS} maintained-sites",
