@@ -28,7 +28,7 @@ from tests.fakes.notification_receiver import serving
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_groups import FRONT, Group, front_end, install_in
 from tests.federations.simulated.data_history import MOVED as OBJECTS
-from tests.federations.simulated.data_protection import protector
+from tests.federations.simulated.data_protection import BUCKET, protector
 from tests.federations.simulated.data_scenarios import observed_problems, protected_scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.generator.histories import draw_history
@@ -179,7 +179,9 @@ async def test_a_failed_move_is_reported_and_not_repeated_and_the_other_site_con
 async def test_a_remedy_acts_only_after_a_group_has_left(app, before):
     await install_in(app.history, FRONT, front_end())
     await asyncio.sleep(15)
-    await (await protector(app.history, [])).protect(Options(namespace=FRONT, group=[NAMESPACE], drills=False), 600)
+    await (await protector(app.history, [])).protect(
+        Options(namespace=FRONT, group=[NAMESPACE], bucket=BUCKET, drills=False), 600
+    )
     spec = {"clusterAffinity": {"clusterNames": ["east"]}, "traffic": "Drain", "downtimeSeconds": 600}
 
     await put(app.api, CLUSTER_REMEDIES, "", "new-disk", spec=spec)

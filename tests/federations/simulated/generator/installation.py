@@ -15,7 +15,14 @@ from tests.federations.simulated.data_applications import in_namespace
 from tests.federations.simulated.data_copies import CLASS, DEFAULT_CLASS
 from tests.federations.simulated.data_groups import FRONT, install_in
 from tests.federations.simulated.data_history import NAMES, DataHistory, starting_application
-from tests.federations.simulated.data_protection import create_notebook, install, lasting_pods, protect, protector
+from tests.federations.simulated.data_protection import (
+    BUCKET,
+    create_notebook,
+    install,
+    lasting_pods,
+    protect,
+    protector,
+)
 from tests.federations.simulated.data_restic import Storage
 from tests.federations.simulated.data_sites import NAMESPACE, Site, returning_member
 from tests.federations.simulated.data_workloads import DATABASE_DEFINITION
@@ -95,7 +102,9 @@ async def _protect(history: DataHistory, shape: Shape) -> None:
     lines = await protect(history, privileged=shape.tunes_kernel, **options)
     assert lines[-1] == f"Namespace {NAMESPACE} is Protected.", lines
     if shape.is_group:
-        await (await protector(history, [])).protect(Options(namespace=FRONT, group=[NAMESPACE], **options), 600)
+        await (await protector(history, [])).protect(
+            Options(namespace=FRONT, group=[NAMESPACE], bucket=BUCKET, **options), 600
+        )
         role = {"apiGroup": BINDINGS.group, "kind": "ClusterRole", "name": "edit"}
         await put(api, BINDINGS, FRONT, TENANT, roleRef=role, subjects=[{"kind": "User", "name": TENANT}])
     if shape.accepted_loss or shape.max_age:

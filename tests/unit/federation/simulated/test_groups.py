@@ -70,7 +70,7 @@ async def join(app, *claims, drills=False):
     await asyncio.sleep(15)
     app.east.nodes.cordon(app.east.node_of(), on=False)
     pods, command = (lasting_pods(history), front_pods(app.east)), await protector(history, lines)
-    await command.protect(Options(namespace=FRONT, group=[NAMESPACE], drills=drills), 600)
+    await command.protect(Options(namespace=FRONT, group=[NAMESPACE], bucket=BUCKET, drills=drills), 600)
     assert (lasting_pods(history), front_pods(app.east)) == pods
     assert not [line for line in lines if "uses Service" in line]
     await asyncio.sleep(35)
@@ -294,7 +294,9 @@ async def test_a_namespace_with_only_a_cron_job_says_nothing_about_its_site_and_
     kind, report = manifests.cron_job("report", 30)
     report["spec"]["jobTemplate"]["spec"]["template"]["metadata"] = {}
     await install_in(app.history, FRONT, [(kind, report)])
-    await (await protector(app.history, [])).protect(Options(namespace=FRONT, group=[NAMESPACE], drills=False), 600)
+    await (await protector(app.history, [])).protect(
+        Options(namespace=FRONT, group=[NAMESPACE], bucket=BUCKET, drills=False), 600
+    )
     await asyncio.sleep(35)
 
     await app.east.change(api=False)

@@ -24,7 +24,7 @@ from federation.host.protection.options import Options
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_groups import FRONT, Group, front_end, front_pods, install_in
 from tests.federations.simulated.data_history import CREDENTIALS, SCHEDULE
-from tests.federations.simulated.data_protection import lasting_pods, protector
+from tests.federations.simulated.data_protection import BUCKET, lasting_pods, protector
 from tests.federations.simulated.data_scenarios import protected_scenario, scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.stack import Stack, background
@@ -59,7 +59,9 @@ async def join(app, objects):
     await install_in(app.history, FRONT, list(map(manifests.with_instant_copies, objects)))
     await asyncio.sleep(15)
     app.east.nodes.cordon(app.east.node_of(), on=False)
-    await (await protector(app.history, [])).protect(Options(namespace=FRONT, group=[NAMESPACE], drills=False), 600)
+    await (await protector(app.history, [])).protect(
+        Options(namespace=FRONT, group=[NAMESPACE], bucket=BUCKET, drills=False), 600
+    )
     await asyncio.sleep(35)
     return Group(app.history)
 

@@ -79,7 +79,8 @@ async def check_restart(stack):
         await asyncio.sleep(5)
     requests = take_requests(stack)
     assert {call.args[0] for call in count_request.call_args_list} == {"GET"}
-    assert (await revision(stack), requests["get", "configmaps"], merge_status.call_count) == (before, 0, 0)
+    assert (await revision(stack), merge_status.call_count) == (before, 0)
+    assert requests["get", "configmaps"] <= 2 * MEMBERS, "only those with each member's CAs are read"
     assert sum(batches) >= MEMBERS * OBJECTS
     assert max(batches) <= 2
 
