@@ -151,7 +151,7 @@ async def test_a_removal_keeps_the_application_where_it_has_failed_over_and_can_
         assert west.volume[: len(numbers)] == numbers
         assert len(west.volume) > len(numbers) + 100, "the database has kept running"
         assert len(history.bucket.snapshots()) >= snapshots
-        lines = await protect(history, bucket=None)
+        lines = await protect(history)  # the namespace has a user, so its bucket is not the default
         assert (lines[0], lines[-1]) == (f"Namespace {NAMESPACE} runs in west, and fails over to east.", PROTECTED)
         assert not any("Generate" in line for line in lines)
 
