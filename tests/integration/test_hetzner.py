@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from cluster.clock import utc_now
 from inventory.model import Provider
 from inventory.sources.cloud import TYPE_LABEL
 from provisioner.actions.cluster.cloud import ensure_endpoints
@@ -36,6 +37,7 @@ from provisioner.machines.cloud.machines import _POLL_INTERVAL, CloudMachines
 from provisioner.machines.cloud.options import CloudOptions
 from provisioner.machines.hetzner import session
 from provisioner.machines.hetzner.cluster_tokens import CONTROLLER_TOKEN, ControllerToken
+from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.progress import PlainProgress
 from provisioner.state import FEDERATION, ClusterHome
 from tests.clouds.accounts import HetznerAccount
@@ -140,6 +142,7 @@ def test_lost_hosts_are_recreated_behind_the_same_load_balancer(project: Project
     options = ClusterOptions(nodes=3, masters=3, provider=Provider.HETZNER, cloud=CloudOptions(ssh_via="private"))
     described = asyncio.run(ensure_endpoints(home, describe_options(home, options), progress))
     asyncio.run(machine_provider(home, described.record).create(described.spec.hosts, progress.line))
+    issue_certificates(describe_record(home, described.record), home.pki, utc_now())  # the restore revokes some
     balancers, before = project.of("load_balancers").copy(), {*project.of("servers")}
     project.of("servers").clear()
 
