@@ -21,7 +21,7 @@ from tests.federations.simulated.data_objects import reference
 from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.data_workloads import DATABASE_DEFINITION, DATABASES
-from tests.federations.simulated.stack import background, real_member
+from tests.federations.simulated.stack import background, real_member, running_apiserver
 from tests.long_runs import long_run
 from tests.waiting import until
 
@@ -144,7 +144,7 @@ async def test_the_way_back_gives_no_lease_to_the_pods_that_a_failover_has_left_
         assert await seen_running(app.east, 40) == set()
 
 
-async def test_a_pod_that_descends_from_an_operators_resource_is_covered_from_its_creation():
+async def test_a_pod_that_descends_from_an_operators_resource_is_covered_from_its_creation(tmp_path):
     fence = fences.Fence(namespace="default", name=NAME, term="one", owners=("Database db",))
     job = manifests.job("vacuum")[1]["spec"] | {"suspend": True}
     spec = job["template"]["spec"]
@@ -170,7 +170,7 @@ async def test_a_pod_that_descends_from_an_operators_resource_is_covered_from_it
                 PODS, {"metadata": {"generateName": "spawned-"}, "spec": spec}, namespace="default"
             )
 
-    async with real_member() as api:
+    async with running_apiserver(tmp_path), real_member() as api:
         await api.create(DEFINITIONS, DATABASE_DEFINITION)
         await api.create(named("clusterrolebindings.rbac.authorization.k8s.io"), PROGRAMS_MAY_EDIT)
         await until(lambda: is_served(api), "the cluster serves Databases")
