@@ -2,7 +2,7 @@
 What a member's federation relies on to reach it. Pure.
 
 The federation or its agent records it in the member, and a CA rotation reads it before each stage that could end that
-access. It only informs: nobody trusts a CA or a key because of it.
+access. The record is informational: no component trusts a CA or a key because of it.
 """
 
 import msgspec

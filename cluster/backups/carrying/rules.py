@@ -57,7 +57,11 @@ def needs_managed_fields(group: str, kind: str, way: Way) -> bool:
 
 
 def drop_fields(obj: Object, way: Way, *, kept: Collection[Field] = (), dropped: Collection[Field] = ()) -> None:
-    """Remove what stays behind from the object. The rows `kept` do not apply, and `dropped` apply whoever set them."""
+    """
+    Remove the fields that stay behind from the object.
+
+    The fields in `kept` are not removed. Those in `dropped` are removed even if a user has set them.
+    """
     metadata = obj.setdefault("metadata", {})
     kind, owned = kind_of({"apiVersion": "", "kind": "", **obj}), _owned_fields(obj)
     templates = (obj.get("spec") or {}).get(CLAIM_TEMPLATE) if kind == "StatefulSet.apps" else None

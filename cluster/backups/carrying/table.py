@@ -50,7 +50,7 @@ DEFAULT_ACCOUNT = "ServiceAccount", "default"
 IN_EVERY_NAMESPACE = frozenset({DEFAULT_ACCOUNT, ("ConfigMap", "kube-root-ca.crt")})
 """The kinds and names of the objects that a cluster creates in each namespace."""
 NO_ADDRESS = "0.0.0.0"  # noqa: S104 - a placeholder, never bound
-"""The placeholder IP of a Service template, for tools that wait for one. It is never kept, whoever has set it."""
+"""The placeholder IP of a Service template, for tools that wait for one. It is dropped even if a user has set it."""
 CLAIM_RECORDS = (
     kinds.CONTENTS, kinds.RESTORING, kinds.RESTORED, kinds.LOST, kinds.BINDING, kinds.SOURCE_UID, REPLACED_CLASS,
 )  # fmt: skip

@@ -88,7 +88,7 @@ def _belongs_to_federation(obj: Object) -> bool:
 
 
 def _remedy(obj: Object) -> str:
-    """Return what to do about an object that a federation cannot place, or "" if nobody would expect that it does."""
+    """Return what to do about an object that a federation cannot place, or "" if users would not expect it to."""
     if labels_of(obj).get(LOCAL) == "true":
         return ""
     if is_token(obj):
