@@ -16,8 +16,8 @@ from tests.groups.group import ROOT, Group
 from tests.groups.jobs import run_jobs
 from tests.groups.planning import TimeLimit, by_urgency, release_problems, unfinished
 from tests.groups.results import Result, append_result, read_results
-from tests.groups.running import collected_output, job_environment, run_group
-from tests.groups.source import source_digest
+from tests.groups.running import collected_output, job_environment, run_group, run_recording_pages
+from tests.groups.source import read_source
 from tests.groups.table import FIXED, POOL, QUICK, SETS, SHORT_FORMS, TOO_SLOW
 
 STATIC = "static"
@@ -83,20 +83,20 @@ def _seed(name: str, last: Result | None, given: int | None) -> int:
 def _run_pool_group(name: str, group: Group, job: int, seed: int, arguments: argparse.Namespace) -> tuple[Result, str]:
     """Return the result, and a line for the summary."""
     print(f"Running {name} with seed {seed}, for about {group.minutes} min", flush=True)
-    environment, source, began = {"HANSE_SEED": str(seed), **job_environment(job)}, source_digest(), time.monotonic()
+    environment, source, began = {"HANSE_SEED": str(seed), **job_environment(job)}, read_source(), time.monotonic()
     with collected_output(name) if arguments.jobs > 1 else contextlib.nullcontext() as output:
-        passed = all(run_group(group, environment, output) for _ in range(_rounds(group, arguments)))
-    summary = _summary(name, passed, began)
+        passed, pages = run_recording_pages(group, environment, output, _rounds(group, arguments))
+    summary, digest = _summary(name, passed, began), source.digest(pages)
     if not passed:
         summary += f"; repeat it with `make soak PART={name} SEED={seed}`"
-    elif source_digest() != source:
-        source, summary = "", f"{summary}; files changed meanwhile, so this does not count for a release"
-    return Result(name, passed, seed, source), summary
+    elif read_source().digest(pages) != digest:
+        digest, summary = "", f"{summary}; files changed meanwhile, so this does not count for a release"
+    return Result(name, passed, seed, digest, pages), summary
 
 
 def _plan(groups: Mapping[str, Group], results: Mapping[str, Result], arguments: argparse.Namespace) -> list[str]:
     """Return the groups to run, in their order."""
-    names, source = list(groups), source_digest()
+    names, source = list(groups), read_source()
     if arguments.minutes:
         limit, day = TimeLimit(groups, arguments.minutes, arguments.jobs), dt.datetime.now(dt.UTC).toordinal()
         return limit.fitting([name for kind in by_urgency(names, results, source) for name in limit.in_turn(kind, day)])
@@ -140,7 +140,7 @@ def _run_pool(names: list[str], arguments: argparse.Namespace) -> int:
 
 def _check_release() -> int:
     names = [name for name in POOL if name not in TOO_SLOW]
-    problems = list(release_problems(names, SETS["before-release"], read_results(), source_digest()))
+    problems = list(release_problems(names, SETS["before-release"], read_results(), read_source()))
     for problem in problems:
         print(f"Cannot release: the group {problem}.", file=sys.stderr)
     if problems:

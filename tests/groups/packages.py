@@ -29,8 +29,12 @@ _GROUPS = {
         "quick-histories properties node-comparison services controller-interruptions host-faults postgresql memory"
     ),
     "cluster/controller_manager/backups/": "backup-requests simulated-points data-histories rebuild-with-data",
+    "cluster/controller_manager/replicas/": (
+        "replicated-histories replicated-commands replicated-volumes replicated-member replicated-window "
+        "power-cuts-of-replicas"
+    ),
     "cluster/dns/": f"{_NODE} fuzzing fair-shares",
-    "cluster/fencing/": f"{_LEASES} versioned-buckets maintenance-turns",
+    "cluster/fencing/": f"{_LEASES} versioned-buckets maintenance-turns replicated-histories",
     "cluster/host_maintenance/": _WINDOWS,
     "cluster/ingress/": "node-services load shop",
     "cluster/kube_proxy/": f"{_NODE} repair-in-namespaces host-repair wireguard",

@@ -6,6 +6,7 @@ from typing import TypeVar
 
 from tests.groups.group import Group
 from tests.groups.results import Result
+from tests.groups.source import Source
 
 _Item = TypeVar("_Item")
 
@@ -45,7 +46,7 @@ def _rotated(items: list[_Item], steps: int) -> list[_Item]:
     return items[start:] + items[:start]
 
 
-def by_urgency(names: Sequence[str], results: Mapping[str, Result], source: str) -> list[list[str]]:
+def by_urgency(names: Sequence[str], results: Mapping[str, Result], source: Source) -> list[list[str]]:
     """Return the groups that failed, those without a pass of this source, and those with one."""
     failed = [name for name in names if name in results and not results[name].passed]
     passed = [name for name in names if name in results and results[name].is_pass_of(source)]
@@ -53,7 +54,7 @@ def by_urgency(names: Sequence[str], results: Mapping[str, Result], source: str)
 
 
 def unfinished(
-    names: Sequence[str], repeated: Collection[str], results: Mapping[str, Result], source: str
+    names: Sequence[str], repeated: Collection[str], results: Mapping[str, Result], source: Source
 ) -> list[str]:
     """Leave out the groups that have passed, except for the `repeated` ones. If all have passed, start again."""
     *_, passed = by_urgency(names, results, source)
@@ -61,7 +62,7 @@ def unfinished(
 
 
 def release_problems(
-    names: Sequence[str], required: Collection[str], results: Mapping[str, Result], source: str
+    names: Sequence[str], required: Collection[str], results: Mapping[str, Result], source: Source
 ) -> Iterator[str]:
     """Yield a message for each group that failed, and for each required one without a pass of this source."""
     failed, without_pass, _ = by_urgency(names, results, source)

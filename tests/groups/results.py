@@ -1,10 +1,12 @@
 """The results of the groups that ran in this checkout. Git ignores their file, which has a line for each result."""
 
 import json
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from tests.groups.group import ROOT
+from tests.groups.source import Source
 
 FILE = ROOT / ".test-results.jsonl"
 
@@ -15,10 +17,12 @@ class Result:
     passed: bool
     seed: int
     source: str
-    """The digest of the files that were tested. It is empty if they are unknown, or changed during the run."""
+    """The digest of the code and of `pages`. It is empty if they are unknown, or changed during the run."""
+    pages: Sequence[str] = ()
+    """The pages that the tests opened."""
 
-    def is_pass_of(self, source: str) -> bool:
-        return self.passed and bool(source) and self.source == source
+    def is_pass_of(self, source: Source) -> bool:
+        return self.passed and bool(self.source) and self.source == source.digest(self.pages)
 
 
 def read_results(path: Path = FILE) -> dict[str, Result]:

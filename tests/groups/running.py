@@ -6,6 +6,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import IO
 
@@ -35,6 +36,16 @@ def collected_output(name: str) -> Iterator[IO[str]]:
         finally:
             output.seek(0)
             print(f"Output of {name}:\n{output.read()}", flush=True)
+
+
+def run_recording_pages(
+    group: Group, environment: Mapping[str, str], output: IO[str] | None, rounds: int
+) -> tuple[bool, list[str]]:
+    """Return whether every round passed, and the pages that the tests opened."""
+    with tempfile.NamedTemporaryFile("r", prefix="hanse-pages-") as pages:
+        options = (*group.options, "-p", "tests.groups.opened_pages", f"--opened-pages={pages.name}")
+        passed = all(run_group(replace(group, options=options), environment, output) for _ in range(rounds))
+        return passed, sorted(set(pages.read().splitlines()))
 
 
 def run_group(group: Group, environment: Mapping[str, str], output: IO[str] | None = None) -> bool:

@@ -3,22 +3,44 @@
 import hashlib
 import os
 import subprocess
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
 from pathlib import Path
 
 from tests.groups.group import ROOT
 
+PAGE_SUFFIXES = (".md", ".png", ".svg")
 
-def source_digest(root: Path = ROOT) -> str:
-    """Return a digest of all files that Git does not ignore, or an empty string outside a clone."""
+
+def is_page(name: str) -> bool:
+    """
+    Return whether the file is documentation, which matters only to the groups that read it.
+
+    Files that are installed with Hanse count as code, because the product may read them, as it does the runbooks.
+    """
+    return name.endswith(PAGE_SUFFIXES) and (
+        "/" not in name or name.startswith(("docs/", "tests/")) or "/decisions/" in name
+    )
+
+
+@dataclass(frozen=True)
+class Source:
+    checksums: Mapping[str, bytes]
+    """By the name of each file that Git does not ignore. It is empty outside a clone."""
+
+    def digest(self, pages: Collection[str]) -> str:
+        """Return a digest of the code and these pages, or an empty string outside a clone."""
+        names = sorted(name for name in self.checksums if name in pages or not is_page(name))
+        content = b"".join(os.fsencode(name) + b"\0" + self.checksums[name] for name in names)
+        return hashlib.sha256(content).hexdigest()[:16] if names else ""
+
+
+def read_source(root: Path = ROOT) -> Source:
     if not (root / ".git").exists():
-        return ""
+        return Source({})
     command = ["git", "-c", f"safe.directory={root}", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
-    names = subprocess.run(command, cwd=root, stdout=subprocess.PIPE, check=True).stdout.split(b"\0")
-    digest = hashlib.sha256()
-    for name in sorted(set(names)):
-        if (content := _content(root / os.fsdecode(name))) is not None:
-            digest.update(name + b"\0" + hashlib.sha256(content).digest())
-    return digest.hexdigest()[:16]
+    names = os.fsdecode(subprocess.run(command, cwd=root, stdout=subprocess.PIPE, check=True).stdout).split("\0")
+    return Source({name: hashlib.sha256(content).digest() for name in names if (content := _content(root / name))})
 
 
 def _content(path: Path) -> bytes | None:

@@ -7,10 +7,12 @@ import pytest
 from tests.groups.group import ROOT, Group
 from tests.groups.planning import TimeLimit, by_urgency, release_problems, unfinished
 from tests.groups.results import Result
+from tests.groups.source import Source
 from tests.groups.table import POOL, SETS
 
+NOW = Source({"code.py": b"now"})
 RESULTS = {
-    "current": Result("current", passed=True, seed=1, source="now"),
+    "current": Result("current", passed=True, seed=1, source=NOW.digest(())),
     "old": Result("old", passed=True, seed=1, source="earlier"),
     "failed": Result("failed", passed=False, seed=7, source="earlier"),
 }
@@ -18,24 +20,24 @@ NAMES = [*RESULTS, "new"]
 
 
 def test_failed_groups_come_first_and_then_those_without_a_current_pass():
-    assert by_urgency(NAMES, RESULTS, "now") == [["failed"], ["old", "new"], ["current"]]
+    assert by_urgency(NAMES, RESULTS, NOW) == [["failed"], ["old", "new"], ["current"]]
 
 
 def test_a_pass_of_unknown_files_is_never_current():
-    assert by_urgency(["a"], {"a": Result("a", passed=True, seed=1, source="")}, "") == [[], ["a"], []]
+    assert by_urgency(["a"], {"a": Result("a", passed=True, seed=1, source="")}, Source({})) == [[], ["a"], []]
 
 
 def test_a_run_continues_with_the_groups_that_have_not_passed_and_starts_again_after_the_last():
-    assert unfinished(NAMES, (), RESULTS, "now") == ["old", "failed", "new"]
-    assert unfinished(NAMES, {"current"}, RESULTS, "now") == NAMES
-    assert unfinished(["current"], (), RESULTS, "now") == ["current"]
+    assert unfinished(NAMES, (), RESULTS, NOW) == ["old", "failed", "new"]
+    assert unfinished(NAMES, {"current"}, RESULTS, NOW) == NAMES
+    assert unfinished(["current"], (), RESULTS, NOW) == ["current"]
 
 
 def test_a_release_needs_a_current_pass_of_the_required_groups_and_no_failure_of_any():
     failure = "failed failed with seed 7"
 
-    assert list(release_problems(NAMES, {"current"}, RESULTS, "now")) == [failure]
-    assert list(release_problems(NAMES, NAMES, RESULTS, "now")) == [
+    assert list(release_problems(NAMES, {"current"}, RESULTS, NOW)) == [failure]
+    assert list(release_problems(NAMES, NAMES, RESULTS, NOW)) == [
         failure,
         "old has not passed with the current files",
         "new has not passed with the current files",

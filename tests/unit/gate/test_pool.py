@@ -1,13 +1,15 @@
 """The command that runs the pool, in a small clone with planted groups."""
 
+import json
 import shutil
 import subprocess
 import sys
+import tomllib
 
 import pytest
 
 from tests.groups.group import ROOT
-from tests.groups.source import source_digest
+from tests.groups.source import is_page, read_source
 
 TABLE = """
 from tests.groups.group import Group
@@ -19,7 +21,7 @@ IN_PLACE_OF_PYTEST = """
 import os, pathlib, sys
 print("ran", os.environ["HANSE_SEED"])
 if os.environ.get("EDIT"):
-    pathlib.Path("edited").touch()
+    pathlib.Path(os.environ["EDIT"]).touch()
 sys.exit(os.environ.get("FAILING") == pathlib.Path(sys.argv[1]).stem.removeprefix("test_"))
 """
 
@@ -75,12 +77,63 @@ def test_a_release_needs_passes_of_exactly_its_files(pool, clone):
 
 
 def test_a_pass_does_not_count_if_files_changed_during_the_run(pool, clone):
-    assert "does not count for a release" in pool("first", EDIT="yes").stdout
+    assert "does not count for a release" in pool("first", EDIT="edited").stdout
     assert "first has not passed" in pool("--check-release").stderr
 
     (clone / "edited").unlink()
 
     assert "first has not passed" in pool("--check-release").stderr
+
+
+def test_a_changed_page_voids_only_the_passes_of_groups_that_opened_it(pool, clone):
+    shutil.copy(ROOT / "tests/run.py", clone / "tests")
+    with (clone / "tests/groups/table.py").open("a") as table:
+        table.write('POOL["second"] = Group(1, ("test_second.py",), ("-n1",))')
+    (clone / "tests/conftest.py").write_text("open('README.md').close()")
+    (clone / "tests/test_first.py").write_text("def test_nothing_is_read(): ...")
+    (clone / "tests/test_second.py").write_text(
+        "import shutil\ndef test_in_a_worker(): shutil.copy('docs/a.md', 'bench.json')"
+    )
+    (clone / "docs").mkdir()
+    for name in ("README.md", "docs/a.md", "docs/b.md"):
+        (clone / name).write_text("before")
+    done = pool()
+    assert done.returncode == 0, done.stdout + done.stderr
+
+    def voided_by(name):
+        (clone / name).write_text("after")
+        refusals = pool("--check-release").stderr.splitlines()[:-1]
+        (clone / name).write_text("before")
+        return [line.split()[4] for line in refusals]
+
+    assert voided_by("docs/b.md") == voided_by("docs/new.md") == []
+    assert voided_by("docs/a.md") == ["quick-second"]
+    assert voided_by("README.md") == voided_by("docs/example.yaml") == ["first", "quick-second"]
+
+
+def test_a_pass_counts_if_a_page_that_it_did_not_open_changed_during_the_run(pool):
+    assert pool(EDIT="README.md").returncode == 0
+
+    assert pool("--check-release").returncode == 0
+
+
+def test_files_that_are_installed_with_hanse_count_as_code():
+    wheel = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]["targets"]["wheel"]
+    names = [str(path.relative_to(ROOT)) for package in wheel["packages"] for path in (ROOT / package).rglob("*")]
+
+    assert wheel["exclude"] == ["**/decisions"]
+    assert "playbooks/runbooks/upgrade.md" in names
+    assert [name for name in names if is_page(name) and "/decisions/" not in name] == []
+
+
+def test_a_result_without_pages_is_read(pool, clone):
+    results = [{"group": name, "passed": name == "first", "seed": 7, "source": "0123"} for name in ("first", "other")]
+    (clone / ".test-results.jsonl").write_text("".join(f"{json.dumps(result)}\n" for result in results))
+
+    refused = pool("--check-release").stderr
+
+    assert "other failed with seed 7" in refused
+    assert "first has not passed" in refused
 
 
 def test_a_time_limit_runs_the_groups_that_fit_and_names_the_others(pool):
@@ -111,7 +164,7 @@ def test_a_damaged_result_is_reported_with_its_line(pool, clone):
 
 
 def test_the_source_consists_of_the_names_contents_and_modes_of_files_that_git_does_not_ignore(clone):
-    file, before = clone / "a", source_digest(clone)
+    file, before = clone / "a", read_source(clone).digest(())
     digests = {before}
     for change in (
         file.touch,
@@ -120,13 +173,13 @@ def test_the_source_consists_of_the_names_contents_and_modes_of_files_that_git_d
         lambda: file.rename(clone / "b"),
     ):
         change()
-        digests.add(source_digest(clone))
+        digests.add(read_source(clone).digest(()))
     subprocess.run(["git", "add", "."], cwd=clone, check=True)
     (clone / "b").rename(clone / "bench.json")
 
     assert len(digests) == 5
-    assert source_digest(clone) == before
-    assert source_digest(clone / "tests") == ""
+    assert read_source(clone).digest(()) == before
+    assert read_source(clone / "tests").digest(()) == ""
 
 
 @pytest.mark.parametrize(("name", "group"), [("a/b/", "other"), ("a/b", "other"), ("first", "first")])
