@@ -42,10 +42,6 @@ ROUNDS ?= 1
 NODES ?= 5
 UPGRADE ?= --upgrade
 
-ifeq ($(MAKELEVEL)$(if $(RECORD_DURATIONS),set),0set)
-$(warning RECORD_DURATIONS has no effect. Each run prints its durations, and tests/groups/table.py has rough ones.)
-endif
-
 # Always cache bytecode: every process that a test starts imports hundreds of modules.
 unexport PYTHONDONTWRITEBYTECODE
 

@@ -86,6 +86,20 @@ def _volume(references: PodReferences, namespace: str, pod_name: str, volume: Ob
         references.note("secrets", namespace, (source.get(field_name) or {}).get("name"))
 
 
+def optional_names(spec: Object) -> set[object]:
+    """Return the names of the ConfigMaps and Secrets without which a Pod starts too."""
+    return {*_optional_names(spec), *(entry.get("name") for entry in spec.get("imagePullSecrets") or ())}
+
+
+def _optional_names(value: object) -> Iterator[object]:
+    if isinstance(value, dict):
+        if value.get("optional") is True:
+            yield value.get("name") or value.get("secretName")
+        value = list(value.values())
+    for part in value if isinstance(value, list) else ():
+        yield from _optional_names(part)
+
+
 def forbidden_reference(spec: Object) -> str:
     """Return the kind of object that a mirror Pod references but must not, or an empty string."""
     if spec.get("serviceAccountName"):

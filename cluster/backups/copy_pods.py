@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 from cluster.api.storage.local_volumes import MOUNT_COPY
 from cluster.api.validation.pods.security_standards import se_linux
 from cluster.backups.claim_groups import SCHEDULING_FIELDS, WORKLOAD, ClaimGroup
+from cluster.backups.copy_memory import ENOUGH, Memory
 from cluster.backups.live_volumes import GUARD, GUARD_COMMAND
 from cluster.backups.repository import Bucket
 from cluster.machinery.objects import Object
@@ -21,7 +22,7 @@ _TO_WRITE = [*_TO_READ, "CHOWN", "FOWNER", "FSETID", "MKNOD", "SETFCAP"]
 """The Pod Security level `baseline` allows these."""
 _IDLE = "trap 'exit 0' TERM; while :; do sleep 3600 & wait; done"
 _REQUESTS = {"cpu": "10m", "memory": "64Mi"}
-_LIMITS = {"cpu": "500m", "memory": "512Mi"}
+_LIMITS = {"cpu": "500m", "memory": ENOUGH}
 
 
 def mount_path(claim: str) -> str:
@@ -61,6 +62,8 @@ class CopyPod:
     as_root: bool = True
     with_limits: bool = False
     """Whether a ResourceQuota requires requests and limits."""
+    memory: Memory | None = None
+    """Replaces the defaults of a LimitRange."""
     has_read_only_root: bool = False
     """Only if a policy requires it. The Pod then needs an emptyDir, for which `kubectl drain` asks for a flag."""
     has_read_only_volumes: bool = False
@@ -169,6 +172,10 @@ class CopyPod:
         limits = {name: amount for name, amount in requests.items() if "/" in name or name.startswith("hugepages-")}
         if self.with_limits:
             limits |= {name: max(amount, requests[name], key=parse_quantity) for name, amount in _LIMITS.items()}
+        if self.memory:
+            own = None if self.is_bound else self.group.requests.get("memory")
+            requests["memory"] = own or self.memory.request
+            limits["memory"] = max(self.memory.limit, requests["memory"], key=parse_quantity)
         return {"requests": requests, "limits": limits}
 
 

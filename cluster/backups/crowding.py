@@ -5,12 +5,14 @@ The scheduler places one Pod at a time. A front end that it places first can tak
 database away with its anti-affinity. The front end could run elsewhere, but no scheduler ever moves it.
 """
 
+import asyncio
 import contextlib
 import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from cluster.api.resources import PODS
+from cluster.backups.errors import BackupError
 from cluster.backups.kinds import CLAIMS, SESSION
 from cluster.backups.layout import Site, find_layout, possible_nodes
 from cluster.backups.placing import read_site, read_storage
@@ -19,11 +21,11 @@ from cluster.backups.workloads import mounted_claims
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.machinery.objects import Object, key_of, labels_of, name_of
-from cluster.machinery.status_errors import Conflict, NotFound
+from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 
 log = logging.getLogger(__name__)
 
-_PAUSE_SECONDS = 10.0
+_PAUSE_SECONDS, _LIMIT_SECONDS = 10.0, 5.0
 _REPLACING_KINDS = ("ReplicaSet", "ReplicationController", "StatefulSet")
 
 
@@ -71,10 +73,18 @@ class Crowding:
         self._namespace, self._next = namespace, monotonic() + _PAUSE_SECONDS
 
     async def relieve(self, client: ApiClient) -> None:
-        """Delete the Pods that are in the way, so that their workloads replace them. Raises ApiError or BackupError."""
+        """Delete the Pods that are in the way, so that their workloads replace them. It only logs its errors."""
         if monotonic() < self._next:
             return
-        namespace, self._next = self._namespace, monotonic() + _PAUSE_SECONDS
+        self._next = monotonic() + _PAUSE_SECONDS
+        try:
+            async with asyncio.timeout(_LIMIT_SECONDS):
+                await self._make_room(client)
+        except (ApiError, BackupError, TimeoutError) as error:  # the wait shows why the application has not started
+            log.info("cannot make room for the Pods of %s: %s", self._namespace, str(error) or "a request timed out")
+
+    async def _make_room(self, client: ApiClient) -> None:
+        namespace = self._namespace
         if not any(map(_is_stuck, await list_all(client, PODS, namespace))):
             return
         site, claims = await read_site(client), await list_all(client, CLAIMS, namespace)

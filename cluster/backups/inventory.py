@@ -6,13 +6,15 @@ Pods and claims are found without any knowledge of the operator.
 """
 
 import contextlib
+import logging
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from cluster.api import resources
 from cluster.api.quota import is_terminal
-from cluster.api.resources import NODES, PODS, Resource
+from cluster.api.resources import CONFIG_MAPS, NODES, PODS, Resource
+from cluster.api.storage import replicas
 from cluster.api.storage.local_volumes import HOSTNAME, host_of_volume
 from cluster.backups.history.contents import contents_of, is_retained
 from cluster.backups.kinds import CLAIMS, EXCLUDE, SESSION, WORKLOADS
@@ -21,9 +23,11 @@ from cluster.backups.selection import list_all
 from cluster.backups.workloads import mounted_claims
 from cluster.backups.writers import is_spawned
 from cluster.client.discovery import preferred_resources_of
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, is_ready, labels_of, name_of
 from cluster.machinery.status_errors import Forbidden, NotFound
+
+log = logging.getLogger(__name__)
 
 _VOLUMES = resources.named("persistentvolumes")
 _BUDGETS = resources.named("poddisruptionbudgets.policy")
@@ -45,9 +49,19 @@ class Owner(NamedTuple):
 class Claim:
     manifest: Object
     node: str
-    """The only node on which its volume can be used. Empty if it has no volume, or one that other nodes can mount."""
+    """The only node on which its volume can be used now. Empty without a volume, or if other nodes can mount it."""
     pods: tuple[Object, ...]
     """The Pods that mount it and have not ended."""
+    record: replicas.Record | None = None
+    """Set if its volume is replicated, so that `node` can change."""
+
+    def outlasts(self, node: str) -> bool:
+        """Return whether its cluster is expected to continue from the replica after the loss of the node, or has."""
+        if (record := self.record) is None or record.node != node:
+            return record is not None
+        survival = replicas.survival_of(self.manifest)
+        is_refused = record.is_held or (survival is not None and survival.reason == replicas.Reason.WAITING_FOR_NODE)
+        return bool(record.replica) and record.term is not None and not is_refused
 
     @property
     def identity(self) -> str:
@@ -126,7 +140,7 @@ def why_not_ready(pod: Object, dead_nodes: Collection[str] = ()) -> str:
 
 
 class InventoryReader:
-    """Reads one namespace repeatedly. It remembers what does not change: the owners' owners and the volumes' nodes."""
+    """Reads one namespace repeatedly. It remembers the owners' owners, and the nodes of volumes that cannot move."""
 
     def __init__(self, namespace: str, unreadable: Collection[Owner] = ()) -> None:
         self._namespace, self._unreadable = namespace, unreadable
@@ -173,8 +187,7 @@ class InventoryReader:
         own, workloads = await self._members(client, claims, pods, owners, includes)
         if silent:
             workloads = tuple(replace(each, pods=tuple(_seen(pod, silent) for pod in each.pods)) for each in workloads)
-        hosts = {name_of(claim): await self._host(client, claim) for claim in own}
-        self._hosts = {claim["metadata"]["uid"]: hosts[name_of(claim)] for claim in own if _is_bound(claim)}
+        hosts, records = await self._locate(client, own)
         users = [pod for workload in workloads for pod in workload.pods]
         names = {*hosts.values(), *(pod["spec"].get("nodeName") or "" for pod in users if not is_ready(pod))} - {""}
         nodes = {name: await _node(client, name) for name in sorted(names)}
@@ -190,6 +203,7 @@ class InventoryReader:
                     claim,
                     named.get(hosts[name_of(claim)], ""),
                     tuple(pod for pod in users if name_of(claim) in mounted_claims(pod).values()),
+                    records.get(name_of(claim)),
                 )
                 for claim in own
             },
@@ -234,13 +248,34 @@ class InventoryReader:
                 return await client.get(resource, reference["name"], namespace=self._namespace)
         return None
 
-    async def _host(self, client: ApiClient, claim: Object) -> str:
-        if (host := self._hosts.get(claim["metadata"]["uid"])) is not None or not _is_bound(claim):
-            return host or ""
+    async def _locate(
+        self, client: ApiClient, claims: Collection[Object]
+    ) -> tuple[dict[str, str], dict[str, replicas.Record]]:
+        """Return each claim's host, and the records of the replicated ones. A node affinity only follows its record."""
+        hosts, fixed, replicated = dict.fromkeys(map(name_of, claims), ""), {}, {}
+        for claim in filter(_is_bound, claims):
+            uid, volume_name = claim["metadata"]["uid"], claim["spec"]["volumeName"]
+            volume = None if uid in self._hosts else await get_or_none(client, _VOLUMES, volume_name)
+            hosts[name_of(claim)] = host_of_volume(volume) if volume else self._hosts.get(uid, "")
+            if volume and replicas.is_replicated(volume):
+                replicated[name_of(claim)] = volume_name
+            else:
+                fixed[uid] = hosts[name_of(claim)]
+        self._hosts = fixed
+        records = await _records(client, replicated) if replicated else {}
+        return hosts | {name: record.node for name, record in records.items()}, records
+
+
+async def _records(client: ApiClient, volumes: Mapping[str, str]) -> dict[str, replicas.Record]:
+    """Return the record of each claim's volume. A cluster promotes no replica whose record it cannot read."""
+    stored = await get_or_none(client, CONFIG_MAPS, replicas.NAME, replicas.NAMESPACE)
+    texts, records = (stored or {}).get("data") or {}, dict[str, replicas.Record]()
+    for claim, volume in volumes.items():
         try:
-            return host_of_volume(await client.get(_VOLUMES, claim["spec"]["volumeName"]))
-        except NotFound:
-            return ""
+            records |= {claim: replicas.decode_record(volume, texts[volume])} if volume in texts else {}
+        except ValueError as error:
+            log.warning("claim %s counts as one without a replica: %s", claim, error)
+    return records
 
 
 def _seen(pod: Object, silent: Collection[str]) -> Object:

@@ -9,7 +9,7 @@ from cluster.api.resources import Resource
 from cluster.backups.errors import BackupError
 from cluster.machinery.manifests import read_manifests
 from cluster.machinery.names import dns_subdomain
-from cluster.machinery.objects import Object, annotations_of, name_of
+from cluster.machinery.objects import Object, annotations_of, kind_name, name_of
 
 GROUP = "backup.hanse.io"
 SCHEDULES = Resource(GROUP, "v1alpha1", "backupschedules", "BackupSchedule", namespaced=True)
@@ -22,6 +22,8 @@ WORKLOADS = tuple(map(resources.named, (
     "deployments.apps", "statefulsets.apps", "daemonsets.apps", "replicasets.apps", "replicationcontrollers",
     "jobs.batch", "cronjobs.batch",
 )))  # fmt: skip
+KEYED_KINDS = ("ConfigMap", "Secret")
+"""The kinds whose keys can have different writers."""
 
 MANIFEST = Path(__file__).with_name("definitions.yaml")
 """The CRDs, which are installed as an addon."""
@@ -32,6 +34,8 @@ SESSION = f"{GROUP}/session"
 """Label of the Lease, the Pods and the NetworkPolicy of a running operation. Its value is the name of the Lease."""
 STANDBY = f"{GROUP}/standby"
 """Label, set to "true", and annotation with the BackupSchedule's name, of a standby's claims and of its record."""
+VOLUME_MOVE = f"{GROUP}/volume-move"
+"""Label of the record and the other objects of a move to another volume. Its value is the move's ID."""
 UNDO = f"{GROUP}/undo"
 """Annotation of an operation's Lease: an `Undo` as JSON."""
 USER = f"{GROUP}/user"
@@ -93,7 +97,7 @@ def definitions() -> list[Object]:
 
 def kind_of(obj: Object) -> str:
     """Return the kind with its group, such as `Deployment.apps` or `Pod`."""
-    return f"{obj['kind']}.{obj['apiVersion'].rpartition('/')[0]}".rstrip(".")
+    return kind_name(obj["apiVersion"].rpartition("/")[0], obj["kind"])
 
 
 def title_of(obj: Object) -> str:

@@ -45,6 +45,8 @@ class Site:
     nodes: Sequence[Object]
     pods: Sequence[Object] = ()
     namespaces: Sequence[Object] = ()
+    keeps_replicas: bool = False
+    """The wanted Pods are only some replicas of their workloads, so Pods with the same labels and other claims stay."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -178,7 +180,7 @@ def _without_duplicates(site: Site, namespace: str, wanted: Sequence[PodInfo]) -
             if not claims.isdisjoint(mounted_claims(pod).values()):
                 continue
             twin = next((other for other in pending if _is_same_pod(pod, other.pod)), None)
-            if twin is not None:
+            if twin is not None and not site.keeps_replicas:
                 is_leaving = pod["spec"]["nodeName"] not in ready or pod["metadata"].get("deletionTimestamp")
                 if is_leaving or mounted_claims(twin.pod):
                     continue

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from cluster.api import resources
+from cluster.api.storage.annotations import STORAGE_CLASS
 from cluster.backups.carrying.rules import drop_fields, stays
 from cluster.backups.carrying.table import ADDRESSES, NODE_PORT, RBAC as RBAC, Way, is_helm_record as is_helm_record
 from cluster.backups.errors import BackupError
@@ -11,7 +12,7 @@ from cluster.backups.finished_jobs import is_finished_job, without_pods
 from cluster.backups.helm_records import read_release, write_release
 from cluster.backups.kinds import kind_of, title_of
 from cluster.backups.operated_claims import owner_annotation
-from cluster.backups.workloads import can_stop, pod_of, start_patch
+from cluster.backups.workloads import can_stop, ephemeral_claims, pod_of, start_patch
 from cluster.machinery.objects import Object, annotations_of, copy_object
 from cluster.machinery.patches import merge_patch
 
@@ -73,16 +74,15 @@ def cleaned(
         case "Namespace":
             metadata["name"] = namespace
         case "PersistentVolumeClaim":
-            _map_class(copy.get("spec") or {}, storage_classes or {})
+            _map_class(copy, storage_classes or {})
             if owner := owner_annotation(obj):
                 metadata["annotations"] = annotations_of(copy) | owner
-        case "StatefulSet.apps":
-            for template in copy["spec"].get("volumeClaimTemplates") or ():
-                _map_class(template["spec"], storage_classes or {})
+        case _ if storage_classes and pod_of(copy) is not None:
+            for template in (*(copy["spec"].get("volumeClaimTemplates") or ()), *ephemeral_claims(copy).values()):
+                _map_class(template, storage_classes)
         case kind if kind.endswith(f"RoleBinding.{RBAC}"):
             for subject in copy.get("subjects") or ():
-                if subject.get("namespace") == source:
-                    subject["namespace"] = namespace
+                _move_subject(subject, source, namespace)
         case _ if is_helm_record(obj) and source != namespace:
             _move_release(copy, source, namespace)
         case _:
@@ -90,9 +90,19 @@ def cleaned(
     return copy
 
 
-def _map_class(spec: Object, storage_classes: Mapping[str, str]) -> None:
-    if spec.get("storageClassName") in storage_classes:
-        spec["storageClassName"] = storage_classes[spec["storageClassName"]]
+def _map_class(claim: Object, storage_classes: Mapping[str, str]) -> None:
+    annotations = (claim.get("metadata") or {}).get("annotations")
+    for values, key in ((claim.get("spec"), "storageClassName"), (annotations, STORAGE_CLASS)):
+        if values and values.get(key) in storage_classes:
+            values[key] = storage_classes[values[key]]
+
+
+def _move_subject(subject: Object, source: str, namespace: str) -> None:
+    """A binding can also name a ServiceAccount as a user, and all of a namespace's as a group."""
+    if subject.get("namespace") == source:
+        subject["namespace"] = namespace
+    elif account := re.fullmatch(rf"(system:serviceaccounts?:){re.escape(source)}(:.+)?", str(subject.get("name"))):
+        subject["name"] = f"{account[1]}{namespace}{account[2] or ''}"
 
 
 def _move_release(record: Object, source: str, namespace: str) -> None:

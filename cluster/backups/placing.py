@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from cluster.api.node_pools import autoscaler_status
 from cluster.api.resources import CONFIG_MAPS, NAMESPACES, NODES, PODS, named
 from cluster.api.storage.claims import class_of_claim, is_shared
-from cluster.api.storage.classes import INSTANT_CLASS, LOCAL_CLASS
+from cluster.api.storage.classes import BUILT_IN_CLASSES
 from cluster.backups.claim_groups import ClaimGroup, on_node, without_layout
 from cluster.backups.expected_pods import mounts_any
 from cluster.backups.kinds import CLAIMS
@@ -52,7 +52,7 @@ async def placed_groups(
         site = await read_site(client)
         possible = possible_nodes(site, await read_storage(client), claims)
     except Forbidden:  # a tenant can tell a local class only by its name
-        local = (name for name, claim in claims.items() if class_of_claim(claim) in (LOCAL_CLASS, INSTANT_CLASS))
+        local = (name for name, claim in claims.items() if class_of_claim(claim) in BUILT_IN_CLASSES)
         return without_layout(groups, pods, {*local, *(name for name in claims if not is_shared(claims[name]))}, bound)
     layout = find_layout(site, namespace, pods, possible)
     if layout.obstacle and await can_add_nodes(client):

@@ -8,6 +8,7 @@ from cluster.api.resources import EVENTS, NAMESPACES, PODS, SECRETS, named
 from cluster.api.storage.claims import volume_mode
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.claims import volume_of
+from cluster.backups.copy_memory import read_memory
 from cluster.backups.copy_pods import CopyPod, Substitutes, egress_policy
 from cluster.backups.dead_nodes import require_live_nodes
 from cluster.backups.distribution import is_gke_version, is_upstream, is_upstream_version, read_version
@@ -31,7 +32,7 @@ from cluster.settings import RESTIC_IMAGE
 
 UPSTREAM_IMAGE = "docker.io/restic/restic:0.19.1"
 _START_SECONDS = 180
-_GROWTH_SECONDS = 900
+GROWTH_SECONDS = 900
 """For a Pod that may have to wait for a new node."""
 IMAGE_ERRORS = ("ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull")
 _CRON_JOBS = named("cronjobs.batch")
@@ -49,6 +50,7 @@ async def start_pods(
     substitutes: Substitutes,
     *,
     writable: bool,
+    growth_seconds: float = GROWTH_SECONDS,
 ) -> list[Restic]:
     """Start a Pod for each group. All of them exist at the same time, so that they spread as the replicas do."""
     client, namespace = session.client, session.namespace
@@ -68,7 +70,7 @@ async def start_pods(
     version = await read_version(client) if groups else {}
     may_relabel = originals and not writable and is_upstream_version(version)  # Hanse's kubelet labels no volume
     levels = await _levels_in_use(session, [claims[name] for name in originals], listed) if may_relabel else {}
-    started = []
+    memory, started = await read_memory(client, namespace, len(groups)), []
     for group in groups:
         plan = CopyPod(
             group=group,
@@ -80,10 +82,11 @@ async def start_pods(
             node=_node_of(pods, originals & set(group.claims)),
             preferred_node=_node_of(pods, group.claims),
             is_bound=all(claims[name]["spec"].get("volumeName") for name in group.claims),
+            memory=memory,
             keeps_node=not is_gke_version(version),
         )
         started.append(await _create(session, plan, repository, levels))
-    seconds = _GROWTH_SECONDS if writable or substitutes.clones else _START_SECONDS
+    seconds = max(growth_seconds, _START_SECONDS) if writable or substitutes.clones else _START_SECONDS
     async with session.watching_nodes():
         for restic, group in zip(started, groups, strict=True):
             await _wait_until_running(client, restic.pod, seconds, () if writable else group.claims)

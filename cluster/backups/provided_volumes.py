@@ -1,7 +1,7 @@
 """
 Keeps claims from a backup or another cluster from binding a volume that an administrator has provided.
 
-Such a volume can have other data, or be any directory of a node.
+Such a volume can have other data, or be any directory of a node. A claim with a selector can bind no other kind.
 """
 
 import contextlib
@@ -18,13 +18,15 @@ from cluster.backups.objects import cleaned
 from cluster.backups.selection import list_all
 from cluster.backups.workloads import pod_of
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object, name_of
+from cluster.machinery.labels import selector_of
+from cluster.machinery.objects import Object, labels_of, name_of
 from cluster.machinery.quantity import parse_quantity
 from cluster.machinery.status_errors import Forbidden, NotFound
 
 _VOLUMES = named("persistentvolumes")
 _MAX_REPLICAS = 1000
 _TO_ALLOW = "Reserve a volume for the claim with spec.claimRef, or map its StorageClass, to itself if need be."
+_TO_SELECT = "Create a volume that it selects, or first create the claim yourself, without a selector."
 
 
 class Storage(NamedTuple):
@@ -45,14 +47,48 @@ async def require_new_volumes(
     namespace: str,
     storage_classes: Mapping[str, str] | None = None,
     replaced: Collection[str] = (),
+    *,
+    may_bind: bool = False,
 ) -> None:
     """Check the claims that will be created: the missing, lost and `replaced` ones. Raises BackupError."""
-    if not any(storage := await read_storage(client)):
-        return
-    if found := [claim for claim in claims if provided_claim(claim, namespace, storage, storage_classes)]:
+    if found := await obstacles(client, claims, namespace, storage_classes, may_bind=may_bind):
         present = [claim for claim in await list_all(client, CLAIMS, namespace) if name_of(claim) not in replaced]
-        if names := set(map(name_of, found)) - {name_of(claim) for claim in present if not is_lost(claim)}:
-            raise BackupError(f"claim {min(names)} would bind a volume that an administrator has provided", _TO_ALLOW)
+        if names := found.keys() - {name_of(claim) for claim in present if not is_lost(claim)}:
+            raise found[min(names)]
+
+
+async def obstacles(
+    client: ApiClient,
+    claims: Iterable[Object],
+    namespace: str,
+    storage_classes: Mapping[str, str] | None = None,
+    *,
+    may_bind: bool = False,
+) -> dict[str, BackupError]:
+    """Return why a copy must not or cannot get a volume, by the name of its claim. Raises ApiError."""
+    doubtful = [claim for claim in claims if not may_bind or claim["spec"].get("selector")]
+    if not doubtful or not any(storage := await read_storage(client)):
+        return {}
+    found = {}
+    for claim in doubtful:
+        name = name_of(claim)
+        if _selects_nothing(cleaned(claim, namespace, storage_classes), namespace, storage):
+            found[name] = BackupError(f"claim {name} has a selector that matches no free volume", _TO_SELECT)
+        elif not may_bind and provided_claim(claim, namespace, storage, storage_classes):
+            found[name] = BackupError(f"claim {name} would bind a volume that an administrator has provided", _TO_ALLOW)
+    return found
+
+
+def _selects_nothing(claim: Object, namespace: str, storage: Storage) -> bool:
+    """No provisioner creates a volume for such a claim. A volume that is reserved for it needs no labels."""
+    if not (selector := claim["spec"].get("selector")):
+        return False
+    return not any(
+        (holder.get("namespace"), holder.get("name")) == (namespace, name_of(claim))
+        if (holder := volume["spec"].get("claimRef"))
+        else selector_of(selector).matches(labels_of(volume))
+        for volume in storage.volumes
+    )
 
 
 def provided_claim(

@@ -16,6 +16,7 @@ from typing import IO, TypeVar
 
 import msgspec
 
+from cluster.backups.copy_memory import ENOUGH
 from cluster.backups.copy_pods import CONTAINER, REPOSITORY, SCRATCH
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.repository import REGION, Bucket, ClaimDirectory, Directory, Repository
@@ -199,7 +200,8 @@ class Restic:
             advice = "Try again later. The lock of a client that was lost expires after 30 minutes."
             return BackupError(f"another client has locked the repository {location}", advice)
         if result.exit_code > 128:
-            return BackupError(f"restic {verb} was killed: Pod {self.pod.name} was deleted or ran out of memory")
+            why = f"restic {verb} was killed: Pod {self.pod.name} was deleted or ran out of memory"
+            return BackupError(why, f"Make sure that the namespace's LimitRanges and quotas allow it {ENOUGH}.")
         is_damaged = any(_DAMAGE.search(line[:1000]) for line in result.messages)
         return BackupError(
             f"restic {verb} failed: {result.problem}", reason=Reason.DAMAGED if is_damaged else Reason.ERROR

@@ -43,6 +43,8 @@ from cluster.backups.kinds import (
     kind_of,
     title_of,
 )
+from cluster.backups.needs import unmet_needs
+from cluster.backups.objects import cleaned
 from cluster.backups.operated_claims import custom_owner, stale_claims
 from cluster.backups.owners import return_to_owners
 from cluster.backups.placing import placed_groups
@@ -59,6 +61,7 @@ from cluster.backups.provided_volumes import require_new_volumes
 from cluster.backups.repository import Repository
 from cluster.backups.saved_objects import SavedObjects, restore_objects
 from cluster.backups.selection import list_all
+from cluster.backups.service_names import uses_of_original
 from cluster.backups.session import Session, open_session
 from cluster.backups.stopping import (
     pods_using,
@@ -203,6 +206,7 @@ async def restore_application(
     for title in objects.created:
         if title.startswith(f"{SCHEDULES.kind} "):
             report(f"{WARNING}{title} is suspended. If this copy is to be backed up, set its spec.suspend to false.")
+    await _warn_of_copies(client, request, [obj for obj in wanted if title_of(obj) in objects.created], report)
     for claim in _wanted_claims(request, record):
         if title_of(claim) in created and not claim["spec"].keys().isdisjoint(DATA_SOURCES):
             why = "which cannot be added later. Remove it from the claim's manifest before you apply that again"
@@ -288,6 +292,17 @@ def _warn_of_omissions(found: Found, report: Report) -> None:
         report(f"{WARNING}the backup could not read {unread}, so it lacks any such objects")
     if hooks := unrun_hooks(found.record.objects, runs_hooks=True):
         report(WARNING + hooks)
+
+
+async def _warn_of_copies(
+    client: ApiClient, request: RestoreRequest, created: Sequence[Object], report: Report
+) -> None:
+    copies = [cleaned(obj, request.namespace, request.storage_classes) for obj in created]
+    for need in await unmet_needs(client, copies):
+        report(WARNING + need)
+    if request.namespace != request.source_namespace:
+        for use in uses_of_original(copies, request.source_namespace):
+            report(f"{WARNING}{use}, so the copy can change the original's data. Edit that, or use --preview.")
 
 
 def _suspended(obj: Object) -> Object:
@@ -455,8 +470,9 @@ async def require_classes(
 ) -> None:
     """Raises BackupError if a claim that is missing or `replaced` could not get a volume."""
     wanted = _wanted_claims(request, record)
-    if not request.may_bind_volumes:
-        await require_new_volumes(client, wanted, request.namespace, request.storage_classes, replaced)
+    await require_new_volumes(
+        client, wanted, request.namespace, request.storage_classes, replaced, may_bind=request.may_bind_volumes
+    )
     missing = await missing_objects(client, wanted, request.namespace)
     with contextlib.suppress(Forbidden):  # without this check, the copy Pod reports the problem later
         classes = {name_of(entry) for entry in await list_all(client, _CLASSES)}

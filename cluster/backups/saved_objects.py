@@ -41,7 +41,7 @@ from cluster.client.discovery import preferred_resources_of, served_resources
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.names import dns_subdomain
-from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
+from cluster.machinery.objects import Object, annotations_of, key_of, kind_name, labels_of, name_of
 from cluster.machinery.patches import merge_patch
 from cluster.machinery.status_errors import AlreadyExists, BadRequest, Forbidden, InternalError, Invalid, NotFound
 
@@ -124,7 +124,7 @@ class SavedObjects:
         """Return the saved objects that a cluster has now. Raises BackupError or ApiError."""
         kinds = self.kinds
         served, failed = await preferred_resources_of(client, {kind.partition(".")[2] for kind in kinds} - {""})
-        known = {f"{each.kind}.{each.group}".rstrip("."): each for each in (*_KEYED.values(), *served)}
+        known = {kind_name(each.group, each.kind): each for each in (*_KEYED.values(), *served)}
         if hidden := (unread := Unread(dict.fromkeys(failed, UNAVAILABLE), frozenset(known))).among(kinds):
             raise BackupError(f"the data includes {', '.join(hidden)}, which cannot be read: {unread}")
         resources = [each for kind, each in known.items() if kind in kinds and each.namespaced]

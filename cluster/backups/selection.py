@@ -23,7 +23,7 @@ from cluster.clock import monotonic
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.labels import Selector
 from cluster.machinery.manifests import MODE_LABEL
-from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
+from cluster.machinery.objects import Object, annotations_of, kind_name, labels_of, name_of
 from cluster.machinery.status_errors import ApiError, Forbidden, MethodNotAllowed, NotFound, ServiceUnavailable, Timeout
 from cluster.shares.limits import BACKUP_OBJECT_MIB, Limit
 
@@ -55,7 +55,7 @@ class Application:
 
     def lacks(self, kinds: Iterable[str] = ()) -> tuple[str, ...]:
         """Return the unread kinds that the namespace is known to use: those of owners, and these."""
-        return self.unread.among((*kinds, *(f"{kind}.{group}" for group, kind, _ in self.unread_owners)))
+        return self.unread.among((*kinds, *(kind_name(group, kind) for group, kind, _ in self.unread_owners)))
 
     @property
     def claims(self) -> list[Object]:
@@ -113,7 +113,10 @@ async def read_application(
         obj for obj in await selected(listed, wanted, also) if with_excluded or labels_of(obj).get(EXCLUDE) != "true"
     ]
     shared = await _cluster_objects(lister, stored, objects) if cluster_scoped else []
-    denied, unread = lister.denied, Unread(lister.unread, frozenset(map(_kind, served)))
+    denied, unread = (
+        lister.denied,
+        Unread(lister.unread, frozenset(kind_name(each.group, each.kind) for each in served)),
+    )
     warnings = [f"not included, because you may not list them: {', '.join(sorted(set(denied)))}"] if denied else []
     pods = [obj for obj in listed if kind_of(obj) == "Pod"]
     included = set(map(id, objects))
@@ -125,10 +128,6 @@ async def read_application(
         if unread.hides(kind_of(each))
     )
     return Application(namespace_object, objects, shared, pods, warnings, excluded, unread, owners)
-
-
-def _kind(resource: Resource) -> str:
-    return f"{resource.kind}.{resource.group}".rstrip(".")
 
 
 def _is_stored(resource: Resource) -> bool:
@@ -150,7 +149,7 @@ class _Lister:
         objects, size = list[Object](), 0
         for resource in resources:
             if why := self._silent.get(resource.api_version):
-                self.unread[_kind(resource)] = why
+                self.unread[kind_name(resource.group, resource.kind)] = why
                 continue
             namespace, found, began = self.namespace * resource.namespaced, [], monotonic()
             try:
@@ -172,7 +171,7 @@ class _Lister:
             raise error
         elif not isinstance(error, NotFound | MethodNotAllowed):  # such as after the deletion of its CRD
             await self.client.get(NAMESPACES, self.namespace)  # this raises if the API server itself is down
-            self.unread[_kind(resource)] = str(error)
+            self.unread[kind_name(resource.group, resource.kind)] = str(error)
             if isinstance(error, ServiceUnavailable | Timeout) and seconds > _SILENT_SECONDS:
                 self._silent[resource.api_version] = f"{resource.api_version} does not answer"
 

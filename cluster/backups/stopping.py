@@ -21,7 +21,7 @@ from cluster.backups.workloads import (
     stop_patch,
 )
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object, key_of, name_of
+from cluster.machinery.objects import Object, key_of, name_of, owner_uids
 from cluster.machinery.status_errors import Conflict, NotFound
 
 
@@ -39,10 +39,6 @@ def _is_job(obj: Object) -> bool:
     return bool(obj["kind"] == JOBS.kind)
 
 
-def _owners(obj: Object) -> set[str]:
-    return {owner["uid"] for owner in obj["metadata"].get("ownerReferences") or ()}
-
-
 async def workloads_using(
     client: ApiClient, namespace: str, claims: Collection[str], *, with_jobs: bool = False
 ) -> list[Object]:
@@ -53,11 +49,11 @@ async def workloads_using(
     """
     listed = await _workloads(client, namespace)
     uids = {obj["metadata"]["uid"] for obj in listed}
-    own = [obj for obj in listed if not (_owners(obj) & uids or is_generated(obj)) or (with_jobs and _is_job(obj))]
+    own = [obj for obj in listed if not (owner_uids(obj) & uids or is_generated(obj)) or (with_jobs and _is_job(obj))]
     ending = {obj["metadata"]["uid"] for obj in (*own, *filter(_is_job, listed))}
-    ending |= {obj["metadata"]["uid"] for obj in listed if _owners(obj) & ending}
+    ending |= {obj["metadata"]["uid"] for obj in listed if owner_uids(obj) & ending}
     for pod in await pods_using(client, namespace, claims):
-        if not _owners(pod) & ending and not pod["metadata"].get("deletionTimestamp"):
+        if not owner_uids(pod) & ending and not pod["metadata"].get("deletionTimestamp"):
             why = f"Pod {name_of(pod)} uses a claim, and has no built-in workload that could start it again"
             raise BackupError(why, "Stop the Pod yourself.", Reason.CLAIM_IN_USE)
     workloads = [obj for obj in own if replica_claims(obj, claims)]

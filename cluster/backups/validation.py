@@ -17,6 +17,7 @@ from cluster.backups.history.lines import Backup
 from cluster.backups.kinds import CLAIMS, kind_of, title_of
 from cluster.backups.objects import cleaned
 from cluster.backups.workloads import pod_of
+from cluster.machinery.labels import selector_of
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
 
@@ -97,6 +98,8 @@ def fault_in_objects(objects: Iterable[Object]) -> str:
             if kind_of(obj) in (CLAIMS.kind, "Service") or pod_of(obj) is not None:
                 with contextlib.suppress(BackupError):  # its creation reports that, and other objects are restored
                     dict((pod_of(copy := cleaned(obj, namespace)) or copy)["spec"])
+            if kind_of(obj) == CLAIMS.kind:
+                selector_of(obj["spec"].get("selector")).matches({})
             if is_default_account(obj):
                 account_patch(obj, obj, replaces=True)
         except (KeyError, TypeError, AttributeError, ValueError) as error:

@@ -14,7 +14,7 @@ from cluster.backups.copy_pods import NO_SUBSTITUTES, Substitutes, mount_path
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import Files
 from cluster.backups.kinds import USER
-from cluster.backups.pod_start import start_pods
+from cluster.backups.pod_start import GROWTH_SECONDS, start_pods
 from cluster.backups.repository import Repository
 from cluster.backups.restic import INCOMPLETE, NO_REPOSITORY, Restic, decoded
 from cluster.backups.scans import LOST_AND_FOUND
@@ -75,9 +75,12 @@ class Volumes:
         *,
         writable: bool = False,
         substitutes: Substitutes = NO_SUBSTITUTES,
+        growth_seconds: float = GROWTH_SECONDS,
     ) -> "Volumes":
         groups = list(groups) or [ClaimGroup()]
-        pods = await start_pods(session, groups, repository, image, substitutes, writable=writable)
+        pods = await start_pods(
+            session, groups, repository, image, substitutes, writable=writable, growth_seconds=growth_seconds
+        )
         return cls(session, list(zip(pods, groups, strict=True)), substitutes)
 
     @property

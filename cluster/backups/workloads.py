@@ -72,6 +72,12 @@ def mounted_claims(pod: Object) -> dict[str, str]:
     return {volume["name"]: volume["persistentVolumeClaim"]["claimName"] for volume in volumes}
 
 
+def ephemeral_claims(obj: Object) -> dict[str, Object]:
+    """Return the claim template of each ephemeral volume of a workload or a Pod."""
+    volumes = (volume for volume in effective_pod(obj)["spec"].get("volumes") or () if volume.get("ephemeral"))
+    return {each["name"]: template for each in volumes if (template := each["ephemeral"].get("volumeClaimTemplate"))}
+
+
 def writable_claims(pod: Object) -> list[str]:
     """Return the claims of the Pod's volumes that are not read-only."""
     sources = (volume.get("persistentVolumeClaim") for volume in pod["spec"].get("volumes") or ())

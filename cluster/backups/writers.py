@@ -4,14 +4,12 @@ import re
 from collections.abc import Callable, Iterable
 
 from cluster.backups.carrying.table import LAST_APPLIED
-from cluster.backups.kinds import FEDERATION, GROUP, MANAGED, SESSION, kind_of
+from cluster.backups.kinds import FEDERATION, GROUP, KEYED_KINDS as KEYED_KINDS, MANAGED, SESSION, kind_of
 from cluster.backups.objects import HELM_NAME
 from cluster.machinery.objects import Object, annotations_of, labels_of
 
 DECLARED = f"{GROUP}/declared"
 """Annotation that, set to "true" or "false", overrides whether the object counts as declared by a person."""
-KEYED_KINDS = ("ConfigMap", "Secret")
-"""The kinds whose keys can have different writers."""
 KeyPath = tuple[str, ...]
 """The path of a key of the data, of a label or of an annotation."""
 _MAPS = (("data",), ("binaryData",), ("metadata", "labels"), ("metadata", "annotations"))
@@ -61,6 +59,13 @@ def is_declared(obj: Object) -> bool:
     if managers := managers_of(obj):
         return any(map(declares, managers))
     return bool(annotations_of(obj).keys() & {HELM_NAME, LAST_APPLIED})
+
+
+def declared_finalizers(obj: Object) -> list[str]:
+    """Return the finalizers that a manifest has brought, as opposed to a controller or a person's later edit."""
+    entries = (entry.get("fieldsV1") or {} for entry in entries_of(obj) if declares(manager_of(entry)))
+    owned = {key for fields in entries for key in (fields.get("f:metadata") or {}).get("f:finalizers") or ()}
+    return [name for name in obj["metadata"].get("finalizers") or () if f'v:"{name}"' in owned]
 
 
 def is_spawned(pod: Object) -> bool:

@@ -40,6 +40,7 @@ from cluster.controller_manager.notify_alerts import AlertNotifier
 from cluster.controller_manager.policy.cluster_role_aggregation import ClusterRoleAggregationController
 from cluster.controller_manager.policy.disruption import DisruptionController
 from cluster.controller_manager.policy.resource_quota import ResourceQuotaController
+from cluster.controller_manager.replicas.controller import ReplicaController
 from cluster.controller_manager.service_accounts.default_account import ServiceAccountController
 from cluster.controller_manager.service_accounts.legacy_token_cleaner import LegacyTokenCleaner
 from cluster.controller_manager.service_accounts.tokens import ServiceAccountTokenController
@@ -103,6 +104,7 @@ CONTROLLERS: Mapping[str, ControllerFactory] = {
     "persistentvolume-attach-detach-controller": AttachDetachController,
     "persistentvolume-expander-controller": ExpansionController,
     "local-volume-controller": LocalVolumeController,
+    "volume-replica-controller": ReplicaController,
     "volume-snapshot-controller": SnapshotController,
     "backup-controller": BackupController,
     "notification-controller": AlertNotifier,

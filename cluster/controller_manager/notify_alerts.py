@@ -1,12 +1,15 @@
-"""Sends the firing alerts of the cluster's Prometheus, and the problems of its maintenance window, to the receivers."""
+"""Sends the receivers the firing alerts, and the problems of the maintenance window and of replicated claims."""
 
 import asyncio
 
 import orjson
 
-from cluster.api.resources import NODES, SECRETS
+from cluster.api.resources import NAMESPACES, NODES, SECRETS
+from cluster.backups.standby import survival
+from cluster.clock import utc_now
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.nodes.maintenance_window import WINDOW_KEY, window_informer
+from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError
 from cluster.maintenance.alerts import interrupted_host, is_caused_by
@@ -38,13 +41,16 @@ class AlertNotifier(Notifier):
         secrets = context.informers.of(SECRETS, namespace=NAMESPACE, field_selector=f"metadata.name={NAME}")
         self._name, self._windows = context.settings.cluster_name, window_informer(context)
         self._nodes = context.informers.of(NODES)
+        self._storage = [context.informers.of(resource) for resource in (CLAIMS, VOLUMES, NAMESPACES)]
         super().__init__(context.client, secrets, NAMESPACE, f"cluster/{self._name}", self._problems)
 
     async def _problems(self) -> Findings:
         window = self._windows.get(WINDOW_KEY) or {"metadata": {}}
         alerts = await self._firing_alerts(self._nodes.get(Key("", interrupted_host(progress_in(window)))))
         problems = [*alerts.problems, *problems_in(window, self._name), *notices_in(window, self._name)]
-        return Findings(problems, alerts.is_complete, checked_reasons=REASONS)
+        claims = survival.local_claims(*(informer.list() for informer in self._storage))
+        problems += survival.problems_among(survival.verdicts(claims, utc_now()))
+        return Findings(problems, alerts.is_complete, checked_reasons=(*REASONS, *survival.REASONS))
 
     async def _firing_alerts(self, maintained_node: Object | None) -> Findings:
         try:

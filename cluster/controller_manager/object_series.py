@@ -1,5 +1,5 @@
 """
-Export object state as kube-state-metrics series, from the controllers' informers.
+Export object state as kube-state-metrics series, and that of replicated claims, from the controllers' informers.
 
 An object's lines are rendered on the first scrape and cached until it changes.
 Source of names and labels: kubernetes/kube-state-metrics, docs/metrics.
@@ -10,6 +10,8 @@ from typing import Any
 
 from cluster import prometheus_text
 from cluster.api import resources
+from cluster.backups.standby.survival import Verdict, local_claims, verdicts
+from cluster.clock import utc_now
 from cluster.controller_manager.context import SharedInformers
 from cluster.machinery.objects import Object, controller_of
 from cluster.machinery.quantity import Quantity
@@ -244,8 +246,7 @@ class ObjectSeries:
         families: dict[str, list[str]] = {}
         kept: dict[str, tuple[str, dict[str, list[str]]]] = {}
         for qualified in KINDS:
-            informer = self._informers.existing(resources.named(qualified)) if self._informers is not None else None
-            for obj in informer.list() if informer is not None else ():
+            for obj in self._objects(qualified):
                 metadata = obj["metadata"]
                 rendered = self._cache.get(metadata["uid"])
                 if rendered is None or rendered[0] != metadata["resourceVersion"]:
@@ -254,7 +255,23 @@ class ObjectSeries:
                 for name, lines in rendered[1].items():
                     families.setdefault(name, []).extend(lines)
         self._cache = kept
+        claims = local_claims(*map(self._objects, ("persistentvolumeclaims", "persistentvolumes", "namespaces")))
+        for verdict in verdicts(claims, utc_now()):  # these change with the time too, so they are not cached
+            own = {"namespace": verdict.key.namespace, "persistentvolumeclaim": verdict.key.name}
+            for name, labels, value in _replicated_claim(verdict):
+                families.setdefault(name, []).append(prometheus_text.sample(name, own | labels, value))
         return prometheus_text.page(prometheus_text.counters_and_gauges(families))
+
+    def _objects(self, qualified: str) -> Iterable[Object]:
+        informer = self._informers.existing(resources.named(qualified)) if self._informers is not None else None
+        return informer.list() if informer is not None else ()
+
+
+def _replicated_claim(verdict: Verdict) -> Iterator[tuple[str, dict[str, str], float]]:
+    yield "hanse_replicated_claim_survives", {"reason": verdict.reason}, float(verdict.survives)
+    yield "hanse_replicated_claim_missing_writes", {}, float(bool(verdict.missing_writes))
+    if verdict.complete_until is not None:
+        yield "hanse_replicated_claim_copy_timestamp_seconds", {}, verdict.complete_until.timestamp()
 
 
 def lines_of(qualified: str, obj: Object) -> dict[str, list[str]]:

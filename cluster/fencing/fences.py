@@ -13,6 +13,7 @@ from typing import Annotated
 import msgspec
 
 from cluster.api.quota import is_terminal
+from cluster.api.storage.replicas import Term
 from cluster.earlier_releases import for_releases_until
 from cluster.fencing.timers import Timers, timers_of
 from cluster.machinery.labels import Selector
@@ -79,6 +80,8 @@ class Fence(msgspec.Struct, frozen=True, rename="camel", kw_only=True):
     """The beginnings of the UIDs of the Nodes that could read the URLs of this term."""
     has_old_nodes: Annotated[bool | None, for_releases_until("0.3.0")] = None
     """Nodes of Hanse 0.3.0 need a URL that accepts any size. None until the nodes have reported."""
+    replica: Term | None = None
+    """Set in the fence that a node derives from the record of a replicated volume. No federation confirms that."""
 
     @property
     def key(self) -> Key:
@@ -101,6 +104,12 @@ class Fence(msgspec.Struct, frozen=True, rename="camel", kw_only=True):
         """Return the nodes that have a Pod of the application which has not ended."""
         placed = (pod for pod in pods if pod["spec"].get("nodeName") and not is_terminal(pod))
         return {pod["spec"]["nodeName"] for pod in placed if self.covers(pod)}
+
+
+def fence_for(term: Term) -> Fence:
+    """Return the fence of a replicated volume. Each term has its own key, so no lease continues in the next one."""
+    name = f"{term.claim}/{term.name}"
+    return Fence(namespace=term.namespace, name=name, term=term.name, claims=(term.claim,), replica=term)
 
 
 def owners_of(pod: Object) -> Iterator[str]:

@@ -23,11 +23,12 @@ class Lease(msgspec.Struct):
     """When the Pods were last paused."""
 
     def is_valid(self, now: float) -> bool:
-        return self.deadline is not None and now < self.deadline
+        is_over = self.fence.replica is not None and self.fence.replica.is_revoked
+        return self.deadline is not None and now < self.deadline and not is_over
 
     @property
     def is_revoked(self) -> bool:
-        return self.revoked == self.fence.term
+        return self.fence.replica.is_revoked if self.fence.replica else self.revoked == self.fence.term
 
     def needs_bucket(self, now: float) -> bool:
         timers = self.fence.timers
@@ -65,6 +66,11 @@ class Lease(msgspec.Struct):
         """
         if term == self.fence.term and (is_sealed or self.is_valid(now)):
             self.extend(began)
+
+    def confirm(self, began: float) -> None:
+        """Extend the lease of a replicated volume with a confirmation that was given after `began`."""
+        self.confirmed = max(began, self.confirmed or 0.0)
+        self.extend(began)
 
     def merge(self, other: "Lease") -> None:
         """Take what the node's other program has learned about the same term."""

@@ -58,6 +58,7 @@ class LeaseGuard(NodeLeases):
         self._save(is_running=False)
 
     def _merge(self, other: Saved) -> None:
+        self._node_name = other.node
         super()._merge(replace(other, frozen=set()) if _is_from_kubelet_without_guard(other) else other)
 
     def _enforce(self) -> None:
@@ -89,7 +90,7 @@ class LeaseGuard(NodeLeases):
                 continue
             error = ""
             try:
-                self._record_fences(*await self._get_fences())
+                self._record_fences(await self._get_fences())
             except (ApiError, TimeoutError, ValueError) as failure:
                 if (error := str(failure) or "timed out") != last_error:
                     log.warning("cannot read the fences, retrying: %s", error)

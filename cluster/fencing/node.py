@@ -4,22 +4,23 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import msgspec
 
 from cluster.api import resources
 from cluster.api.quota import is_terminal
+from cluster.api.storage import replicas
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.fencing.enforcement import PodProcesses
 from cluster.fencing.fences import ANSWERS, ENFORCED, GUARDED, NAME, NAMESPACE, PAUSED, SHORT_LEASES, Fence
 from cluster.fencing.lease import Lease
-from cluster.fencing.node_leases import REQUEST_SECONDS, TICK_SECONDS, NodeLeases, Saved
+from cluster.fencing.node_leases import REQUEST_SECONDS, TICK_SECONDS, NodeLeases, Read, Saved
 from cluster.fencing.timers import STANDARD
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import ApiError, Forbidden
 from cluster.process.supervision import restart_on_error
 
@@ -72,6 +73,8 @@ class NodeFences(NodeLeases):
         self._reported = (0.0, None if self._leases else dict.fromkeys(_ANNOTATIONS))
         self._guard_due = clock() + GUARD_SECONDS if self._leases else -math.inf
         self._api_error = ""
+        self._has_records: bool | None = None
+        """Whether the cluster has replicated volumes. None until the watch can tell."""
 
     def refusal(self, pod: Object) -> str:
         """Return why no container of the Pod may start now, or an empty string."""
@@ -85,6 +88,10 @@ class NodeFences(NodeLeases):
         if lapsed is None:
             self._admitted = (self._admitted & self._uids()) | {uid}
             return ""
+        if (term := lapsed.fence.replica) is not None:
+            if term.is_revoked:
+                return f"claim {term.claim} continues from its replica on node {term.witness}"
+            return f"neither the API nor node {term.witness} has confirmed that this node still has claim {term.claim}"
         renewal = self._renewals.get(lapsed.fence.term)
         return (
             f"the federation has not confirmed that this cluster has the current data of BackupSchedule "
@@ -96,6 +103,21 @@ class NodeFences(NodeLeases):
         now = self._clock()
         is_lapsed = any(uid in lease.pods and not lease.is_valid(now) for lease in self._leases.values())
         return is_lapsed or uid in self._enforcer.paused
+
+    def promise(self, node: str, terms: Iterable[str]) -> list[str]:
+        """Confirm the leases of another node's volumes, of which this node has the replicas. Return their terms."""
+        return self._promises.give(node, terms)
+
+    def silences(self) -> dict[str, float]:
+        """Return the seconds since `promise` last confirmed each term."""
+        return self._promises.silences()
+
+    async def final_silences(self) -> dict[str, float]:
+        """Return the `silences` of the terms that are revoked now. Raises ApiError, TimeoutError or ValueError."""
+        await self._read()
+        self._save()
+        ended = {name for name, term in self._promises.terms.items() if term.is_revoked and self._is_saved}
+        return {name: seconds for name, seconds in self.silences().items() if name in ended}
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -142,13 +164,23 @@ class NodeFences(NodeLeases):
 
     async def _watch(self) -> None:
         await self._is_readable.wait()
-        selector = f"metadata.name={NAME}"
-        informer = Informer(self._client, resources.CONFIG_MAPS, namespace=NAMESPACE, field_selector=selector)
-        informer.add_handler(self._wake, lambda _, new: self._wake(new), self._wake)
-        await informer.run()
+        async with asyncio.TaskGroup() as tasks:
+            for namespace, name in ((NAMESPACE, NAME), (replicas.NAMESPACE, replicas.NAME)):
+                selector = f"metadata.name={name}"
+                informer = Informer(self._client, resources.CONFIG_MAPS, namespace=namespace, field_selector=selector)
+                informer.add_handler(self._wake, lambda _, new: self._wake(new), self._wake)
+                tasks.create_task(informer.run())
+            await informer.wait_synced()
+            self._has_records = bool(self._has_records)
 
-    def _wake(self, _config_map: Object) -> None:
+    def _wake(self, config_map: Object) -> None:
+        if name_of(config_map) == replicas.NAME:
+            self._has_records = True
         self._changed.set()
+
+    async def _get_records(self) -> Object | None:
+        """Send no request in a cluster that has never had a replicated volume."""
+        return None if self._has_records is False else await super()._get_records()
 
     async def _follow(self) -> None:
         """Read and report the fences repeatedly. A watch event may be arbitrarily late, so it only causes a read."""
@@ -176,27 +208,44 @@ class NodeFences(NodeLeases):
                     await self._changed.wait()
 
     async def _read(self) -> None:
-        fences, requested = await self._get_fences()
-        pods = await self._list_pods() if fences.keys() - self._leases.keys() else []
+        read, marked = await self._get_fences(), -math.inf
+        if any(_is_renewable(fence) for fence in self._new_fences(read)):
+            marked = await self._replica_renewal.write_mark(self._node_name)
+            read = await self._get_fences()
+        fences = read.fences
+        pods = await self._list_pods() if self._new_fences(read) else []
+        if read.requested < self._read_at:
+            self._changed.set()  # the guard may have read meanwhile, and adds no fence
+            return
         if fences and not self._leases:
             self._guard_due = self._clock() + GUARD_SECONDS
-        is_changed = fences.keys() != self._leases.keys()
-        self._add_leases(fences, pods, requested)
-        self._record_fences(fences, requested)
-        if is_changed:
+        known = {key: lease.fence.replica for key, lease in self._leases.items()}, self._promises.terms
+        self._add_leases(read, pods, marked)
+        self._record_fences(read)
+        self._promises.follow(self._node_name, read.terms)
+        if known != ({key: fence.replica for key, fence in fences.items()}, self._promises.terms):
             self._save()
             self._needs_tick.set()
         self._challenged = {f.challenge: self._challenged.get(f.challenge, self._clock()) for f in fences.values()}
         self.synced.set()
         self._is_readable.set()
 
-    def _add_leases(self, fences: Mapping[Key, Fence], pods: list[Object], requested: float) -> None:
-        """Let Pods that run or start continue under a new fence. The federation relies on that only after a report."""
-        for key in fences.keys() - self._leases.keys():
-            lease = self._leases[key] = Lease(fences[key])
-            lease.pods = {pod["metadata"]["uid"] for pod in pods if lease.fence.covers(pod)}
-            if lease.pods & self._admitted or any(map(self._enforcer.has_containers, lease.pods)):
-                lease.extend(requested)
+    def _new_fences(self, read: Read) -> list[Fence]:
+        return [fence for key, fence in read.fences.items() if key not in self._leases]
+
+    def _add_leases(self, read: Read, pods: list[Object], marked: float) -> None:
+        """
+        Let Pods that run or start continue under a new fence. The federation relies on that only after a report.
+
+        The lease of a replicated volume begins at the time of the mark that was written before the read.
+        """
+        for fence in self._new_fences(read):
+            lease = self._leases[fence.key] = Lease(fence)
+            lease.pods = {pod["metadata"]["uid"] for pod in pods if fence.covers(pod)}
+            if _is_renewable(fence):
+                lease.confirm(marked)
+            elif lease.pods & self._admitted or any(map(self._enforcer.has_containers, lease.pods)):
+                lease.extend(read.requested)
 
     async def _list_pods(self) -> list[Object]:
         """Return the node's Pods. A kubelet that has just started may have running containers of unknown Pods."""
@@ -211,7 +260,8 @@ class NodeFences(NodeLeases):
         is_guarded = self._is_saved and self._has_other_run(GUARD_SECONDS)
         if leases and not is_guarded and self._clock() < self._guard_due:
             return
-        errors = {term: self._renewals[term].error if term in self._renewals else "" for term in leases}
+        errors = {term: self._replica_renewal.error(term) for term in leases}
+        errors |= {term: renewal.error for term, renewal in self._renewals.items() if term in leases}
         answers = {term: self._answer(lease) for term, lease in leases.items()}
         annotations = {
             name: msgspec.json.encode(values).decode() if values else None
@@ -233,3 +283,8 @@ class NodeFences(NodeLeases):
 
     def _uids(self) -> set[str]:
         return {pod["metadata"]["uid"] for pod in self._pods()}
+
+
+def _is_renewable(fence: Fence) -> bool:
+    """Return whether the fence is that of a replicated volume which this node may still use."""
+    return fence.replica is not None and not fence.replica.is_revoked

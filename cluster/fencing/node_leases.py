@@ -10,21 +10,26 @@ import contextlib
 import logging
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.api.storage import replicas
+from cluster.api.storage.replicas import Term, terms_in
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.earlier_releases import for_releases_until
 from cluster.fencing.enforcement import Enforcer, PodProcesses
-from cluster.fencing.fences import NAME, NAMESPACE, Fence, fences_in
+from cluster.fencing.fences import NAME, NAMESPACE, Fence, fence_for, fences_in
 from cluster.fencing.lease import Lease
+from cluster.fencing.promises import Promises
 from cluster.fencing.renewal import Renewal
+from cluster.fencing.replica_renewal import ReplicaRenewal
 from cluster.fencing.timers import STANDARD
-from cluster.machinery.objects import Key
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.objects import Key, Object
+from cluster.machinery.status_errors import ApiError, Forbidden
 from cluster.process.atomic_file import write_atomically
 
 log = logging.getLogger(__name__)
@@ -45,6 +50,19 @@ class Saved(msgspec.Struct):
     """When the request began that returned the fences. A kubelet of Hanse 0.4.0 does not say."""
     saved_at: float | None = None
     """None if the program has stopped."""
+    node: str = ""
+    witnessed: list[Term] = []
+    """The terms that the kubelet confirms to other nodes. It must continue with that if the API server is down."""
+
+
+class Read(NamedTuple):
+    """The result of a consistent read."""
+
+    fences: dict[Key, Fence]
+    requested: float
+    """When it began."""
+    terms: Sequence[Term] = ()
+    """Those of all nodes."""
 
 
 class NodeLeases(ABC):
@@ -75,7 +93,11 @@ class NodeLeases(ABC):
         self._other: Saved | None = None
         """The last content of the other program's file."""
         self._needs_tick, self._is_urgent, self._is_saved = asyncio.Event(), False, True
+        self._node_name = ""
+        self._promises, self._replica_renewal = Promises(clock), ReplicaRenewal(client, clock, self._read_terms)
         if (saved := _read(self._own_file)) is not None and saved.boot_id == boot_id:
+            self._node_name = saved.node
+            self._promises.follow(saved.node, saved.witnessed)
             self._leases = {lease.fence.key: lease for lease in saved.leases}
             self._enforcer.paused, self._read_at = saved.frozen, _last_read_of(saved)
         elif saved is not None:
@@ -112,16 +134,34 @@ class NodeLeases(ABC):
         saved_at = self._other.saved_at if self._other else None
         return saved_at is not None and self._clock() < saved_at + seconds
 
-    async def _get_fences(self) -> tuple[dict[Key, Fence], float]:
-        """Return the fences, and when the request began. Raises ApiError, TimeoutError or ValueError."""
-        requested, config_map = self._clock(), None
-        with contextlib.suppress(NotFound):
-            async with asyncio.timeout(REQUEST_SECONDS):
-                config_map = await self._client.get(resources.CONFIG_MAPS, NAME, namespace=NAMESPACE)
-        return fences_in(config_map), requested
+    async def _get(self, namespace: str, name: str) -> Object | None:
+        async with asyncio.timeout(REQUEST_SECONDS):
+            return await get_or_none(self._client, resources.CONFIG_MAPS, name, namespace)
 
-    def _record_fences(self, fences: Mapping[Key, Fence], requested: float) -> None:
+    async def _get_records(self) -> Object | None:
+        try:
+            return await self._get(replicas.NAMESPACE, replicas.NAME) if self._node_name else None
+        except Forbidden:
+            if self._promises.terms or any(lease.fence.replica for lease in self._leases.values()):
+                raise
+            return None  # the API server has no replicated volumes, and a federation's fences must still be read
+
+    async def _get_fences(self) -> Read:
+        """Read the federation's fences and this node's terms. Raises ApiError, TimeoutError or ValueError."""
+        requested = self._clock()
+        stored, records = await asyncio.gather(self._get(NAMESPACE, NAME), self._get_records())
+        fences, terms = fences_in(stored), terms_in(records)
+        own = [fence_for(term) for term in terms if term.node == self._node_name]
+        return Read(fences | {fence.key: fence for fence in own}, requested, terms)
+
+    async def _read_terms(self) -> set[str]:
+        """Return the terms of this node's volumes that are not revoked. Raises ApiError, TimeoutError or ValueError."""
+        terms = {term.name: term for term in terms_in(await self._get_records())}
+        return {name for name, term in terms.items() if term.node == self._node_name and not term.is_revoked}
+
+    def _record_fences(self, read: Read) -> None:
         """Take the result of a read by either program, unless a later one is known."""
+        fences, requested, _ = read
         if requested < self._read_at:
             return
         is_changed = fences.keys() != self._leases.keys()
@@ -133,7 +173,8 @@ class NodeLeases(ABC):
 
     def _are_counters_due(self) -> bool:
         """Return whether to begin a read while others are on their way. That needs no more requests than usual."""
-        leases = (lease for lease in self._leases.values() if lease.pods and self._reads_counters(lease))
+        leases = (lease for lease in self._leases.values() if lease.pods and not lease.fence.replica)
+        leases = (lease for lease in leases if self._reads_counters(lease))
         pauses = [lease.fence.timers.renewal for lease in leases]
         is_late = bool(pauses) and self._clock() > self._read_at + LATE_SECONDS
         return is_late and self._clock() > self._counted_at + min(pauses) - TICK_SECONDS / 10
@@ -141,7 +182,8 @@ class NodeLeases(ABC):
     async def _read_counters(self) -> None:
         """Take only the confirmations from a read, because its response may be older than one that has arrived."""
         try:
-            fences, requested = await self._get_fences()
+            requested = self._clock()
+            fences = fences_in(await self._get(NAMESPACE, NAME))
         except (ApiError, TimeoutError, ValueError) as error:
             log.debug("cannot read the confirmations: %s", str(error) or "timed out")  # the regular read warns
             return
@@ -152,7 +194,7 @@ class NodeLeases(ABC):
     def _merge(self, other: Saved) -> None:
         """Take what the other program knows."""
         if (read_at := _last_read_of(other)) > self._read_at:
-            self._record_fences({lease.fence.key: lease.fence for lease in other.leases}, read_at)
+            self._record_fences(Read({lease.fence.key: lease.fence for lease in other.leases}, read_at))
         for theirs in other.leases:
             if (lease := self._leases.get(theirs.fence.key)) is not None:
                 lease.merge(theirs)
@@ -166,9 +208,11 @@ class NodeLeases(ABC):
 
     async def _keep(self) -> None:
         """Enforce each lease when it ends. Each renewal has its own task, so that a slow bucket delays nothing else."""
-        async with asyncio.TaskGroup() as tasks:
+        async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as tasks:
+            stack.push_async_callback(self._replica_renewal.close)
             while True:
                 if self._is_idle():
+                    await self._replica_renewal.close()
                     await self._needs_tick.wait()
                 had_work = bool(self._leases or self._enforcer.paused)
                 self._read_other()
@@ -178,13 +222,8 @@ class NodeLeases(ABC):
                 if had_work or self._leases:
                     self._save()
                 leases = {lease.fence.term: lease for lease in self._leases.values() if lease.pods}
-                self._renewals = {term: self._renewals.get(term) or Renewal(self._clock) for term in leases}
-                for term, lease in leases.items():
-                    if not self._renews(lease):
-                        continue
-                    is_silent = self._is_node_silent() and any(map(self._enforcer.has_processes, lease.pods))
-                    if self._renewals[term].is_due(lease, is_silent=is_silent):
-                        tasks.create_task(self._renew(self._renewals[term], lease, is_silent))
+                self._renew_in_buckets(tasks, [lease for lease in leases.values() if not lease.fence.replica])
+                self._renew_replicas(tasks)
                 if self._are_counters_due():
                     self._counted_at = self._clock()
                     tasks.create_task(self._read_counters())
@@ -193,6 +232,20 @@ class NodeLeases(ABC):
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(min([TICK_SECONDS, *(each + 0.01 for each in left if each > 0)])):
                         await self._needs_tick.wait()
+
+    def _renew_in_buckets(self, tasks: asyncio.TaskGroup, leases: Sequence[Lease]) -> None:
+        terms = (lease.fence.term for lease in leases)
+        self._renewals = {term: self._renewals.get(term) or Renewal(self._clock) for term in terms}
+        for lease in filter(self._renews, leases):
+            is_silent = self._is_node_silent() and any(map(self._enforcer.has_processes, lease.pods))
+            if (renewal := self._renewals[lease.fence.term]).is_due(lease, is_silent=is_silent):
+                tasks.create_task(self._renew(renewal, lease, is_silent))
+
+    def _renew_replicas(self, tasks: asyncio.TaskGroup) -> None:
+        """Renew also the leases of unused volumes, because the renewals show the controller that the node lives."""
+        own = (lease for lease in self._leases.values() if lease.fence.replica and not lease.is_revoked)
+        if self._replica_renewal.is_due() and (leases := list(filter(self._renews, own))):
+            tasks.create_task(self._replica_renewal.renew(self._node_name, leases))
 
     async def _renew(self, renewal: Renewal, lease: Lease, is_silent: bool) -> None:
         before, was_valid = (renewal.error, renewal.obstacle), lease.is_valid(self._clock())
@@ -206,6 +259,7 @@ class NodeLeases(ABC):
     def _save(self, *, is_running: bool = True) -> None:
         saved_at = self._clock() if is_running else None
         saved = Saved(self._boot_id, list(self._leases.values()), self._enforcer.paused, self._read_at, saved_at)
+        saved.node, saved.witnessed = self._node_name, list(self._promises.terms.values())
         try:
             write_atomically(self._own_file, msgspec.json.encode(saved), durable=False)
         except OSError as error:

@@ -140,7 +140,7 @@ async def serve(settings: KubeletSettings) -> None:
     from cluster.client.rest import ApiClient
     from cluster.kubelet.kubelet import Kubelet
     from cluster.kubelet.node.certificates import finish_renewals
-    from cluster.kubelet.node.fencing import announce_shutdown
+    from cluster.kubelet.node.fencing import announce_shutdown, hand_over_volumes
     from cluster.kubelet.runtime.cri import CriRuntime
     from cluster.kubelet.server.app import serving
     from cluster.process.stopping import enforce_shutdown
@@ -171,11 +171,13 @@ async def serve(settings: KubeletSettings) -> None:
             if running.done():
                 running.result()
             elif await machine_is_stopping():
-                notify(f"EXTEND_TIMEOUT_USEC={(kubelet.shutdown.seconds + 45) * 1_000_000}")
+                notify(f"EXTEND_TIMEOUT_USEC={(kubelet.shutdown.seconds + 55) * 1_000_000}")
                 if client is not None:
-                    await announce_shutdown(client, settings.node_name)
+                    await announce_shutdown(client, settings.node_name, kubelet.machine.boot_id)
                 if kubelet.shutdown.seconds:
                     await kubelet.end_pods()
+                if kubelet.shutdown.seconds and client is not None:
+                    await hand_over_volumes(client, settings.node_name)
         finally:
             running.cancel()
             stopping.cancel()

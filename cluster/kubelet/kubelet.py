@@ -142,12 +142,12 @@ class Kubelet:
             on_resources_freed=self._requests_changed,
             network_error=lambda: self.registration.network_error,
         )
-        self._fences = None
+        self.fences = None
         if client is not None:
-            self._fences = node_fences(
+            self.fences = node_fences(
                 settings, client, self.workers, lambda: not self.registration.network_error, self.machine.boot_id
             )
-            self.node.fence_refusal, self.node.is_paused = self._fences.refusal, self._fences.is_paused
+            self.node.fence_refusal, self.node.is_paused = self.fences.refusal, self.fences.is_paused
         self.local_volumes = LocalDirectories(
             Path(settings.local_volumes_dir),
             self.node.volumes.is_mounted,
@@ -225,8 +225,8 @@ class Kubelet:
             if self._csi is not None:
                 csi = self._csi.run(self.registration.registered, lambda: self.registration.node)
                 tasks.create_task(csi, name="CSI")
-            if self._fences is not None:
-                tasks.create_task(self._fences.run(), name="fences")
+            if self.fences is not None:
+                tasks.create_task(self.fences.run(), name="fences")
             if unit := self.settings.release_images_unit:
                 tasks.create_task(ReleaseImages(self.node.runtime, unit).keep(), name="release images")
             if self.settings.pod_manifest_path:
@@ -252,8 +252,8 @@ class Kubelet:
         """Watch pods once the Node is registered, because admission needs its labels."""
         await self.registration.registered.wait()
         await services.wait_synced()
-        if self._fences is not None:
-            await self._fences.synced.wait()
+        if self.fences is not None:
+            await self.fences.synced.wait()
         async with asyncio.TaskGroup() as group:
             group.create_task(pods.run(), name="pod informer")
             await pods.wait_synced()

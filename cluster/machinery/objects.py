@@ -50,6 +50,15 @@ def is_being_deleted(obj: Object) -> bool:
     return bool(obj["metadata"].get("deletionTimestamp"))
 
 
+def kind_name(group: str, kind: str) -> str:
+    """Return the kind with its group, such as `Deployment.apps` or `Pod`."""
+    return f"{kind}.{group}" if group else kind
+
+
+def owner_uids(obj: Object) -> set[str]:
+    return {owner["uid"] for owner in obj["metadata"].get("ownerReferences") or ()}
+
+
 def controller_of(obj: Object) -> Object | None:
     """Return the controller's owner reference, or None for an orphan."""
     for reference in obj["metadata"].get("ownerReferences") or ():

@@ -29,6 +29,8 @@ from cluster.maintenance.records import (
     request_of,
     window_in,
 )
+from cluster.maintenance.replica_rules import awaited_replica
+from cluster.maintenance.replicas import read_replicated_claims
 from cluster.maintenance.window import Window
 from cluster.maintenance.workloads import read_application_faults
 
@@ -114,6 +116,7 @@ class Coordinator:
             seconds_healthy=monotonic() - self._healthy_since,
             seconds_obstructed=monotonic() - self._obstructed_since,
             reboot_obstacle=obstacle,
+            awaited_replica="" if turn else awaited_replica(await read_replicated_claims(self._client)),
         )
         is_ready = phase is Phase.DRAINING or (phase is Phase.CHECKING and not faults)
         if not (is_open and is_ready) or obstacle or seen.refusal or seen.other_work:

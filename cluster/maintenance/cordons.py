@@ -6,6 +6,8 @@ from cluster.client.rest import ApiClient
 CORDONED_FOR = "hanse.io/closed-for"
 """Marks a Node that Hanse has cordoned for a reboot, and will uncordon. Other cordons are kept."""
 FOR_COMMAND, FOR_WINDOW = "os-update", "maintenance-window"
+LEAVING = "hanse.io/leaving"
+"""Marks a Node that is cordoned for its removal, so that no replica waits for its return."""
 UNDO_CORDON = {"metadata": {"annotations": {CORDONED_FOR: None}}, "spec": {"unschedulable": None}}
 
 

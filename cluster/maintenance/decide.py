@@ -37,6 +37,8 @@ class Observed:
     is_confirmed: bool = False
     is_confirmation_late: bool = False
     """Whether the federation knows that the host is about to be interrupted, and whether it has taken too long."""
+    awaited_replica: str = ""
+    """It delays the next turn. It is no fault of an update, because a first copy can take hours."""
     drain_obstacle: str = ""
     is_drain_overdue: bool = False
     losses: Losses = field(default_factory=Losses)
@@ -94,7 +96,7 @@ def _between_turns(progress: Progress, seen: Observed, new_id: str) -> Progress:
         why = f": {progress.waiting}" if progress.waiting else ""
         progress = replace(progress, overdue=tuple(left))
         return finish(progress, f"The window closed with {len(left)} of {len(seen.reports)} hosts left{why}.")
-    if (obstacle := seen.fault or seen.other_work) or not left:
+    if (obstacle := seen.fault or seen.other_work or seen.awaited_replica) or not left:
         return replace(progress, waiting=obstacle)
     return replace(progress, turn=Turn(new_id, left[0]), waiting="")
 

@@ -4,11 +4,15 @@ from collections.abc import Iterable, Sequence
 from functools import reduce
 
 from cluster.api import resources
+from cluster.api.quota import is_terminal
+from cluster.api.storage.replicas import Reason
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Key, Object, is_being_deleted, key_of
 from cluster.machinery.pod_claims import claim_keys
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound, TooManyRequests
-from cluster.maintenance import drain_rules as rules
+from cluster.maintenance import drain_rules as rules, replica_rules
+from cluster.maintenance.replica_rules import Outlook, ReplicatedClaim, outlook
+from cluster.maintenance.replicas import read_replicated_claims
 from cluster.waiting import Wait
 
 _BUDGETS, _CLAIMS, _VOLUMES = map(
@@ -23,6 +27,8 @@ class Drain:
 
     Like kubectl, it waits only for the Pods that were there when it began to evict. The successor of a Pod that
     tolerates the cordon may return to the Node, and stops with it.
+
+    It evicts nothing while a replicated claim waits for its replica, and ends when those claims have left the Node.
     """
 
     def __init__(
@@ -30,13 +36,16 @@ class Drain:
     ) -> None:
         """
         Args:
-            seconds: How long evictions may be refused. An evicted Pod also gets its grace period.
+            seconds: How long evictions may be refused. An evicted Pod also gets its grace period. Replicas get the same
+                time to become current, and their claims to switch.
             job_seconds: How long the running Jobs, and other Pods that run to completion, may take before that.
             evicts: False for the only node of a cluster, whose drain only waits for Jobs.
         """
         self._client, self._node, self._seconds, self._evicts = client, node, seconds, evicts
         self._job_limit = Wait(job_seconds)
         self._limit: Wait | None = None
+        self._replica_limit: Wait | None = None
+        self._notice = Wait(replica_rules.NOTICE_SECONDS)
         self._job_pods: set[str] | None = None
         self._pods: set[str] | None = None
         self._grace_periods: dict[str, Wait] = {}
@@ -48,12 +57,16 @@ class Drain:
         return self._limit is None
 
     @property
+    def is_waiting_for_replicas(self) -> bool:
+        return self._replica_limit is not None
+
+    @property
     def has_evicted(self) -> bool:
         return self._pods is not None
 
     @property
     def is_overdue(self) -> bool:
-        limits = (self._limit, *self._grace_periods.values())
+        limits = (self._replica_limit or self._limit, *self._grace_periods.values())
         return all(limit is not None and limit.is_over for limit in limits)
 
     async def step(self) -> str:
@@ -68,7 +81,24 @@ class Drain:
             self.losses = reduce(rules.Losses.including, pods, self.losses)
             return ""
         self._grace_periods = {_uid(pod): self._grace_period(pod) for pod in pods if is_being_deleted(pod)}
-        return await self._evict_next(pods) or (f"Pod {key_of(pods[0])} is still terminating" if pods else "")
+        claims = await read_replicated_claims(self._client)
+        if why := self._awaited_replica(claims) if pods else await _why_claims_remain(self._client, self._node, claims):
+            self._replica_limit = self._replica_limit or Wait(self._seconds)
+            return why
+        if self._replica_limit is not None:
+            self._replica_limit, self._limit = None, self._limit if self.has_evicted else Wait(self._seconds)
+        following = set(replica_rules.following_claims(claims, listed))
+        return await self._evict_next(pods, following) or (
+            f"Pod {key_of(pods[0])} is still terminating" if pods else ""
+        )
+
+    def _awaited_replica(self, claims: Iterable[ReplicatedClaim]) -> str:
+        """Right after the cordon, the controller manager may be about to replace a replica that is unusable."""
+        for claim in (claim for claim in claims if claim.record.node == self._node):
+            may_change = claim.reason == Reason.REPLICA_UNAVAILABLE and not self._notice.is_over
+            if may_change or outlook(claim) is Outlook.WAITS:
+                return replica_rules.describe_wait(claim)
+        return ""
 
     def _awaited_jobs(self, pods: Sequence[Object]) -> list[str]:
         running = {_uid(pod): rules.task_of(pod) for pod in pods if rules.task_of(pod) and not is_being_deleted(pod)}
@@ -76,13 +106,13 @@ class Drain:
             self._job_pods = set(running)
         return [] if self._job_limit.is_over else sorted({running[uid] for uid in running.keys() & self._job_pods})
 
-    async def _evict_next(self, pods: Sequence[Object]) -> str:
+    async def _evict_next(self, pods: Sequence[Object], following: set[Key]) -> str:
         """Return why a Pod cannot be evicted. No Pod stops that its budget does not protect, unless all can."""
         engines = [pod for pod in pods if rules.may_serve_volumes(pod)]
         # A storage engine's budget refuses its eviction until the node's volumes are detached.
         users = await self._users_of_attached_volumes(pods) if engines else []
         running = [pod for pod in pods if not (is_being_deleted(pod) or (users and pod in engines))]
-        in_turns, obstacle = await self._check_budgets(running) if running else ([], "")
+        in_turns, obstacle = await self._check_budgets(running, following) if running else ([], "")
         if not (self.has_evicted and in_turns):
             obstacle = await self._foreseen_refusal(running, pods) or obstacle
         if obstacle:
@@ -99,12 +129,14 @@ class Drain:
         attached = {key for key, volume in volumes.items() if "local" not in volume["spec"]}
         return [pod for pod in pods if claim_keys(pod) & attached]
 
-    async def _check_budgets(self, pods: Sequence[Object]) -> tuple[list[Object], str]:
+    async def _check_budgets(self, pods: Sequence[Object], following: set[Key]) -> tuple[list[Object], str]:
         """Return the Pods that must go one after another, each when a successor is ready, and why some never can."""
         tight = list(rules.tight_budgets((await self._client.list(_BUDGETS))["items"], pods))
         nodes, in_turns = (await self._client.list(resources.NODES))["items"] if tight else [], []
         for budget in tight:
-            volumes = await self._volumes(key for pod in budget.pods for key in claim_keys(pod, ephemeral=False))
+            volumes = await self._volumes(
+                key for pod in budget.pods for key in claim_keys(pod, ephemeral=False) - following
+            )
             movable = [pod for pod in budget.pods if not rules.has_no_successor(pod, nodes, volumes)]
             if (pinned := len(budget.pods) - len(movable)) > budget.allowed and not self.has_evicted:
                 return [], (
@@ -155,8 +187,23 @@ class Drain:
 
 async def pods_to_evict(client: ApiClient, node: str) -> list[Object]:
     """Return the Pods that a drain which began now would evict."""
+    return [pod for pod in await _pods_on(client, node) if not rules.is_skipped(pod)]
+
+
+async def is_drained(client: ApiClient, node: str) -> bool:
+    """Return whether a drain which began now would have nothing to do."""
+    if await pods_to_evict(client, node):
+        return False
+    return not await _why_claims_remain(client, node, await read_replicated_claims(client))
+
+
+async def _why_claims_remain(client: ApiClient, node: str, claims: Sequence[ReplicatedClaim]) -> str:
+    return replica_rules.still_leaving(claims, node, await _pods_on(client, node)) if claims else ""
+
+
+async def _pods_on(client: ApiClient, node: str) -> list[Object]:
     pods = (await client.list(resources.PODS, field_selector=f"spec.nodeName={node}"))["items"]
-    return [pod for pod in pods if not rules.is_skipped(pod)]
+    return [pod for pod in pods if not is_terminal(pod)]
 
 
 async def evict(client: ApiClient, pod: Object, *, dry_run: bool = False) -> str:

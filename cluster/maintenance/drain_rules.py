@@ -102,7 +102,7 @@ def has_no_successor(pod: Object, nodes: Sequence[Object], volumes: Mapping[Key,
     """
     Return whether it is certain that no Pod replaces this one while its node is cordoned.
 
-    `volumes` has the PersistentVolume of each bound claim.
+    `volumes` has the PersistentVolume of each bound claim, except those that follow the Pod to their replica.
     """
     spec = pod["spec"]
     if not controller_of(pod):

@@ -10,7 +10,7 @@ from cluster.maintenance.records import MAX_AGE, RELAYED, REPORT, Report
 from cluster.pki import vouching
 
 IGNORED = "hanse.io/maintenance-ignores-readiness"
-"""Annotation of a workload, a disruption budget or a Namespace. With "true", no update waits for those Pods."""
+"""Annotation of a workload, a disruption budget, a replicated claim or a Namespace. With "true", no update waits."""
 
 READY_SECONDS = 600.0
 """How long hosts and applications may take to become ready after a change."""
@@ -65,9 +65,7 @@ def application_faults(kind: str, objects: Iterable[Object], namespaces: Iterabl
 
     The copies in a drill's namespace serve no one, and a drill that fails must not stop the updates.
     """
-    ignored = {
-        name_of(namespace) for namespace in namespaces if _is_ignored(namespace) or is_drill_namespace(namespace)
-    }
+    ignored = {name_of(namespace) for namespace in namespaces if is_ignored(namespace) or is_drill_namespace(namespace)}
     for obj in objects:
         status = obj.get("status") or {}
         if kind == "PodDisruptionBudget":
@@ -77,9 +75,9 @@ def application_faults(kind: str, objects: Iterable[Object], namespaces: Iterabl
             ready, wanted = status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)
         else:
             ready, wanted = status.get("readyReplicas", 0), obj["spec"].get("replicas", 1)
-        if ready < wanted and not _is_ignored(obj) and key_of(obj).namespace not in ignored:
+        if ready < wanted and not is_ignored(obj) and key_of(obj).namespace not in ignored:
             yield Fault(f"{kind} {key_of(obj)}", f"has {ready} of {wanted} Pods ready", wanted - ready)
 
 
-def _is_ignored(obj: Object) -> bool:
+def is_ignored(obj: Object) -> bool:
     return annotations_of(obj).get(IGNORED) == "true"

@@ -12,6 +12,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, unix_time
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, ServiceUnavailable
+from cluster.maintenance.replicas import read_records
 from cluster.node_autoscaler.decision import decide
 from cluster.node_autoscaler.history import History
 from cluster.node_autoscaler.model import Decision, Notice, Policy, Pool
@@ -26,6 +27,7 @@ BATCH_SECONDS = 1.0
 RECONNECT_SECONDS = 5.0
 """The wait for watches that are being renewed."""
 _DEFAULT_POLICY = Policy()
+_READ_EACH_TIME = ("snapshot_contents", "replica_records")
 
 
 class Advisor:
@@ -36,7 +38,7 @@ class Advisor:
         self._client = client
         watches = Watches(client)
         available = {**vars(watches), "daemon_sets": Informer(client, resources.named("daemonsets.apps"))}
-        watched = [field.name for field in dataclasses.fields(Snapshot) if field.name != "snapshot_contents"]
+        watched = [field.name for field in dataclasses.fields(Snapshot) if field.name not in _READ_EACH_TIME]
         self._informers: dict[str, Informer] = {name: available[name] for name in watched}
         self._events = EventRecorder(client, "node-autoscaler")
         self._recorded: dict[tuple[str, str], float] = {}
@@ -70,7 +72,8 @@ class Advisor:
             await self._check_connection()
             # A claim outlives the creation of its snapshot's content, so reading the claims first misses neither.
             cached = {name: informer.list() for name, informer in self._informers.items()}
-            snapshot = Snapshot(**cached, snapshot_contents=await list_contents(self._client))
+            contents, records = await list_contents(self._client), await read_records(self._client)
+            snapshot = Snapshot(**cached, snapshot_contents=contents, replica_records=records)
         except ApiError:
             self.history.not_ready_since.clear()
             self.history.unneeded_since.clear()

@@ -3,10 +3,11 @@ Find the data that exists only on Nodes that are being removed. Pure.
 
 A volume with node affinity loses its data if a removed Node can access it and no remaining Node can. A `hostPath`
 volume has separate files on each Node where a Pod used it. A snapshot of a local volume is on that volume's Node.
+A replicated claim follows its record, and loses nothing if it can switch to its replica.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cluster.api import resources
@@ -16,8 +17,9 @@ from cluster.api.storage.claims import annotation, nodes_used
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.api.storage.cloud_volumes import as_csi
 from cluster.api.storage.matching import volume_reaches_node
-from cluster.machinery.objects import Key, Object, is_being_deleted, key_of, labels_of, name_of
+from cluster.machinery.objects import Key, Object, is_being_deleted, is_ready, key_of, labels_of, name_of
 from cluster.machinery.pod_claims import claim_keys
+from cluster.maintenance.replica_rules import Outlook, ReplicatedClaim, outlook
 from cluster.node_autoscaler.snapshot import autoscaler_annotation
 from cluster.scheduler.node_info import HOSTNAME_LABEL
 
@@ -41,10 +43,14 @@ class DataHolder:
     """The VolumeSnapshot of a content."""
     stays: bool = False
     """Whether the object also has files on a remaining Node, so that it must not be deleted."""
+    part: str = ""
+    """What the Node has of a replicated claim whose volume is elsewhere, such as "the replica"."""
 
     def __str__(self) -> str:
         if self.resource is snapshots.CONTENTS:
             return f"snapshot {(self.snapshot or self).key}"
+        if self.part:
+            return f"{self.part} of {self.key}"
         return str(self.key) if self.resource is CLAIMS else f"volume {self.key.name}"
 
 
@@ -58,8 +64,10 @@ class LocalData:
         *,
         contents: Iterable[Object] = (),
         pods: Iterable[Object] = (),
+        replicated: Sequence[ReplicatedClaim] = (),
     ) -> None:
         """`labels` are those of each Node. The volumes of `cloud_drivers` outlive the last node of their zone."""
+        recorded = {name_of(claim.volume) for claim in replicated}
         known = {claim["metadata"]["uid"]: claim for claim in claims}
         self._labels, self._by_value = labels, defaultdict[str, set[str]](set)
         for name, node_labels in labels.items():
@@ -71,7 +79,7 @@ class LocalData:
         used = host_path_nodes(volumes, pods)
         for volume in volumes:
             driver = (as_csi(volume)["spec"].get("csi") or {}).get("driver")
-            if driver in cloud_drivers or not (holder := _data_holder(volume, known)):
+            if driver in cloud_drivers or name_of(volume) in recorded or not (holder := _data_holder(volume, known)):
                 continue
             if nodes := used.get(name_of(volume), set()) & labels.keys():
                 if autoscaler_annotation(volume, "safe-to-evict") != "true":
@@ -105,7 +113,7 @@ class LocalData:
             self._on[name].append((nodes, holder, is_separate))
 
     def lost_with(self, name: str, removed: Collection[str]) -> list[DataHolder]:
-        """Return the objects that lose data if this Node goes after the `removed` ones."""
+        """Return the objects that lose data if this Node goes after the `removed` ones, except replicated claims."""
         lost = []
         for nodes, holder, is_separate in self._on.get(name, ()):
             if all(other == name or other in removed for other in nodes):
@@ -113,6 +121,25 @@ class LocalData:
             elif is_separate:
                 lost.append(replace(holder, stays=True))
         return lost
+
+
+def replicated_loss(
+    claim: ReplicatedClaim, name: str, leaving: Collection[str], dead: Collection[str] = ()
+) -> DataHolder | None:
+    """Return what a replicated claim loses with this Node, which is among the `leaving` ones."""
+    record, holder = claim.record, DataHolder(CLAIMS, claim.key, claim.claim["metadata"]["uid"])
+    if name == record.node:
+        if name not in dead and not claim.is_down:
+            return holder if outlook(claim) is Outlook.STAYS else None
+        if record.replica in ("", *leaving):
+            return holder
+        return None if name in dead else replace(holder, stays=True, part="the last writes")
+    if claim.depends_on(name) and record.node not in leaving:
+        return replace(holder, stays=True, part="the replica")
+    # The controller manager retains them soon after the node has returned.
+    if claim.uncopied_since(name) and name not in dead and is_ready(claim.nodes.get(name, {})):
+        return replace(holder, stays=True, part="the last writes")
+    return None
 
 
 def host_path_nodes(volumes: Iterable[Object], pods: Iterable[Object]) -> dict[str, set[str]]:

@@ -4,7 +4,7 @@ from collections import defaultdict
 
 from cluster.api.storage.claims import capacity_bytes, class_of_claim, class_of_volume
 from cluster.api.storage.classes import LOCAL_PROVISIONER
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, key_of, name_of
 from cluster.machinery.pod_claims import claim_names
 from cluster.node_autoscaler.local_data import selected_values
 from cluster.node_autoscaler.snapshot import Snapshot, by_name
@@ -14,6 +14,7 @@ from cluster.scheduler.volumes.capacity import largest_volume
 class NodeStorage:
     def __init__(self, snapshot: Snapshot) -> None:
         self._volumes = [volume for volume in snapshot.volumes if volume["spec"].get("nodeAffinity")]
+        self._records = snapshot.replica_records
         self._provisioners = {name: obj["provisioner"] for name, obj in by_name(snapshot.storage_classes).items()}
         self.local_classes = [name for name, driver in self._provisioners.items() if driver == LOCAL_PROVISIONER]
         """The StorageClasses that every Node serves."""
@@ -37,6 +38,7 @@ class NodeStorage:
         """Return the bytes that each StorageClass would offer on the Node without its volumes."""
         used: defaultdict[str | None, int] = defaultdict(int)
         for volume in self._volumes:
-            if node in selected_values(volume):
+            record = self._records.get(name_of(volume))
+            if node in selected_values(volume) or (record and node in record.others):
                 used[self._provisioners.get(class_of_volume(volume))] += capacity_bytes(volume)
         return {name: free + used[self._provisioners.get(name)] for name, free in self.free[node].items()}

@@ -1,5 +1,6 @@
 """The ClusterRole rules that `Advisor` needs."""
 
+from cluster.api.storage import replicas
 from cluster.machinery.objects import Object
 
 _WATCHED = {
@@ -12,5 +13,6 @@ _WATCHED = {
 RULES: list[Object] = [
     *({"apiGroups": [group], "resources": names, "verbs": ["list", "watch"]} for group, names in _WATCHED.items()),
     {"apiGroups": ["snapshot.storage.k8s.io"], "resources": ["volumesnapshotcontents"], "verbs": ["list"]},
+    {"apiGroups": [""], "resources": ["configmaps"], "resourceNames": [replicas.NAME], "verbs": ["get"]},
     {"apiGroups": [""], "resources": ["events"], "verbs": ["create", "patch"]},
 ]

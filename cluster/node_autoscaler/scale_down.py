@@ -8,12 +8,14 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
+from cluster.api.storage.local_volumes import affinity_for
+from cluster.machinery.objects import labels_of
 from cluster.node_autoscaler.model import Cause, Member, Notice, Pool
 from cluster.node_autoscaler.pods import belongs_to_node, eviction_obstacle, needs_place
 from cluster.node_autoscaler.simulation import Simulation
 from cluster.node_autoscaler.situation import Situation, time_text
 from cluster.node_autoscaler.snapshot import autoscaler_annotation, is_cordoned
-from cluster.scheduler.node_info import NodeInfo
+from cluster.scheduler.node_info import HOSTNAME_LABEL, NodeInfo
 from cluster.scheduler.pod_info import PodInfo
 from cluster.scheduler.preemption import Budget
 
@@ -112,15 +114,23 @@ class ScaleDown:
         for pod in candidate.pods:
             if obstacle := eviction_obstacle(pod, self._budgets[pod.key.namespace], situation.now):
                 return f"Pod {pod.key} {obstacle}"
-        return situation.data_obstacle(candidate.member)
+        return situation.data_obstacle(candidate.member) or situation.replica_obstacle(candidate.member)
 
     def _move_pods(self, name: str) -> str:
         """Move a Node's Pods to other Nodes. If that fails, undo it and return the reason."""
-        pods = self._simulation.remove_node(name)
+        pods, nodes = self._simulation.remove_node(name), self._situation.nodes
+        switching = [claim for claim in self._situation.replicated if claim.record.node == name]
+        for claim in switching:
+            host = labels_of(nodes[claim.record.replica]).get(HOSTNAME_LABEL, claim.record.replica)
+            self._simulation.set_volume(
+                {**claim.volume, "spec": {**claim.volume["spec"], "nodeAffinity": affinity_for(host)}}
+            )
         for pod in sorted(filter(needs_place, pods), key=lambda pod: (bool(pod.shape.affinity), pod.key)):
             self._moves += 1
             if not self._simulation.schedule(pod):
-                self._simulation.restore_node(self._situation.nodes[name], pods)
+                for claim in switching:
+                    self._simulation.set_volume(claim.volume)
+                self._simulation.restore_node(nodes[name], pods)
                 return f"Pod {pod.key} fits no other node"
         return ""
 

@@ -45,6 +45,7 @@ class Simulation:
         for claim in snapshot.resource_claims:
             self._devices.claim_changed(claim)
         self._capacities, self.storage = Capacities(), NodeStorage(snapshot)
+        self._volume_objects = _by_key(snapshot.volumes)
         self._volumes = self._volumes_of(snapshot)
         rng = random.Random(0)  # noqa: S311  (the same cluster gives the same decision)
         self._cycle = Cycle(self.state, claims=self._claims, rng=rng, devices=self._devices, volumes=self._volumes)
@@ -71,11 +72,19 @@ class Simulation:
             free.set(volume)
         for capacity in snapshot.capacities:
             capacities.set(capacity)
-        claims, volumes, classes = map(_by_key, (snapshot.volume_claims, snapshot.volumes, snapshot.storage_classes))
+        claims, volumes, classes = (
+            _by_key(snapshot.volume_claims),
+            self._volume_objects,
+            _by_key(snapshot.storage_classes),
+        )
         supply = Supply(volumes.get, classes.get, _by_key(snapshot.csi_drivers).get, free, capacities)
         # A volume that is attached and unused is about to be detached, so it needs no new node.
         attached = Attached(claims.get, volumes.get, classes.get, self._csi_nodes.get, lambda _: ())
         return Volumes(self.state, claims.get, supply, attached)
+
+    def set_volume(self, volume: Object) -> None:
+        """Replace a bound volume, as the switch of a replicated claim does."""
+        self._volume_objects[key_of(volume)] = volume
 
     def _all_slices(self) -> list[Object]:
         return [resource_slice for slices in self._slices.values() for resource_slice in slices]

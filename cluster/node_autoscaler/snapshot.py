@@ -1,8 +1,9 @@
 """The objects of a cluster that one decision reads. Pure."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
+from cluster.api.storage.replicas import Record
 from cluster.machinery import objects
 from cluster.machinery.objects import Object
 
@@ -25,6 +26,7 @@ class Snapshot:
     device_classes: Sequence[Object] = ()
     resource_slices: Sequence[Object] = ()
     snapshot_contents: Sequence[Object] = ()
+    replica_records: Mapping[str, Record] = field(default_factory=dict)
 
 
 def by_name(objects: Sequence[Object]) -> dict[str, Object]:

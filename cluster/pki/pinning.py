@@ -13,7 +13,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
 from cluster.pki.authority import PkiError
+from cluster.pki.inspect import is_signed_by_one_of
 
+SIGNER = "signing-ca"
+"""The key of a federation's ConfigMap cluster-info with the pin of the CA that issues the agents' certificates."""
 _PIN = re.compile(r"sha256:[0-9a-f]{64}")
 
 
@@ -27,6 +30,12 @@ def pin_of(certificate: x509.Certificate) -> str:
 def pins_of(bundle_pem: bytes) -> tuple[str, ...]:
     """Return the pin of every certificate in a bundle. Raises PkiError."""
     return tuple(pin_of(certificate) for certificate in _load(bundle_pem))
+
+
+def issuer_pin(certificate_pem: bytes, bundle_pem: bytes) -> str:
+    """Return the pin of the bundle's CA that issued the certificate, or an empty string. Raises PkiError."""
+    certificate = _load(certificate_pem)[0]
+    return next((pin_of(each) for each in _load(bundle_pem) if is_signed_by_one_of(certificate, [each])), "")
 
 
 def check_pin(text: str) -> str:

@@ -43,8 +43,8 @@ _BOOKMARK_SECONDS = 60.0
 CatchUpCallback = Callable[[bool], None]
 
 
-class TooNewError(Exception):
-    """The cache did not reach the requested revision in time."""
+class TooNewError(StoreError):
+    """The cache did not reach the requested revision in time. Like a slow store, that passes, and must end no job."""
 
     def __init__(self, requested: int, current: int) -> None:
         super().__init__(f"Too large resource version: {requested}, current: {current}")

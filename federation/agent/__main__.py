@@ -122,7 +122,7 @@ async def _run_until_stopped(options: argparse.Namespace, member: ClientConfig) 
         pod="" if options.kubeconfig else socket.gethostname(),
     )
     notify_ready()
-    if options.kubeconfig or "HTTPS_PROXY" in map(str.upper, os.environ):
+    if options.kubeconfig:
         await run_until_signal(run(invited, member), "agent")
     else:
         await run_until_signal(run_with_cluster_proxy(member, lambda: run(invited, member)), "agent")

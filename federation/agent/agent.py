@@ -11,11 +11,13 @@ from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
+from cluster.process.cancellation import run_uninterrupted
 from federation.agent.cluster_status import report
 from federation.agent.heartbeat import announce_restart, send_heartbeats
 from federation.agent.leave import depart
 from federation.agent.login import USER_AGENT, AgentOptions, Login
 from federation.agent.member_access import follow_kubeconfig
+from federation.agent.own_pod import PodDeletedError, until_deleted
 from federation.agent.peer_probes import observe
 from federation.agent.propagation import propagate
 from federation.agent.tunnel_client import serve_tunnels
@@ -34,7 +36,7 @@ PAUSE = 2.0
 
 
 async def run(invited: AgentOptions, member_config: ClientConfig) -> None:
-    """Run until cancelled or until the member has left."""
+    """Run until cancelled, or until the member has left or the agent's Pod is deleted."""
     anonymous = ClientConfig(servers=(invited.server,)).behind_proxy(os.environ)
     async with (
         ApiClient(member_config, user_agent=USER_AGENT) as member,
@@ -65,15 +67,20 @@ async def run(invited: AgentOptions, member_config: ClientConfig) -> None:
                 tasks.create_task(propagate(reading, federation, own, invited.cluster, watchers), name="propagation")
                 if path := invited.member_kubeconfig:
                     tasks.create_task(follow_kubeconfig(path, (member, member_probe, own)), name="kubeconfig")
+                if invited.pod:
+                    tasks.create_task(until_deleted(own, invited.pod), name="Pod")
                 if invited.tunnel:
                     tunnels = serve_tunnels(federation, own, invited.cluster, lambda: login.private_servers)
                     tasks.create_task(tunnels, name="tunnel")
         except* LeavingError:
             is_leaving = True
             await depart(federation, member, invited.cluster)
+        except* PodDeletedError:
+            log.info("stopping, because Pod %s is being deleted", invited.pod)
         finally:
             if invited.pod and not is_leaving:
-                await announce_restart(heartbeats, member_probe, invited.cluster, invited.pod)
+                # The kubelet's signal comes just after the deletion of the Pod.
+                await run_uninterrupted(announce_restart(heartbeats, member_probe, invited.cluster, invited.pod))
 
 
 async def _until_leaving(clusters: Informer, name: str) -> None:

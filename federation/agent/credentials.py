@@ -18,6 +18,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 from cluster.pki.authority import PkiError
 from cluster.pki.inspect import inspect_certificate
+from cluster.pki.pinning import issuer_pin
 from cluster.pki.validity import BACKDATE
 from federation.api.kinds import GROUP, SYSTEM_NAMESPACE
 from federation.membership.tokens import MEMBER_LABEL
@@ -26,6 +27,7 @@ SECRET = "federation-agent"  # noqa: S105 - a name, not a secret
 CLUSTER = f"{GROUP}/cluster"
 _SERVERS = "servers"
 """Secret key for the server list, so that the agent can start while its initial server is down."""
+_PINS = "ca-cert-hash"
 RENEW_AT = 0.7
 """Fraction of the certificate's lifetime after which it is renewed."""
 
@@ -42,6 +44,13 @@ class Credentials:
     ends: dt.datetime
     servers: tuple[str, ...] = ()
     """URLs of all known federation API servers."""
+    pins: tuple[str, ...] = ()
+    """The pins of the agent's flags, from which it has learned `authority`."""
+
+    @property
+    def issuer(self) -> str:
+        """The pin of the CA that issued the certificate. Raises PkiError."""
+        return issuer_pin(self.certificate, self.authority)
 
     @property
     def renew_at(self) -> dt.datetime:
@@ -58,12 +67,14 @@ class Credentials:
         return tuple(dict.fromkeys((first, *self.servers)))
 
 
-def credentials_of(authority: bytes, certificate: bytes, key: bytes, servers: Sequence[str] = ()) -> Credentials:
+def credentials_of(
+    authority: bytes, certificate: bytes, key: bytes, servers: Sequence[str] = (), pins: Sequence[str] = ()
+) -> Credentials:
     """Build credentials from PEM data. Raises PkiError."""
     info = inspect_certificate(certificate)
     # Certificates are backdated to allow for clock skew.
     begins = min(info.not_before + BACKDATE, info.not_after)
-    return Credentials(authority, certificate, key, begins, info.not_after, tuple(servers))
+    return Credentials(authority, certificate, key, begins, info.not_after, tuple(servers), tuple(pins))
 
 
 async def load(member: ApiClient, cluster: str) -> Credentials | None:
@@ -78,8 +89,11 @@ async def load(member: ApiClient, cluster: str) -> Credentials | None:
     try:
         names = ("ca.crt", "tls.crt", "tls.key")
         authority, certificate, key = (base64.b64decode(data.get(name) or "", validate=True) for name in names)
-        servers = base64.b64decode(data.get(_SERVERS) or "", validate=True).decode("ascii", "replace").split()
-        return credentials_of(authority, certificate, key, servers)
+        servers, pins = (
+            base64.b64decode(data.get(name) or "", validate=True).decode("ascii", "replace").split()
+            for name in (_SERVERS, _PINS)
+        )
+        return credentials_of(authority, certificate, key, servers, pins)
     except (PkiError, binascii.Error):
         return None
 
@@ -91,6 +105,7 @@ async def save(member: ApiClient, cluster: str, credentials: Credentials) -> Non
         "tls.crt": credentials.certificate,
         "tls.key": credentials.key,
         _SERVERS: "\n".join(credentials.servers).encode(),
+        _PINS: "\n".join(credentials.pins).encode(),
     }
     secret: Object = {
         "apiVersion": "v1",

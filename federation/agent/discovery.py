@@ -14,7 +14,7 @@ import orjson
 from cluster.client.kubeconfig import ClientConfig, KubeconfigError, parse_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.pki.authority import PkiError
-from cluster.pki.pinning import pinned
+from cluster.pki.pinning import SIGNER, pinned
 from federation.membership.invite import INFO_PATH
 
 
@@ -32,6 +32,8 @@ class ClusterInfo:
     """URLs of the API servers. The list is unauthenticated, so each server must present a certificate from the CA."""
     private_servers: tuple[tuple[str, str], ...] = ()
     """As in ClientConfig."""
+    signer: str = ""
+    """The pin of the CA that issues certificates. Empty if no rotation has published it."""
 
 
 async def discover(server: str, pins: Collection[str], user_agent: str) -> ClusterInfo:
@@ -42,12 +44,9 @@ async def discover(server: str, pins: Collection[str], user_agent: str) -> Clust
     return ClusterInfo(pinned_authority_of(cluster_info.authority, pins), cluster_info.servers)
 
 
-async def fetch_cluster_info(client: ApiClient, pins: Collection[str]) -> ClusterInfo:
+async def fetch_cluster_info(client: ApiClient) -> ClusterInfo:
     """Fetch cluster-info over a trusted connection, which is how a new CA is learned. Raises like `discover`."""
-    cluster_info = parse_cluster_info(await client.request("GET", INFO_PATH))
-    if pins:
-        pinned_authority_of(cluster_info.authority, pins)
-    return cluster_info
+    return parse_cluster_info(await client.request("GET", INFO_PATH))
 
 
 def pinned_authority_of(bundle: bytes, pins: Collection[str]) -> bytes:
@@ -62,10 +61,11 @@ def pinned_authority_of(bundle: bytes, pins: Collection[str]) -> bytes:
 def parse_cluster_info(info: bytes) -> ClusterInfo:
     """Parse the cluster-info ConfigMap. Raises DiscoveryError."""
     try:
-        text = orjson.loads(info)["data"]["kubeconfig"].encode()
+        data = orjson.loads(info)["data"]
+        text = data["kubeconfig"].encode()
         # The kubeconfig has no users or contexts, so add a context to read its only cluster.
         config = {**orjson.loads(text), "current-context": "", "contexts": [{"name": "-", "context": {"cluster": ""}}]}
         parsed = parse_kubeconfig(orjson.dumps(config), source=INFO_PATH, base=Path("/nonexistent"), context="-")
     except (orjson.JSONDecodeError, KeyError, TypeError, AttributeError, KubeconfigError) as error:
         raise DiscoveryError(f"cannot parse {INFO_PATH}: {error!r}. Run `federate join --pull` again.") from error
-    return ClusterInfo(parsed.ca_data, parsed.servers, parsed.private_servers)
+    return ClusterInfo(parsed.ca_data, parsed.servers, parsed.private_servers, data.get(SIGNER, ""))

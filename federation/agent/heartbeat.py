@@ -29,7 +29,7 @@ async def send_heartbeats(federation: ApiClient, member: ApiClient, cluster: str
             is_slow.clear()
             why = miss.message if miss is not None else ""
             if miss is None or miss.reason in LOCKED_OUT:
-                why = await _update_lease(federation, cluster, miss, rejected) or why
+                why = await update_lease(federation, cluster, miss, rejected) or why
             if why != failing:
                 log.log(logging.WARNING if why else logging.INFO, "heartbeat: %s", why or "recovered")
                 failing = why
@@ -47,11 +47,11 @@ async def announce_restart(federation: ApiClient, member: ApiClient, cluster: st
         return
     if own["metadata"].get("deletionTimestamp") and nodes["items"]:
         excuse = Miss("its Pod is being replaced", AGENT_RESTARTING)
-        if why := await _update_lease(federation, cluster, excuse, lambda: None):
+        if why := await update_lease(federation, cluster, excuse, lambda: None):
             log.warning("cannot announce the agent's restart: %s", why)
 
 
-async def _update_lease(federation: ApiClient, cluster: str, excuse: Miss | None, rejected: Callable[[], None]) -> str:
+async def update_lease(federation: ApiClient, cluster: str, excuse: Miss | None, rejected: Callable[[], None]) -> str:
     """
     Renew the Lease, or only annotate it with the excuse. Return an error message, or an empty string on success.
 

@@ -4,7 +4,8 @@ Obtains, renews and recovers the agent's client certificate for the federation.
 - No certificate: use the token in --token-file, which is reread so that a new token needs no restart.
 - At 70 % of its lifetime: renew with the certificate itself.
 - Expired: prove possession of its key, and fall back to the token.
-- Rejected: use the token. The Cluster left and rejoined, or the federation has a new CA.
+- Another CA signs: renew with the certificate itself.
+- Rejected: use the token. The Cluster left and rejoined, or the agent has missed a rotation of the CAs.
 """
 
 import asyncio
@@ -19,20 +20,26 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from cluster import text_file
+from cluster.api.resources import LEASES
 from cluster.client.certificate_requests import DeniedError
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
+from cluster.fencing.federation_trust import ANNOTATION, Trust
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.authority import PkiError
 from cluster.pki.issue import KeyPair
+from cluster.pki.pinning import pins_of
 from cluster.pki.return_proof import make_proof
 from federation.agent import credentials as store
 from federation.agent.credentials import Credentials, credentials_of
 from federation.agent.discovery import ClusterInfo, DiscoveryError, discover, fetch_cluster_info, pinned_authority_of
 from federation.agent.registration import request_certificate
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.membership.agents import lease_name
 from federation.membership.bootstrap_tokens import read_token
 from federation.membership.return_proof import AGENT_PROOF
+from federation.membership.trust import is_new_bundle
 
 log = logging.getLogger(__name__)
 
@@ -41,7 +48,7 @@ FIRST_PAUSE, LAST_PAUSE = 1.0, 15.0
 """Initial and maximum seconds between authentication attempts."""
 RENEW_PAUSE, REFUSED_PAUSE = 10.0, 10.0
 SERVER_REFRESH_SECONDS = 60.0
-"""Seconds between refreshes of the federation's server list."""
+"""Seconds between refreshes of the federation's servers and CAs."""
 RETRYABLE_ERRORS = (DeniedError, DiscoveryError, ApiError, PkiError, OSError, ValueError, TimeoutError)
 
 
@@ -81,6 +88,7 @@ class Login:
     _refused: asyncio.Event = field(default_factory=asyncio.Event)
     _refused_at: float = 0.0
     _credentials: Credentials | None = None
+    _stored: Credentials | None = None
 
     def refused(self) -> None:
         """Record that the federation rejected the credentials."""
@@ -91,11 +99,11 @@ class Login:
         """Block until valid credentials are available. `identity` is the UID of the member's kube-system."""
         self._identity = identity
         try:
-            kept = await store.load(self.member, self.invited.cluster)
+            self._stored = await store.load(self.member, self.invited.cluster)
         except ApiError as error:
             log.warning("cannot load stored credentials: %s", error)
-            kept = None
-        if kept is not None and kept.ends > self.now() and self._is_pinned(kept):
+        kept = self._pinned(self._stored) if self._stored is not None else None
+        if kept is not None and kept.ends > self.now():
             await self._use(kept)
             return
         await self._reauthenticate(kept)
@@ -103,42 +111,61 @@ class Login:
     async def run(self) -> None:
         """Renew the certificate when it is due and reauthenticate when it is rejected, until cancelled."""
         while True:
-            credentials = self._credentials
-            assert credentials is not None  # noqa: S101 - set by `get`
-            wait = (credentials.renew_at - self.now()).total_seconds()
+            wait = (self._held.renew_at - self.now()).total_seconds()
             try:
                 async with asyncio.timeout(max(0.0, wait)):
                     await self._refused.wait()
-                await self._reauthenticate(credentials, is_needed=self._is_still_refused)
+                await self._reauthenticate(self._held, is_needed=self._is_still_refused)
                 # If a new certificate is rejected too, requesting one every two seconds would not help.
                 await asyncio.sleep(REFUSED_PAUSE)
                 self._refused.clear()
             except TimeoutError:
-                await self._renew(credentials)
+                await self._renew(self._held)
 
     async def follow(self) -> None:
-        """Keep the list of federation API servers current until cancelled. Call after `get`."""
+        """Keep the federation's servers and CAs current until cancelled. Call after `get`."""
         while True:
-            credentials = self._credentials
             try:
-                info = await fetch_cluster_info(self.clients[0], self.invited.pins)
-                self.private_servers = dict(info.private_servers)
-                if credentials is not None and credentials is self._credentials and info.servers != credentials.servers:
-                    log.info("the federation's servers are %s", ", ".join(info.servers))
-                    await self._use_and_store(dataclasses.replace(credentials, servers=info.servers))
+                await self._follow(await fetch_cluster_info(self.clients[0]))
             except RETRYABLE_ERRORS as error:
-                log.info("cannot refresh the federation's server list: %s", _error_message(error))
+                log.info("cannot refresh the federation's servers and CAs: %s", _error_message(error))
             await asyncio.sleep(SERVER_REFRESH_SECONDS)
+
+    async def _follow(self, info: ClusterInfo) -> None:
+        """A rotation of the CAs waits for the record on the heartbeat, so that names only what is stored."""
+        self.private_servers = dict(info.private_servers)
+        if info.servers != self._held.servers:
+            log.info("the federation's servers are %s", ", ".join(info.servers))
+            await self._use_and_store(dataclasses.replace(self._held, servers=info.servers))
+        if await is_new_bundle(self.clients[0], info.authority):
+            log.info("the federation's CAs are %s", ", ".join(pins_of(info.authority)))
+            await self._use_and_store(dataclasses.replace(self._held, authority=info.authority))
+        if info.signer not in ("", self._held.issuer) and info.signer in pins_of(self._held.authority):
+            await self._replace_certificate()
+        if (held := self._held) != self._stored:
+            await store.save(self.member, self.invited.cluster, held)
+            self._stored = held
+        # The key that has signed an agent's credentials is that of a CA.
+        record = {ANNOTATION: Trust(pins_of(held.authority), held.issuer).text()}
+        name = lease_name(self.invited.cluster)
+        await self.clients[0].patch(LEASES, name, {"metadata": {"annotations": record}}, namespace=SYSTEM_NAMESPACE)
+
+    @property
+    def _held(self) -> Credentials:
+        assert self._credentials is not None  # noqa: S101 - set by `get`
+        return self._credentials
+
+    async def _replace_certificate(self) -> None:
+        pair = await self._request_certificate(self.clients[0])
+        await self._accept_certificate(ClusterInfo(self._held.authority, self._held.servers), pair)
+        log.info("renewed the certificate")
 
     async def _renew(self, credentials: Credentials) -> None:
         if credentials.ends <= self.now():
             await self._reauthenticate(credentials)
             return
         try:
-            info = await fetch_cluster_info(self.clients[0], self.invited.pins)
-            pair = await self._request_certificate(self.clients[0])
-            await self._accept_certificate(info, pair)
-            log.info("renewed the certificate")
+            await self._replace_certificate()
         except RETRYABLE_ERRORS as error:
             log.warning(
                 "cannot renew the certificate, which expires at %s: %s", credentials.ends, _error_message(error)
@@ -154,7 +181,7 @@ class Login:
         pause = FIRST_PAUSE
         while is_needed():
             ways: list[Callable[[], Awaitable[None]]] = [self._bootstrap_with_token]
-            if lost is not None and lost.ends <= self.now() and self._is_pinned(lost):
+            if lost is not None and lost.ends <= self.now():
                 ways.insert(0, functools.partial(self._renew_expired_certificate, lost))
             for way in ways:
                 try:
@@ -196,12 +223,14 @@ class Login:
         )
 
     async def _accept_certificate(self, info: ClusterInfo, pair: KeyPair) -> None:
-        await self._use_and_store(credentials_of(info.authority, pair.certificate_pem, pair.key_pem, info.servers))
+        certificate, key = pair.certificate_pem, pair.key_pem
+        await self._use_and_store(credentials_of(info.authority, certificate, key, info.servers, self.invited.pins))
 
     async def _use_and_store(self, held: Credentials) -> None:
         await self._use(held)
         try:
             await store.save(self.member, self.invited.cluster, held)
+            self._stored = held
         except ApiError as error:
             log.warning("cannot store the certificate in the cluster, so a restart will need a token: %s", error)
 
@@ -210,14 +239,15 @@ class Login:
         for client in self.clients:
             await client.use(held.config(self.invited.server))
 
-    def _is_pinned(self, kept: Credentials) -> bool:
-        if not self.invited.pins:
-            return True
+    def _pinned(self, kept: Credentials) -> Credentials | None:
+        """Return the stored credentials. If the member has joined again with other pins, only those CAs count."""
+        pins = self.invited.pins
+        if not pins or kept.pins == pins:
+            return kept
         try:
-            pinned_authority_of(kept.authority, self.invited.pins)
+            return dataclasses.replace(kept, authority=pinned_authority_of(kept.authority, pins), pins=pins)
         except DiscoveryError:
-            return False
-        return True
+            return None
 
 
 def _error_message(error: Exception) -> str:

@@ -20,6 +20,9 @@ RETRY_DELAY = 2.0  # seconds
 
 async def run_with_cluster_proxy(member: ClientConfig, run: Callable[[], Coroutine[Any, Any, None]]) -> None:
     """Return when the agent ends or the proxy changes. The kubelet then starts the container again."""
+    if "HTTPS_PROXY" in map(str.upper, os.environ):  # the Pod's own takes precedence
+        await run()
+        return
     async with ApiClient(member, connections=1) as client, asyncio.TaskGroup() as tasks:
         variables = await _read(client)
         os.environ.update(variables)

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from cluster.api.resources import Resource
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key, Object, kind_name
 from federation.api.resources import CLUSTER_PLACEMENTS, PLACEMENTS, placement_name
 
 
@@ -16,7 +16,7 @@ class Ref(NamedTuple):
     name: str
 
     def __str__(self) -> str:
-        kind = f"{self.kind}.{self.group}" if self.group else self.kind
+        kind = kind_name(self.group, self.kind)
         return f"{kind} {self.namespace}/{self.name}" if self.namespace else f"{kind} {self.name}"
 
 

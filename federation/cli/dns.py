@@ -10,7 +10,7 @@ import click
 from cluster.cli_support.options import dns_provider_options
 from cluster.earlier_releases import for_releases_until
 from federation.cli.frame import FEDERATION, JSON, print_json, report_errors
-from federation.dns.edits import values_of
+from federation.dns.edits import is_within, values_of
 from federation.dns.providers.choose import EMBEDDED, PROVIDERS, ProviderOptions
 from federation.host import control_plane, home as homes
 from federation.host.dns_delegation import delegate
@@ -61,7 +61,8 @@ def dns_status(context: click.Context, name: str | None, pending: bool, federati
         context.invoke(dns_plan, federation=federation, as_json=as_json)
         return
     with report_errors(as_json):
-        records, problems = asyncio.run(control_plane.dns_status(homes.select_home(federation)))
+        home = homes.select_home(federation)
+        records, problems = asyncio.run(control_plane.dns_status(home))
         if name:
             name = name.rstrip(".").lower()
             records = [record for record in records if record["name"] == name]
@@ -79,6 +80,8 @@ def dns_status(context: click.Context, name: str | None, pending: bool, federati
             click.echo(
                 f"No DNS records for {name}." if name else "No DNS records: no member cluster serves a Service yet."
             )
+        if name and not is_within(name, zone := home.require().dns_zone):
+            click.echo(f"The name is not in the federation's zone, {zone}.")
         for problem in problems:
             click.echo(f"{problem}.", err=not name)  # scripts search the list of records for the name of a cluster
 

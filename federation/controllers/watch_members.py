@@ -263,7 +263,7 @@ class ClusterStatusController:
         """Record a missed probe, taking other agents' probe results into account."""
         before, now = self._health.get(name, Health()), self._clock()
         cluster = self.clusters.get(Key("", name)) or {"metadata": {}}
-        if miss.reason in health.LOCKED_OUT:
+        if miss.reason in health.ANSWERED:
             is_lost = is_confirmed_lost(cluster)
             self._set_health(name, health.after_lockout(before, now, miss, is_confirmed_lost=is_lost), miss.message)
             return

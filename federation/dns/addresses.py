@@ -16,6 +16,8 @@ from federation.dns.faults import ENTRY, Fault, endpoint_fault, endpoints_in
 AUTO, LOAD_BALANCER, EXTERNAL_IPS, NODES = "Auto", "LoadBalancer", "ExternalIPs", "Nodes"
 MAX_NODES = 8
 """Maximum nodes per member in a response: enough to survive failures, few enough to fit many members in UDP."""
+NO_READY_NODE = Fault(ENTRY, "no node that could serve the Service is ready")
+_ONLY_NODE_PORTS = Fault(ENTRY, "the load balancer is pending, so only the node ports are open", is_relative=True)
 _MAX_REPORTED = 64
 _NO_BALANCING = "node.kubernetes.io/exclude-from-external-load-balancers"
 
@@ -66,7 +68,8 @@ def facts_of(
     listed = list(endpoints_in(endpoints))
     ready = [endpoint for endpoint in listed if endpoint.is_ready]
     spec, ingress = service["spec"], _ingress(service)
-    local = {endpoint.node for endpoint in ready if endpoint.node} if _is_local(service) else None
+    working = [endpoint for endpoint in ready if endpoint.works] or ready
+    local = {endpoint.node for endpoint in working if endpoint.node} if _is_local(service) else None
     ports = spec.get("ports") or [None]
     faults = [endpoint_fault(f"port {(port or {}).get('name')}", "the Service", listed, port) for port in ports]
     addresses: Iterable[str] = ()
@@ -83,12 +86,31 @@ def facts_of(
         addresses = addresses or spec["externalIPs"]
     elif wants_nodes(service, source) and (source == NODES or _serves_on_nodes(service, nodes)):
         addresses = node_addresses(nodes, local, spec.get("ipFamilies") or ())
+        if ready and not _usable_nodes(nodes, local):
+            faults.append(NO_READY_NODE)
+        if source == AUTO and _awaits_ports(spec):
+            faults.append(_ONLY_NODE_PORTS)
     valid = tuple(dict.fromkeys(address for address in addresses if is_address(address)))
-    if ready and not (valid or hostnames):
+    if ready and not (valid or hostnames) and NO_READY_NODE not in faults:
         is_internal = spec.get("type") not in ("NodePort", "LoadBalancer")
         faults.append(Fault(ENTRY, "the Service has no external address", is_absent=is_internal))
     count = len({endpoint.address for endpoint in ready})
     return ServiceFacts(valid, hostnames, count, faults=tuple(filter(None, faults)))
+
+
+def _awaits_ports(spec: Object) -> bool:
+    """Return whether a load balancer would open other ports than the nodes do."""
+    return spec["type"] == "LoadBalancer" and any(
+        port["port"] != port.get("nodePort") for port in spec.get("ports") or ()
+    )
+
+
+def despite_unready_nodes(facts: ServiceFacts, addresses: tuple[str, ...], hostnames: tuple[str, ...]) -> ServiceFacts:
+    """Keep what is published for a member while it restarts the services of its last node, which goes on serving."""
+    if NO_READY_NODE not in facts.faults:
+        return facts
+    others = tuple(fault for fault in facts.faults if fault != NO_READY_NODE)
+    return replace(facts, addresses=addresses, hostnames=hostnames, faults=others)
 
 
 def external_addresses(service: Object) -> list[str]:
@@ -107,7 +129,7 @@ def node_addresses(
         only: names of the eligible nodes; None means all.
         families: `IPv4`, `IPv6`; empty means both.
     """
-    usable = [node for node in nodes if _usable(node) and (only is None or node["metadata"]["name"] in only)]
+    usable = _usable_nodes(nodes, only)
     # In a single-node cluster, kubeadm excludes the only node from load balancing.
     chosen = [node for node in usable if _NO_BALANCING not in (node["metadata"].get("labels") or {})] or usable
     chosen = sorted(chosen, key=lambda node: str(node["metadata"]["name"]))
@@ -142,6 +164,10 @@ def one_per_family(reported: Sequence[str], families: Sequence[str] = ()) -> lis
     for address in filter(is_address, reported[:_MAX_REPORTED]):
         first.setdefault(f"IPv{ip_address(address).version}", address)
     return [address for family, address in first.items() if not families or family in families]
+
+
+def _usable_nodes(nodes: Sequence[Object], only: "set[str] | None") -> list[Object]:
+    return [node for node in nodes if _usable(node) and (only is None or node["metadata"]["name"] in only)]
 
 
 def _usable(node: Object) -> bool:

@@ -5,6 +5,8 @@ from typing import NamedTuple
 
 from cluster.machinery.objects import Object
 from federation.dns.endpoints import LEAVING, READY, SUSPECT, DnsState, MemberFacts, most_complete
+from federation.dns.faults import Fault
+from federation.dns.host_claims import MAX_NAME, why_invalid
 from federation.dns.policies import FAILOVER, WEIGHTED, DnsPolicy
 
 FIELD = "clusterProblems"
@@ -47,6 +49,10 @@ def cluster_problems(
         reachable: the same members, without the addresses that fail their probes.
         earlier: the stored problems. They stand for a member that has not been read since a restart.
     """
+    if invalid := why_invalid(name):
+        for member in members:
+            yield ClusterProblem(name[:MAX_NAME], member.cluster, False, NOT_SERVING, f"the name is invalid: {invalid}")
+        return
     published = decided.clusters
     best = {member.cluster for member in most_complete([each for each in reachable if each.serves], published)}
     for member, probed in zip(members, reachable, strict=True):
@@ -65,8 +71,7 @@ def cluster_problems(
             why = "ProbeFailed", "its addresses fail the health check"
         elif not is_published and member.cluster in best:
             why = _by_choice(member, policy)
-        elif member.faults:
-            faults = sorted(member.faults, key=lambda fault: fault.is_absent)
+        elif faults := sorted(_noticeable(member.faults, members), key=lambda fault: fault.is_absent):
             message = "; ".join(dict.fromkeys(fault.message for fault in faults))
             why = NOT_RUNNING if faults[0].is_absent else NOT_SERVING, message[:_MAX_MESSAGE]
         elif not member.serves:
@@ -74,6 +79,12 @@ def cluster_problems(
         else:
             continue
         yield ClusterProblem(name, member.cluster, is_published, *why)
+
+
+def _noticeable(faults: Sequence[Fault], members: Sequence[MemberFacts]) -> list[Fault]:
+    """Leave out each relative fault that all members with an address have."""
+    known = [{fault.part for fault in each.faults} for each in members if each.is_exposed and each.faults is not None]
+    return [fault for fault in faults if not (fault.is_relative and all(fault.part in parts for parts in known))]
 
 
 def _by_choice(member: MemberFacts, policy: DnsPolicy) -> tuple[str, str]:

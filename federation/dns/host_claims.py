@@ -21,6 +21,7 @@ SINCE = "federation.hanse.io/hosts-since"
 CERTIFIED = "federation.hanse.io/certified-for"
 """Label of a ConfigMap in the system namespace: the namespace that has a valid certificate for the host in it."""
 NAME_SERVER = "it is the name of one of the zone's name servers"
+MAX_NAME = 253
 _UNDATED = "9999"
 """The time of a wildcard or TLS host without a record. It claimed nothing when it was stored, so it takes nothing."""
 _RECORD = "ConfigMap"
@@ -96,6 +97,13 @@ def covers(wildcard: str, name: str) -> bool:
     return is_wildcard(wildcard) and name.endswith(wildcard[1:])
 
 
+def why_invalid(name: str) -> str:
+    """Return why DNS cannot have a name, or an empty string. Kubernetes does not limit the labels of a host."""
+    if len(name) > MAX_NAME:
+        return f"it has more than {MAX_NAME} characters"
+    return "" if all(0 < len(label) <= 63 for label in name.split(".")) else "each label must have 1 to 63 characters"
+
+
 def is_numbered_server(host: str) -> bool:
     """Return whether the host starts like the name servers on dedicated hosts: ns1, ns2 and so on."""
     return _NUMBERED_SERVER.fullmatch(host.partition(".")[0]) is not None
@@ -151,7 +159,9 @@ class HostClaims:
         """
         reasons = {}
         for name in names:
-            if self._is_name_server(name):
+            if why := why_invalid(name):
+                reasons[name] = f"the name {name} is invalid: {why}"
+            elif self._is_name_server(name):
                 reasons[name] = f"the name {name} is reserved: {NAME_SERVER}"
             elif name.startswith((CHALLENGE_PREFIX, OWNER_PREFIX)):
                 reasons[name] = f"the name {name} is reserved for the federation's TXT records"

@@ -7,6 +7,7 @@ from ipaddress import ip_address, ip_network
 from cluster.machinery.objects import Object, key_of
 from federation.dns.addresses import ServiceFacts, avoiding, is_address
 from federation.dns.endpoints import MemberFacts
+from federation.dns.host_claims import claim_times
 from federation.dns.probes.targets import Exposure
 from federation.dns.recordsets import RecordSet
 from federation.dns.routes import display_name
@@ -53,6 +54,18 @@ def without_private(member: MemberFacts) -> MemberFacts:
     if len(member.addresses) < 2:
         return member
     return replace(member, addresses=avoiding(member.addresses, lambda each: is_address(each) and is_private(each)))
+
+
+def address_rank(route: Object, host: str, facts: Iterable[ServiceFacts | None]) -> tuple[bool, str, bool]:
+    """
+    Order the routes of a host by their right to give it their addresses. `facts` are the route's in its members.
+
+    A new route takes no name from an older one that has an address. Among equals, public addresses come first.
+    """
+    known = [each for each in facts if each is not None]
+    targets = [target for each in known for target in (*each.addresses, *each.hostnames)]
+    is_internal = bool(targets) and all(is_address(target) and is_private(target) for target in targets)
+    return bool(known) and not targets, claim_times(route)[host].removesuffix("Z"), is_internal
 
 
 def private_address_warning(records: Iterable[RecordSet], *, is_public_zone: bool) -> tuple[str, str, str] | None:

@@ -43,6 +43,7 @@ class MemberObjects(NamedTuple):
     endpoints: Callable[[Key], Sequence[Endpoint]]
     services_at: Callable[[str], Sequence[Object]]
     """Returns the Services with this external address or hostname."""
+    has_secret: Callable[[Key], bool]
 
 
 class Host(NamedTuple):
@@ -86,6 +87,9 @@ def host_facts(host: Host, member: MemberObjects) -> ServiceFacts:
     rules = _used_rules(host.name, [entry.route for entry in reached])
     facts = _with_controller(first, member)
     faults = [*facts.faults, *(fault for entry in reached for fault in entry.facts.faults)]
+    secrets = tls_secrets(host.name, [entry.route for entry in reached])
+    if secrets and not any(map(member.has_secret, secrets)):
+        faults.append(Fault("certificate", f"the TLS Secret {secrets[0]} is not in the cluster", is_relative=True))
     for route, rule in rules:
         faults += filter(None, (_backend_fault(backend, rule, route, host, member) for backend in rule.backends))
     served = {rule.match for _, rule in rules if rule.backends}
@@ -93,6 +97,16 @@ def host_facts(host: Host, member: MemberObjects) -> ServiceFacts:
         lacking = (rule for _, rule in _used_rules(host.name, [route]) if rule.match not in served)
         faults += (why._replace(part=_part(backend, rule, route)) for rule in lacking for backend in rule.backends)
     return replace(facts, ready=sum(entry.facts.ready for entry in reached), faults=tuple(dict.fromkeys(faults)))
+
+
+def tls_secrets(host: str, routes: Iterable[Object]) -> list[Key]:
+    """Return the Secrets in which Ingresses expect the host's certificate. A Gateway reports on its own."""
+    return [
+        Key(key_of(route).namespace, entry["secretName"])
+        for route in routes
+        for entry in route["spec"].get("tls") or ()
+        if entry.get("secretName") and any(_overlaps(name, host) for name in entry.get("hosts") or [""])
+    ]
 
 
 def _title(obj: Object) -> str:
@@ -187,13 +201,13 @@ def _with_controller(entry: _Entry, member: MemberObjects) -> ServiceFacts:
 def _why_no_proxy(target: str, ports: frozenset[int], member: MemberObjects) -> str:
     on_node = [endpoint for endpoint in member.endpoints(BUILT_IN_INGRESS) if endpoint.address == target]
     if on_node:
-        return "" if any(endpoint.is_ready for endpoint in on_node) else f"the ingress proxy at {target} is not ready"
+        return "" if any(endpoint.works for endpoint in on_node) else f"the ingress proxy at {target} is not ready"
     why = ""
     for service in member.services_at(target):
         if any(port["port"] in ports for port in service["spec"].get("ports") or ()):
             endpoints = member.endpoints(key_of(service))
             # Some network plugins handle the traffic of a Service that has neither a selector nor endpoints.
-            if any(endpoint.is_ready for endpoint in endpoints) or not (endpoints or service["spec"].get("selector")):
+            if any(endpoint.works for endpoint in endpoints) or not (endpoints or service["spec"].get("selector")):
                 return ""
             why = f"the proxy at {target} is down: {_title(service)} has no ready endpoints"
     return why

@@ -12,6 +12,7 @@ from cluster.api.resources import Resource
 from cluster.backups.errors import BackupError
 from cluster.backups.repository import PASSWORD, ClaimDirectory, Directory, Repository, parse_location
 from cluster.client.rest import ApiClient
+from cluster.machinery.objects import kind_name
 from cluster.machinery.status_errors import ApiError
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.failover.moves.command import Command
@@ -123,7 +124,7 @@ def _excluded(text: str, kinds: Sequence[Resource]) -> str:
         resource = find_kind(kind, kinds)
     except WrongInputError as error:
         raise _invalid(f"cannot exclude {text!r}, because the source does not serve this kind") from error
-    return f"{resource.kind}.{resource.group}".rstrip(".") + slash + name
+    return kind_name(resource.group, resource.kind) + slash + name
 
 
 def _repository(text: str) -> Repository | None:

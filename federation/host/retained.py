@@ -24,7 +24,7 @@ from federation.host.kinds import find_kind, served
 from federation.membership.retention.kept_objects import KEPT_FOR
 from federation.membership.retention.kept_volumes import RECLAIM_POLICY, STAYS, release_patch
 from federation.membership.retention.marks import CLAIM, MANAGED, REASON, RETAINABLE_KINDS, RETAINED, SINCE, is_retained
-from federation.membership.retention.unmerged import UNMERGED, is_unmerged
+from federation.membership.retention.unmerged import is_unmerged, why_unmerged
 from federation.migration.promote import Refused
 
 SECONDS = 20.0
@@ -173,7 +173,7 @@ def _with_unmerged(
         if RECLAIM_POLICY in (obj.metadata.get("annotations") or {}):
             return replace(obj, unmerged="it may be the only copy of its last writes")
         is_claim = (obj.resource.group, obj.resource.kind) == CLAIM
-        mark = (obj.metadata.get("annotations") or {}).get(UNMERGED)
+        mark = why_unmerged({"metadata": obj.metadata})
         return replace(obj, unmerged=mark or why(obj) or obj.unmerged) if is_claim else obj
 
     objects = list(map(marked, objects))

@@ -18,9 +18,12 @@ from federation.membership.tokens import Token, kubeconfig_with, renewal_time, r
 from federation.membership.trust import (
     Signer,
     bundle_in,
+    is_new_bundle,
+    new_client,
     pins_in,
     published_bundle,
     record_trust,
+    responds,
     signer_of,
     with_bundle,
 )
@@ -45,7 +48,7 @@ async def keep_access(federation: ApiClient, cluster: Object, secret: Object, me
         servers = await all_servers(member)
         if not set(servers) <= set(config.servers):
             config = replace(config, servers=servers)
-        if await _is_new_bundle(member, published):
+        if await is_new_bundle(member, published):
             config = replace(config, ca_data=published)
         token = await _new_token(member, is_due=due <= utc_now())
         config = replace(config, token=token.text) if token else config
@@ -55,38 +58,12 @@ async def keep_access(federation: ApiClient, cluster: Object, secret: Object, me
         await _describe(federation, cluster, config, has_new_servers=config.servers != member.config.servers)
     if not published and (config.insecure or not member.server.startswith("https")):
         return
-    async with _new_client(config, member.server) as client:
-        if await _responds(client):
+    async with new_client(config, member.server) as client:
+        if await responds(client):
             pins = None if config.insecure else pins_in(config.ca_data)
             await record_trust(federation, client, pins, config.token)
         elif client.certificate_error:
             await member.close()  # its open connections would hide the error from the probes
-
-
-async def _is_new_bundle(member: ApiClient, published: bytes) -> bool:
-    """
-    Return whether the published CAs replace the known ones. They must verify the server at the federation's address.
-
-    That rules out the CAs of a member behind a proxy or a load balancer with a certificate from another CA.
-    """
-    config = member.config
-    if config.insecure or not (published and config.ca_data) or pins_in(published) == pins_in(config.ca_data):
-        return False
-    async with _new_client(replace(config, ca_data=published), member.server) as client:
-        return await _responds(client)
-
-
-def _new_client(config: ClientConfig, server: str) -> ApiClient:
-    return ApiClient(replace(config, servers=(server,)), user_agent=USER_AGENT)
-
-
-async def _responds(client: ApiClient) -> bool:
-    try:
-        await client.request("GET", "/version", patient=False)
-    except ApiError as error:
-        log.debug("no new connection to %s: %s", client.server, error)
-        return False
-    return True
 
 
 async def _new_token(member: ApiClient, *, is_due: bool) -> Token | None:

@@ -9,13 +9,14 @@ from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, copy_object
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.invite import Invitation
 from federation.membership.ownership.mark import ID, NAME
 from federation.membership.tokens import MEMBER_LABEL
 
 AGENT = "federation-agent"
+LOOKOUT = "federation-lookout"
 BOOTSTRAP = "federation-agent-bootstrap"
 """The Secret with the bootstrap token. The agent's certificate is in a separate Secret."""
 SECURITY_CONTEXT = {
@@ -36,6 +37,11 @@ CRITICAL_PODS = {
     },
 }
 """The spec of a ResourceQuota that limits nothing. GKE admits Pods of this class only where a quota covers them."""
+TOLERATIONS = [
+    {"key": f"node.kubernetes.io/{state}", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 10}
+    for state in ("not-ready", "unreachable")
+]
+"""By default, a Pod stays on a dead node for five minutes."""
 _RBAC = "rbac.authorization.k8s.io"
 _MOUNTED = "/etc/federation-agent"
 
@@ -106,9 +112,40 @@ def _deployment(invitation: Invitation, image: str) -> Object:
                 "securityContext": {"fsGroup": 65532},
                 "priorityClassName": PRIORITY_CLASS,
                 "nodeSelector": {"kubernetes.io/os": "linux"},
+                "tolerations": TOLERATIONS,
                 "containers": [container],
                 "volumes": [bootstrap],
             },
+        },
+    }
+
+
+def lookout_of(agent: Object, node: str, *, has_node: bool) -> Object:
+    """
+    Return the Deployment of the lookout for the agent's Deployment, whose Pod runs on `node`.
+
+    It has a command of its own, because an earlier release would ignore a flag and run as a second agent.
+    """
+    labels, template = {"app.kubernetes.io/name": LOOKOUT}, copy_object(agent["spec"]["template"])
+    template["metadata"]["labels"] |= labels
+    pod = template["spec"]
+    for container in pod["containers"]:
+        if container["name"] == "agent":
+            container["command"] = ["python3", "-m", "federation.agent.lookout"]
+    affinity = pod.setdefault("affinity", {}).setdefault("nodeAffinity", {})
+    required = affinity.setdefault("requiredDuringSchedulingIgnoredDuringExecution", {"nodeSelectorTerms": [{}]})
+    for term in required["nodeSelectorTerms"]:
+        term.setdefault("matchFields", []).append({"key": "metadata.name", "operator": "NotIn", "values": [node]})
+    owner = {"apiVersion": "apps/v1", "kind": "Deployment", "name": AGENT, "uid": agent["metadata"]["uid"]}
+    return {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": LOOKOUT, "namespace": SYSTEM_NAMESPACE, "ownerReferences": [owner]},
+        "spec": {
+            "replicas": int(has_node),
+            "revisionHistoryLimit": 0,
+            "selector": {"matchLabels": labels},
+            "template": template,
         },
     }
 

@@ -7,6 +7,7 @@ one, fail within one window, the federation considers itself isolated. Isolation
 rest have had the usual time to respond. Evidence or an administrator can also end it; see `lost_alone`.
 
 A member that answers, but with a certificate error or by rejecting the credentials, is Suspect however long that lasts.
+So is one that answers only the lookout of its agent.
 """
 
 import math
@@ -30,6 +31,9 @@ LEAVING = "Leaving"
 CREDENTIALS_MISSING, CREDENTIALS_REJECTED = "CredentialsMissing", "CredentialsRejected"
 CERTIFICATE_REJECTED = "CertificateRejected"
 LOCKED_OUT = frozenset({CREDENTIALS_REJECTED, CERTIFICATE_REJECTED})
+AGENT_DOWN = "AgentDown"
+"""The reason that the agent's lookout gives."""
+ANSWERED = LOCKED_OUT | {AGENT_DOWN}
 """The reasons of a miss at which a server has answered."""
 AGENT_RESTARTING = "AgentRestarting"
 RESTART_SECONDS = 60.0
@@ -39,7 +43,7 @@ RESTART_SECONDS = 60.0
 class Miss(NamedTuple):
     message: str
     reason: str = ""
-    """Set if the federation's credentials or a certificate are at fault, so that the member itself may be healthy."""
+    """Set if credentials, a certificate or an agent are at fault, so that the member itself may be healthy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +131,7 @@ def isolation_of(before: Isolation, members: Mapping[str, Health], now: float) -
     known = {name: health for name, health in members.items() if health.phase != PENDING}
     doubtful = {name for name, health in known.items() if health.phase != READY}
     since = before.since if before.isolated else now
-    silent = {name for name in doubtful if known[name].reason not in LOCKED_OUT}
+    silent = {name for name in doubtful if known[name].reason not in ANSWERED}
     failed_together = {name for name in silent if (known[name].doubted or now) >= since - WINDOW}
     standing = len(known) - len(doubtful - failed_together)
     is_last = standing == 1 < len(known)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.timestamps import parse_time
 from federation.membership.agents import EXCUSE
-from federation.membership.health import AGENT_RESTARTING, LOCKED_OUT, PROBE_INTERVAL, Miss
+from federation.membership.health import AGENT_RESTARTING, ANSWERED, PROBE_INTERVAL, Miss
 
 LATE = 1.5 * PROBE_INTERVAL
 """Seconds after which a heartbeat is missed. Two punctual heartbeats may fall into the same probe round."""
@@ -30,7 +30,7 @@ def excuse_text(miss: Miss, now: str) -> str:
 
 def excuse_in(lease: Object) -> Miss | None:
     _, reason, message = (*annotations_of(lease).get(EXCUSE, "").split(" ", 2), "", "")[:3]
-    is_known = reason in LOCKED_OUT or reason == AGENT_RESTARTING
+    is_known = reason in ANSWERED or reason == AGENT_RESTARTING
     return Miss(f"its agent reports that {message}"[:1024], reason) if is_known else None
 
 

@@ -5,19 +5,24 @@ The controller manager does this for push-mode members, and the agent for its ow
 """
 
 import base64
+import logging
+from dataclasses import replace
 from typing import NamedTuple
 
 import jwt
 
 from cluster.api import resources
+from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.fencing.federation_trust import ANNOTATION, NAMESPACE, Trust, trust_in
 from cluster.machinery.base64_text import from_base64
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import Forbidden, NotFound
+from cluster.machinery.status_errors import ApiError, Forbidden, NotFound
 from cluster.pki.authority import PkiError
 from cluster.pki.pinning import pins_of
 from federation.membership.ownership.mark import federation_id, mark_in
+
+log = logging.getLogger(__name__)
 
 MAX_BUNDLE = 48 << 10
 """Bytes. Its base64 fits into a Cluster's status."""
@@ -77,6 +82,32 @@ async def published_bundle(member: ApiClient) -> bytes:
         return b""
     bundle = str((config_map.get("data") or {}).get("ca.crt") or "").encode()
     return bundle if len(bundle) <= MAX_BUNDLE and pins_in(bundle) else b""
+
+
+async def is_new_bundle(known: ApiClient, published: bytes) -> bool:
+    """
+    Return whether the published CAs replace those of a client. They must verify the server at the client's address.
+
+    That rules out the CAs of a server behind a proxy or a load balancer with a certificate from another CA.
+    """
+    config = known.config
+    if config.insecure or not (published and config.ca_data) or pins_in(published) == pins_in(config.ca_data):
+        return False
+    async with new_client(replace(config, ca_data=published), known.server) as client:
+        return await responds(client)
+
+
+def new_client(config: ClientConfig, server: str) -> ApiClient:
+    return ApiClient(replace(config, servers=(server,)), user_agent="hanse-federation/trust")
+
+
+async def responds(client: ApiClient) -> bool:
+    try:
+        await client.request("GET", "/version", patient=False)
+    except ApiError as error:
+        log.debug("no new connection to %s: %s", client.server, error)
+        return False
+    return True
 
 
 async def record_trust(federation: ApiClient, member: ApiClient, pins: frozenset[str] | None, token: str) -> None:

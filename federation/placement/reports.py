@@ -91,7 +91,8 @@ def is_ready(ref: Ref, assignment: Assignment, report: Report, rule: KindRule = 
             wanted = max(0 if assignment.scaled == 0 else 1, _number(status, "replicas"), assignment.least or 0)
         return _number(status, "readyReplicas") >= wanted
     if ref.kind == "DaemonSet":
-        return _number(status, "numberReady") >= _number(status, "desiredNumberScheduled")
+        is_observed = _number(status, "observedGeneration") >= report.generation  # a new one wants no Pods yet
+        return is_observed and _number(status, "numberReady") >= _number(status, "desiredNumberScheduled")
     return True
 
 

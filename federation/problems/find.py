@@ -35,6 +35,8 @@ LOST_SECONDS = 30.0
 """A member that stalls for less, for example while its API server restarts, pages no one. It delays no failover."""
 FAILOVER_SECONDS = 5 * MINUTE
 """A failover is reported for at least this long, so that a new leader still sees it, and until the next backup."""
+DELETION_SECONDS = MINUTE
+"""The time that a member normally needs at most to delete a copy."""
 EXPIRY_NOTICE = dt.timedelta(days=1)
 """A deletion that is kept for less than two days is reported when half of its time is left."""
 _BACKUP_REASONS = (Reason.BACKUP_FAILED, Reason.REPOSITORY_DAMAGED)
@@ -80,6 +82,7 @@ def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
     for deletion in observed.deletions:
         problems += _of_deletion(deletion, now)
     problems += _of_placements(observed.placements, lost)
+    problems += _of_tombstones(observed.placements, observed.clusters, now)
     for record_set in observed.record_sets:
         problems += _of_record_set(record_set)
     problems += of_names(observed.record_sets, observed.placements, problems)
@@ -249,9 +252,32 @@ def _of_placements(placements: Sequence[Object], lost: Collection[str]) -> Itera
             message = f"{subject}: {hold['phase']}: {hold['message']}"
             yield Problem("RolloutHeld", message, subject=subject, delay=15 * MINUTE)
     for cluster, objects in failures.items():
-        more = f" (and {len(objects) - 1} more)" if objects[1:] else ""
-        message = f"The federation cannot apply objects in {cluster}: {min(objects)}{more}."
+        message = f"The federation cannot apply objects in {cluster}: {_first_of(objects)}."
         yield Problem("PlacementFailed", message, subject=cluster, delay=5 * MINUTE)
+
+
+def _of_tombstones(placements: Sequence[Object], clusters: Sequence[Object], now: dt.datetime) -> Iterator[Problem]:
+    """A copy that a member does not delete may still run, and keeps a new object with its name out."""
+    ready = {name_of(cluster) for cluster in clusters if _phase(cluster) == READY}
+    stuck: dict[str, list[str]] = {}
+    for placement in placements:
+        template = placement["spec"]["template"]
+        overdue = {
+            tombstone["cluster"]
+            for tombstone in placement["spec"].get("tombstones") or ()
+            if tombstone.get("since") and (now - parse_time(tombstone["since"])).total_seconds() >= DELETION_SECONDS
+        }
+        for entry in (placement.get("status") or {}).get("clusters") or ():
+            if entry.get("state") == "Deleting" and entry["name"] in overdue & ready:
+                why = entry.get("message") or "it still exists"
+                stuck.setdefault(entry["name"], []).append(f"{template['kind']} {_key(template)}: {why}")
+    for cluster, objects in stuck.items():
+        message = f"The federation cannot delete objects in {cluster}: {_first_of(objects)}."
+        yield Problem("DeletionStuck", message, subject=cluster, delay=15 * MINUTE)
+
+
+def _first_of(objects: Sequence[str]) -> str:
+    return min(objects) + (f" (and {len(objects) - 1} more)" if objects[1:] else "")
 
 
 def _of_record_set(record_set: Object) -> Iterator[Problem]:

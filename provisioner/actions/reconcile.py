@@ -18,9 +18,9 @@ from provisioner.actions.cluster.disks import are_disks_prepared, disks_action, 
 from provisioner.actions.cluster.observe import has_result
 from provisioner.actions.cluster.traffic import require_traffic, traffic_action
 from provisioner.actions.describe import DescribedCluster, describe_record
-from provisioner.actions.nodes.publish_servers import publish_servers
 from provisioner.actions.open_runs import open_runs
 from provisioner.actions.pools.apply import PoolUpdater
+from provisioner.actions.publish_servers import publish_servers
 from provisioner.actions.renumber import following_host_keys
 from provisioner.bundle.build import expected_digest
 from provisioner.bundle.model import UNBUILT

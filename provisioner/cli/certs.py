@@ -153,7 +153,8 @@ def rotate_ca(
     retire: tokens signed with the old key are no longer accepted. Each stage ends with a health gate. --rollback
     reverts any stage except retire.
 
-    In a member of a federation, sign and retire wait until the federation is prepared for them.
+    In a member of a federation, sign and retire wait until the federation is prepared for them. In a
+    federation, sign and drop wait for its agents.
     """
     if rollback and until:
         raise click.UsageError("--rollback reverts one stage and cannot be combined with --stage")

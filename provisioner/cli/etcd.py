@@ -25,7 +25,7 @@ from provisioner.actions.etcd.restored_nodes import reconcile_in_place
 from provisioner.actions.etcd.salvage import salvage
 from provisioner.actions.etcd.status import as_json as status_as_json, lines, read_members, snapshots_of
 from provisioner.actions.lost_data.restore import restore_lost_claims
-from provisioner.actions.nodes.publish_servers import publish_servers
+from provisioner.actions.publish_servers import publish_servers
 from provisioner.cli.cloud_options import machine_options
 from provisioner.cli.frame import ASK_BECOME_PASS, JSON, NEW_HOSTS, YES, print_json, without_options, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, approval, confirmed, should_execute_plan

@@ -42,6 +42,7 @@ from provisioner.cli.host_keys import accept_key, rotate_key
 from provisioner.cli.plans import DRY_RUN_PLAN, approval, confirmed
 from provisioner.execution.actions import ActionPlan, Approval
 from provisioner.operation_record import Joining, MasterChange, end_operation, read_operation
+from provisioner.operations.node_replicas import planned_changes
 from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.operations.volume_moves.planning import Request
 from provisioner.phases.require_dead import require_dead
@@ -179,12 +180,15 @@ def remove(
             if dead:
                 work.finish(run, require_dead(run, leaving))
             data: Mapping[str, Sequence[str]] = {}
-            moves = None
+            moves, kubeconfig, gone = None, home.path / "admin.conf", names if dead else []
             if dead or delete_volumes:
-                data = work.finish(run, claims_to_delete(home.path / "admin.conf", names, wanted=delete_volumes))
+                data = work.finish(run, claims_to_delete(kubeconfig, names, wanted=delete_volumes, dead=gone))
             else:
                 moves = work.finish(run, plan_evacuation(run, names))
-            removal = Removal(run, leaving, left, dead=dead, data=data, drain_timeout=drain_timeout, moves=moves)
+            replicas = work.finish(run, planned_changes(kubeconfig, names, gone))
+            removal = Removal(
+                run, leaving, left, dead=dead, data=data, drain_timeout=drain_timeout, moves=moves, replicas=replicas
+            )
             if not wanted(removal.builder.plan):
                 return
             work.finish(run, removal.execute())

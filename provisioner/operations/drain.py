@@ -10,10 +10,15 @@ from cluster.machinery.objects import is_ready, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.maintenance.drain import Drain
 from cluster.maintenance.drain_rules import Losses, is_skipped
+from cluster.maintenance.health import IGNORED
 from cluster.waiting import Wait
 from provisioner.errors import ProvisionError
 
 _POLL_INTERVAL = 0.5  # seconds
+REPLICA_ADVICE = (
+    "See `kubectl describe pvc`, then run again. Use --drain-timeout to wait longer. To stop the claim's Pods until "
+    f"the node is back, annotate it with {IGNORED}=true."
+)
 
 
 class DrainBlockedError(ProvisionError):
@@ -77,9 +82,12 @@ async def drain(
 
     try:
         while obstacle := await step():
+            if work.is_overdue and work.is_waiting_for_replicas:
+                what = f"the replicated claims of node {node} have not switched after {max_wait:g} s"
+                raise DrainBlockedError(what, why=obstacle, next_step=REPLICA_ADVICE)
             if work.is_overdue:
                 raise _timeout_error(node, obstacle, max_wait, has_evicted=work.has_evicted)
-            if work.is_waiting_for_jobs and obstacle != reported:
+            if (work.is_waiting_for_jobs or work.is_waiting_for_replicas) and obstacle != reported:
                 report(f"waiting for up to {max_wait:g} s, because {(reported := obstacle)}")
             await asyncio.sleep(_POLL_INTERVAL)
         return work.losses

@@ -4,7 +4,8 @@ import asyncio
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
-from provisioner.operations import drain
+from cluster.machinery.objects import annotations_of
+from cluster.maintenance.cordons import LEAVING
 from provisioner.polling import still_pending
 
 EXCLUDED = "node.kubernetes.io/exclude-from-external-load-balancers"
@@ -18,14 +19,14 @@ async def take_out_of_service(client: ApiClient, name: str) -> None:
     node = await client.get(resources.NODES, name)
     if node["spec"].get("providerID") and EXCLUDED not in (node["metadata"].get("labels") or {}):
         await client.patch(resources.NODES, name, {"metadata": {"labels": {EXCLUDED: _WHILE_LEAVING}}})
-    await drain.cordon(client, name)
+    await _mark(client, name, is_leaving=True)
 
 
 async def is_out_of_service(client: ApiClient, name: str) -> bool:
     if (node := await get_or_none(client, resources.NODES, name)) is None:
         return True
     is_excluded = not node["spec"].get("providerID") or EXCLUDED in (node["metadata"].get("labels") or {})
-    return is_excluded and bool(node["spec"].get("unschedulable"))
+    return is_excluded and LEAVING in annotations_of(node) and bool(node["spec"].get("unschedulable"))
 
 
 async def return_to_service(client: ApiClient, name: str) -> None:
@@ -33,7 +34,12 @@ async def return_to_service(client: ApiClient, name: str) -> None:
     labels = (await client.get(resources.NODES, name))["metadata"].get("labels") or {}
     if labels.get(EXCLUDED) == _WHILE_LEAVING:
         await client.patch(resources.NODES, name, {"metadata": {"labels": {EXCLUDED: None}}})
-    await drain.cordon(client, name, unschedulable=False)
+    await _mark(client, name, is_leaving=False)
+
+
+async def _mark(client: ApiClient, name: str, *, is_leaving: bool) -> None:
+    metadata = {"annotations": {LEAVING: "true" if is_leaving else None}}
+    await client.patch(resources.NODES, name, {"metadata": metadata, "spec": {"unschedulable": is_leaving or None}})
 
 
 async def wait_for_traffic_to_move(client: ApiClient, name: str, *, in_cloud: bool) -> str:

@@ -9,7 +9,9 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
-from cluster.node_autoscaler.local_data import CLAIMS, CLOUD_DISK_ZONES, VOLUMES, DataHolder, LocalData
+from cluster.maintenance.replica_rules import ReplicatedClaim
+from cluster.maintenance.replicas import read_replicated_claims
+from cluster.node_autoscaler.local_data import CLAIMS, CLOUD_DISK_ZONES, VOLUMES, DataHolder, LocalData, replicated_loss
 from cluster.node_autoscaler.volume_snapshots import list_contents
 from provisioner.errors import ProvisionError
 
@@ -23,15 +25,25 @@ def data_on(
     claims: Iterable[Object],
     contents: Iterable[Object] = (),
     pods: Iterable[Object] = (),
+    *,
+    replicated: Sequence[ReplicatedClaim] = (),
+    dead: Collection[str] = (),
 ) -> dict[str, list[DataHolder]]:
     """Return the objects that lose their data with each removed host, by host name. Pure."""
     labels = {name: {HOSTNAME: name} for name in leaving}  # a Node may be deleted already
     labels |= {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes}
-    data, names = LocalData(labels, volumes, claims, CLOUD_DISK_ZONES, contents=contents, pods=pods), sorted(leaving)
-    return {name: lost for index, name in enumerate(names) if (lost := data.lost_with(name, names[index:]))}
+    data = LocalData(labels, volumes, claims, CLOUD_DISK_ZONES, contents=contents, pods=pods, replicated=replicated)
+    names, by_host = sorted(leaving), {}
+    for index, name in enumerate(names):
+        losses = (replicated_loss(claim, name, leaving, dead) for claim in replicated)
+        if lost := [*data.lost_with(name, names[index:]), *filter(None, losses)]:
+            by_host[name] = lost
+    return by_host
 
 
-async def find_data(client: ApiClient, leaving: Collection[str]) -> dict[str, list[DataHolder]]:
+async def find_data(
+    client: ApiClient, leaving: Collection[str], dead: Collection[str] = ()
+) -> dict[str, list[DataHolder]]:
     """Apply `data_on` to the current cluster. Raises ApiError."""
     volumes = (await client.list(VOLUMES)).get("items") or ()
     local = [volume for volume in volumes if volume["spec"].get("nodeAffinity") or volume["spec"].get("hostPath")]
@@ -41,7 +53,14 @@ async def find_data(client: ApiClient, leaving: Collection[str]) -> dict[str, li
     pods = await client.list(resources.PODS) if any(volume["spec"].get("hostPath") for volume in local) else {}
     nodes, claims = await client.list(resources.NODES), await client.list(CLAIMS)
     return data_on(
-        leaving, nodes.get("items") or (), local, claims.get("items") or (), contents, pods.get("items") or ()
+        leaving,
+        nodes.get("items") or (),
+        local,
+        claims.get("items") or (),
+        contents,
+        pods.get("items") or (),
+        replicated=await read_replicated_claims(client),
+        dead=dead,
     )
 
 
@@ -61,13 +80,16 @@ def unknown_data_error(leaving: Collection[str], error: ApiError) -> ProvisionEr
     )
 
 
-async def claims_to_delete(kubeconfig: Path, leaving: Collection[str], *, wanted: bool) -> Mapping[str, Sequence[str]]:
+async def claims_to_delete(
+    kubeconfig: Path, leaving: Collection[str], *, wanted: bool, dead: Collection[str] = ()
+) -> Mapping[str, Sequence[str]]:
     """
     Return the names of the claims whose data is lost with these hosts, by host.
 
     Args:
         kubeconfig: The admin kubeconfig. If it does not exist, there is no API and no data.
         wanted: Whether the operator allowed deleting them.
+        dead: Those that are permanently lost, so that their replicated claims continue from the replicas.
 
     Raises a ProvisionError that lists them if deletion is not allowed.
     """
@@ -75,7 +97,7 @@ async def claims_to_delete(kubeconfig: Path, leaving: Collection[str], *, wanted
         return {}
     async with ApiClient.from_kubeconfig(str(kubeconfig), user_agent="provision") as client:
         try:
-            by_host = await find_data(client, leaving)
+            by_host = await find_data(client, leaving, dead)
         except ApiError as error:
             if wanted:
                 return {}

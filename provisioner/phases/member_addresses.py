@@ -76,6 +76,11 @@ async def compare_with_hosts(run: Run, hosts: Sequence[HostSpec] | None = None) 
     return Comparison(listed, compare_members(listed, members, changing))
 
 
+def repair_advice(run: Run, mismatch: Mismatch) -> str:
+    """Describe the mismatch, and name the command that corrects it."""
+    return f"{mismatch}. Run `{run.home.command('etcd repair')}{mismatch.repair_options}`."
+
+
 async def require_matching_members(run: Run, concerns: Callable[[Mismatch], bool] = lambda _: True) -> None:
     """
     Raise ProvisionError unless a quorum reports that the members and their addresses match the hosts.
@@ -85,7 +90,7 @@ async def require_matching_members(run: Run, concerns: Callable[[Mismatch], bool
     listed, found = await compare_with_hosts(run)
     repair = run.home.command("etcd repair")
     for other in (mismatch for mismatch in found if not concerns(mismatch)):
-        run.progress.line(f"warning: {other}. Run `{repair}{other.repair_options}`.")
+        run.progress.line(f"warning: {repair_advice(run, other)}")
     if mismatches := [*filter(concerns, found)]:
         commands = dict.fromkeys(f"`{repair}{mismatch.repair_options}`" for mismatch in mismatches)
         raise ProvisionError(

@@ -36,7 +36,15 @@ from tests.bench import (
 )
 from tests.bench.figures import Figures
 from tests.bench.paired import suite as paired
-from tests.bench.recovery import applications, broken_link, copy_cost, going_back, lost_site, suite as recovery
+from tests.bench.recovery import (
+    applications,
+    broken_link,
+    copy_cost,
+    going_back,
+    lost_site,
+    replicas,
+    suite as recovery,
+)
 from tests.bench.simulated_hosts import suite as provisioning_at_size
 
 SUITES = {
@@ -69,6 +77,7 @@ SUITES = {
     "applications": applications.measure,
     "lost-site": lost_site.measure,
     "copy-cost": copy_cost.measure,
+    "replicas": replicas.measure,
     "backup-requests": backup_requests.measure,
     "broken-link": broken_link.measure,
 }

@@ -42,7 +42,7 @@ class Claims(copies.InstantCopies):
     """The claim NAME has the volume pvc-NAME."""
 
     async def _volume(self, name, namespace=""):
-        return copies._Volume("node", f"pvc-{name}")
+        return copies.LocatedVolume("node", f"pvc-{name}")
 
 
 class Site(Claims):

@@ -84,6 +84,11 @@ def volume_problem(level: str, subject: str, **labels: str) -> AlertCase:
     return AlertCase({series: always(1)}, {}, f"{subject} reports VolumeFilesDamaged: run provision status", labels)
 
 
+def survives(**values: str) -> dict[str, str]:
+    labels = f'{STATE},namespace="a",persistentvolumeclaim="b"'
+    return {f'hanse_replicated_claim_survives{{{labels},reason="{reason}"}}': each for reason, each in values.items()}
+
+
 DATABASE = "etcd_mvcc_db_total_size_in_bytes", "etcd_server_quota_backend_bytes", 'job="etcd",instance="m1"'
 CLAIM = 'job="kubelet",metrics_path="/metrics",namespace="a",persistentvolumeclaim="b"'
 VOLUME = "kubelet_volume_stats_available_bytes", "kubelet_volume_stats_capacity_bytes", CLAIM
@@ -257,6 +262,12 @@ STORIES = {
     ),
     "LocalClaimFailing": volume_problem("critical", "claim a/b", namespace="a", persistentvolumeclaim="b"),
     "LocalClaimAtRisk": volume_problem("warning", "claim a/b", namespace="a", persistentvolumeclaim="b"),
+    "ReplicatedClaimAtRisk": AlertCase(
+        survives(Replicated="1x59 stale", NoOtherNode="_x60 0x19 stale", FirstCopy="_x80 0x10"),
+        survives(Replicated="1x74 stale", ReplicaUnavailable="_x75 0x15"),
+        "claim a/b would not survive its node: run provision status",
+        {"namespace": "a", "persistentvolumeclaim": "b"},
+    ),
     "LocalStorageFailing": volume_problem("critical", "node n1"),
     "LocalStorageAtRisk": volume_problem("warning", "node n1")._replace(
         silent={'hanse_volume_problem{job="kubelet",level="warning",reason="VolumeUnknown"}': always(1)}

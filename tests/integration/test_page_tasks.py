@@ -118,6 +118,29 @@ async def test_overview_shows_problems_of_objects_other_than_pods(admin: Page) -
     await has_row(admin, "pods", "of 100")
 
 
+async def test_claim_shows_whether_it_would_survive_its_node(admin: Page, plane: ControlPlane) -> None:
+    def report(reason: str, copied: str) -> None:
+        condition = {"type": "SurvivesNodeLoss", "status": str(reason == "Replicated"), "reason": reason}
+        status = {"phase": "Bound", "conditions": [{**condition, "message": HOSTILE, "lastProbeTime": copied}]}
+        run_program(plane, KUBECTL, "patch", "pvc/db", "--subresource=status", "-p", json.dumps({"status": status}))
+
+    run_program(plane, KUBECTL, "create", "-f", HERE / "page_claim.yaml")
+    run_program(plane, KUBECTL, "wait", "--for=jsonpath={.status.phase}=Bound", "pvc/db")
+    report("Replicated", "2100-01-01T00:00:00Z")
+    await look_at(admin, "persistentvolumeclaims/shop/db")
+    await shows(admin, "Survives its node", "Last complete copy", HOSTILE)
+    report("Replicated", "2020-01-01T00:00:00Z")
+    await look_at(admin, "storage")
+    await has_row(admin, "db", "Replica not checked")
+    report("WaitingForNode", "2020-01-01T00:00:00Z")
+    await look_at(admin, "")
+    await has_row(admin, "db", "The claim is unavailable", HOSTILE)
+    report("FirstCopy", "2020-01-01T00:00:00Z")
+    run_program(plane, KUBECTL, "annotate", "pvc/db", "local.hanse.io/missing-writes=Writes after noon.")
+    await has_row(admin, "db", "may lack the last writes", "Writes after noon.")
+    run_program(plane, KUBECTL, "delete", "-f", HERE / "page_claim.yaml")
+
+
 async def test_route_links_to_its_pods_or_shows_what_is_broken(admin: Page) -> None:
     await look_at(admin, "network")
     await has_row(admin, "shop.example.com/checkout", "No matching Pods")

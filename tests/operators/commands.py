@@ -241,6 +241,11 @@ def move_volume(team: Team) -> Sequence[str]:
     return ["nodes", "move-volume", team.cluster, claim, team.chance.choice([*options, "--storage-class=other"])]
 
 
+@command(failpoints=15, weight=4, when=lambda team: team.claims)
+def replicate_database(team: Team) -> Sequence[str]:
+    return ["nodes", "move-volume", team.cluster, team.chance.choice(sorted(team.claims)), "--storage-class=replicated"]
+
+
 @command(failpoints=50, weight=3, when=lambda team: set(team.claims.values()).intersection(team.workers()))
 def remove_worker_with_data(team: Team) -> Sequence[str]:
     return ["nodes", "remove", team.cluster, team.chance.choice(sorted({*team.claims.values()} & {*team.workers()}))]

@@ -26,6 +26,7 @@ import msgspec
 import yaml
 
 from cluster import stored_formats
+from cluster.api.storage.replicas import Record as ReplicaRecord
 from cluster.backups import catalog
 from cluster.backups.standby.record import StandbyCopy
 from cluster.kubelet.images.pull_records import PullRecords
@@ -119,6 +120,7 @@ def current_fields() -> Fields:
         example(MoveRecord).encode()
         example(StandbyCopy).encode()
         example(VolumeMove).encode()
+        example(ReplicaRecord).encode()
         records += _records_without_header(home)
         records.append((stored_formats.TEMPLATES, {"variables": _variables_of_templates()}))
     fields: dict[str, set[str]] = {}

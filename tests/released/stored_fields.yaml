@@ -750,6 +750,24 @@ RELEASES:
   - .paused bool
   - .paused_after str
   - .raised_from str
+REPLICATED_VOLUME:
+  format: 1
+  fields:
+  - .isHeld bool
+  - .node str
+  - .others[] str
+  - .partners[] str
+  - .replica str
+  - .revision int
+  - .terms[].address str
+  - .terms[].claim str
+  - .terms[].completeUntil str
+  - .terms[].isEnforced bool
+  - .terms[].isRevoked bool
+  - .terms[].name str
+  - .terms[].namespace str
+  - .terms[].node str
+  - .terms[].witness str
 SHARED_STATE:
   format: 1
   fields:
@@ -779,7 +797,7 @@ SNAPSHOT_LABEL:
   - .revision int
   - .taken str
 STANDBY_COPY:
-  format: 6
+  format: 7
   fields:
   - .backup str
   - .backup_time str
@@ -806,6 +824,7 @@ STANDBY_COPY:
   - .origin_time str
   - .pods[].* str
   - .renamed[] str
+  - .rewound_to str
   - .secrets[].* str
   - .sent_bytes int
   - .sequence int

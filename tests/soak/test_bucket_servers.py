@@ -9,7 +9,9 @@ from string import Template
 import pytest
 from botocore.exceptions import ClientError
 
-from cluster.backups.repository import KEY_ID, SECRET_KEY
+from cluster.backups.backup import BackupRequest
+from cluster.backups.errors import BackupError
+from cluster.backups.repository import KEY_ID, SECRET_KEY, Repository
 from cluster.backups.restic import NO_REPOSITORY
 from cluster.clock import utc_now
 from cluster.fencing import trial
@@ -17,6 +19,7 @@ from cluster.fencing.bucket import BucketError
 from cluster.fencing.witness import REVOCATION, TermObjects
 from cluster.snapshots.s3 import S3Access, new_client
 from federation.host.protection.keys.choice import bucket_at
+from provisioner.cli.backup.schedule_objects import apply_schedule
 from tests.docs.guides import guide
 from tests.s3_server import GARAGE_KEYS, garage, garage_command, seaweedfs, weed_shell
 from tests.soak.bucket_commands import Commands, federation_of
@@ -173,9 +176,13 @@ def test_a_full_bucket_is_named_and_can_still_be_restored(servers, commands):
     assert commands.restic("full", "dump", "--no-lock", "latest", "stdin") == "full"
 
 
-def test_a_url_with_the_bucket_in_its_host_is_rejected(commands, tmp_path):
+def test_a_url_with_the_bucket_in_its_host_is_rejected(federation, commands, tmp_path):
     with garage(tmp_path, root_domain=".0.0.1") as endpoint:
         for command in ("bucket create 127", "bucket allow --read --write --key test 127"):
             garage_command(tmp_path, command)
         output = commands.protect("hosted", f"--bucket=s3:{endpoint}/folder", key=GARAGE_KEYS, code=2)
+        repository = Repository(bucket_at(f"s3:{endpoint}/folder", GARAGE_KEYS), "password")
+        request = BackupRequest(namespace="default", repository=repository, schedule="backup")
+        with pytest.raises(BackupError, match="name the bucket in the URL's path"):
+            federation[1]["east"].call(lambda client: apply_schedule(client, request, "@daily", "UTC"))
     assert "name the bucket in the URL's path" in output

@@ -3,6 +3,7 @@
 import contextlib
 import datetime as dt
 from dataclasses import replace as with_fields
+from types import SimpleNamespace
 from unittest import mock
 
 import pytest
@@ -15,12 +16,14 @@ from federation.failover.fencing.application import fence_for
 from federation.failover.members.volumes import Rebound
 from federation.failover.operations.losses import loss_of
 from federation.failover.records.placed_data import PlacedData
+from tests.federations.simulated.data_sites import current_place
 from tests.federations.simulated.generator.histories import History
 from tests.federations.simulated.generator.run import run_history
 from tests.federations.simulated.generator.shapes import SMALL, Shape
 
 DAILY = "@every 24h"
 PROBED = with_fields(SMALL, has_probes=True)
+REPLICATED = Shape(replicated_claims="all", copy_seconds=10)
 PARTITION = ["partition east 70 no", "wait 70", "repair"]
 QUORUM = {"is_quorum": True, "replicas": 3, "nodes": 3}
 _record_renewal = Lease.record_bucket_renewal
@@ -76,7 +79,32 @@ SAFEGUARDS = {
         "the application is empty",
         History(["lose_federation site", "wait 20", "repair"], PROBED),
     ),
+    "the federation notices that a claim has left its node": (
+        {"cluster.backups.inventory.replicas": SimpleNamespace(is_replicated=lambda _: False)},
+        "both the replicas in east and a copy are promoted",
+        History(["lose_node db"], REPLICATED),
+    ),
+    "a member promotes its replica": (
+        {"cluster.controller_manager.replicas.promotion._doubt": lambda *_: "It waits"},
+        "whose replicas could take over",
+        History(["lose_node db"], REPLICATED),
+    ),
+    "the lease of a replicated volume ends": (
+        {"cluster.fencing.lease.Lease.is_valid": lambda *_: True},
+        "writes to data-db-0, which has left it",
+        History(["isolate_claim_node db 60", "wait 60", "repair"], REPLICATED),
+    ),
+    "a claim gets a replica in its next site": (
+        {"cluster.controller_manager.replicas.controller.needs_replica": lambda _: current_place() == "east"},
+        "claims have no current replica",
+        History(["switch_over", "repair"], REPLICATED),
+    ),
     # The predictions.
+    "a promotion states its loss": (
+        {"cluster.controller_manager.replicas.takeover.format_time": lambda _: "2100-01-01T00:00:00Z"},
+        "the replica of data-db-0 lacks",
+        History(["isolate_claim_node db 60", "wait 60", "repair"], REPLICATED),
+    ),
     "a new claim starts a backup": (
         {
             "cluster.controller_manager.backups.schedule_run.ScheduleRun._have_claims_changed": mock.AsyncMock(
@@ -134,8 +162,8 @@ SAFEGUARDS = {
     ),
     "an operator's Pods are fenced": (
         {
-            "federation.failover.fencing.member_link.fence_for": lambda grant, schedule, followers, _: fence_for(
-                grant, schedule, followers, PlacedData()
+            "federation.failover.fencing.member_link.fence_for": lambda grant, schedule, followers, _: replace(
+                fence_for(grant, schedule, followers, PlacedData()), owners=()
             )
         },
         "despite fencing",
@@ -154,6 +182,22 @@ SAFEGUARDS = {
         {"federation.failover.deletions.restoring.rebind": mock.AsyncMock(return_value=Rebound(is_bound=True))},
         "data-db-0 (has lost|lacks)",
         History(["undo_deletion namespace 20", "lose_site"], Shape(schedule=DAILY)),
+    ),
+    "a claim keeps the identity of its files": (
+        {"cluster.apiserver.registry.workload_strategies.CONTENTS": "another annotation"},
+        "without a fault, data-db-0 has lost",
+        History(
+            ["switch_over", "wait 40", "remove_annotations", "wait 20", "lose_site"],
+            Shape(has_operator=True, has_kind_rule=True, copy_seconds=10),
+        ),
+    ),
+    "a template is applied to a restored claim without its data source": (
+        {"federation.controllers.member_sync.writes.DATA_SOURCES": ()},
+        "an upgrade is refused",
+        History(
+            ["switch_over", "wait 20", "expand", "lose_site"],
+            Shape(web="anywhere", files="1Gi", has_cloned_files=True, deployed="in a member"),
+        ),
     ),
     # The twin.
     "a majority is not down": (

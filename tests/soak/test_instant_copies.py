@@ -164,6 +164,18 @@ async def test_every_kind_of_write_counts_as_a_change(east):
     assert not await east.is_unchanged("data", "missing")
 
 
+async def test_an_alias_has_the_age_of_its_copy_and_is_unchanged_with_it(east):
+    sh("echo first > file", files := await east.make("data"))
+    taken = await east.take(["data"], "replica-1")
+    alias = await east.alias("data", "replica-1", "standby-1")
+    assert (alias.time, alias.files, alias.age > 0) == (taken.time, taken.files, True)
+    assert await east.is_unchanged("data", "standby-1")
+
+    sh("echo second > file", files)
+    await east.take(["data"], "replica-2")
+    assert not await east.is_unchanged("data", "standby-1")
+
+
 async def test_snapshots_clones_and_a_reboot(east):
     path = await east.make("data")
     sh(FILL, path)

@@ -9,6 +9,7 @@ from cluster.backups import placing
 from cluster.machinery.objects import name_of
 from federation.failover.fencing.lease_state import LeaseState
 from federation.failover.fencing.member_link import MemberLink
+from tests.federations.simulated.data_sites import CLAIM
 from tests.federations.simulated.generator.histories import History
 from tests.federations.simulated.generator.run import run_history
 from tests.federations.simulated.generator.shapes import SMALL, Shape
@@ -20,9 +21,54 @@ OPERATED = Shape(has_operator=True, has_kind_rule=True)
 WARM_OPERATED = replace(OPERATED, replicas=2, copy_seconds=10, fencing=True, max_age=150, has_probes=True)
 BESIDE_OPERATOR = replace(OPERATED, cache="anywhere", web="anywhere", files="1Gi", deployed="before", copy_seconds=5)
 NOTEBOOK = Shape(deployed="in a member", accepted_loss=180, has_notebook=True)
+TOO_LARGE = Shape(cache="apart", has_north=True)
+"""For the pool of `north`, which has one node."""
+REPLICATED = Shape(replicated_claims="all", deployed="in a member", accepted_loss=180, copy_seconds=5, nodes=3)
 HISTORIES = {
+    "the files of a node that returns after its application has left the site are not deleted with all others": History(
+        [f"kill_claim_node {CLAIM} lasting", "wait 40", "switch_over", "wait 30", "repair"], REPLICATED
+    ),
+    "the files of a node that returns after its application has gone back are not deleted with all others": History(
+        ["wait 30", f"kill_claim_node {CLAIM} lasting", "wait 40", "go_back 50 all", "wait 30", "repair"], REPLICATED
+    ),
+    "a restore does not wait for a CronJob's Pod that needs the lost claim": History(
+        ["wait 20", "replace_claim owner files nothing", "wait 120", "repair"],
+        Shape(web="anywhere", files="1Gi", has_cron_job=True, schedule=DAILY),
+    ),
+    "a drain leaves a claim where it is if only the node of an anti-affine replica could take it": History(
+        [f"drain_claim {CLAIM} 15", "wait 30", "repair"], Shape(replicas=2, is_spread=True, replicated_claims="all")
+    ),
+    "a replica serves again after a failover and back": History(
+        ["switch_over", "wait 50", "switch_over", "wait 50", f"lose_node {CLAIM}"], REPLICATED
+    ),
     "the pull secret of the account default fails over beside a dead API": History(
         ["switch_over", "wait 20", "lose_site"], Shape(deployed="in a member", has_pull_secret=True, has_dead_api=True)
+    ),
+    "the pull secret of the account default outlasts an undone deletion": History(
+        ["undo_deletion namespace 3", "wait 5", "lose_site"],
+        Shape(deployed="in a member", has_pull_secret=True, copy_seconds=5),
+    ),
+    "the status names the older claim of a copy whose node has just returned": History(
+        ["stop_kubelet home 40", "calm"],
+        Shape(cache="apart", is_cache_optional=True, deployed="in a member", copy_seconds=5, nodes=3),
+        seed=1030017,
+    ),
+    "a move to a pool that is too small ends after its timeout": History(["move third 1000", "repair"], TOO_LARGE),
+    "a Service with handwritten Endpoints fails over": History(
+        ["switch_over", "wait 20", "lose_site"], Shape(deployed="in a member", has_outside_service=True)
+    ),
+    "the status names the standby's copy of a lost claim after its replacement is accepted": History(
+        [
+            "go_back 3 all",
+            "wait 2",
+            "read_only_bucket 40",
+            "wait 31",
+            "replace_claim owner any use",
+            "wait 20",
+            "repair",
+        ],
+        Shape(web="anywhere", files="1Gi", shares_files=True, deployed="after", accepted_loss=180, copy_seconds=5),
+        seed=1031024,
     ),
     "a copy replaces a program's claim that an operator's application has left behind": History(
         ["switch_over", "wait 60", "lose_site"],
@@ -123,6 +169,10 @@ def test_a_history_holds_all_properties(name):
 
 def told(lines, shape):
     return "\n".join(run_history(History(lines, shape)))
+
+
+def test_a_move_that_waits_for_a_node_does_not_delay_the_failover_of_its_source():
+    assert "failed over from east" in told(["move third 1000", "wait 13", "lose_site"], TOO_LARGE)
 
 
 def test_an_application_whose_object_was_deleted_survives_its_site():

@@ -219,13 +219,10 @@ def test_the_cluster_is_reconciled_and_verified(member):
 
 
 def test_the_cluster_is_upgraded(member, tmp_path):
-    """Copies need the only API server, and the name of a NodePort Service leaves a node that is briefly not ready."""
+    """Copies pass through the only API server and the kubelet, which both restart."""
     release = other_release(member.sites.operator, tmp_path, "other", {"site-packages/cluster/other.txt": "other\n"})
-    containers = member.containers()
-    with member.keeping_its_data():
+    with member.undisturbed(pauses_copies=True):
         member.provision("upgrade", EAST, f"--to={release}")
-
-    assert member.containers() == containers
 
 
 def test_an_image_is_loaded(member, tmp_path):

@@ -21,6 +21,16 @@ class Backing(StrEnum):
     BTRFS = "btrfs"
 
 
+class Role(StrEnum):
+    """What a node's directory of a volume is used for."""
+
+    ACTIVE = "active"
+    CLOSED = "closed"
+    """It has the files, but no Pod may mount them, because they are being handed over to another node."""
+    REPLICA = "replica"
+    """It has only copies."""
+
+
 def requested_backing(storage_class: Object) -> str:
     return str((storage_class.get("parameters") or {}).get(BACKING) or Backing.DIRECTORY)
 
@@ -32,6 +42,12 @@ def backing_at(path: str) -> Backing:
 
 def is_local(volume: Object) -> bool:
     return annotation(volume, annotations.PROVISIONED_BY) == LOCAL_PROVISIONER
+
+
+def affinity_for(host: str) -> Object:
+    """Return the node affinity of a local volume. It matches the hostname label, which may differ from the name."""
+    on_node = {"key": HOSTNAME, "operator": "In", "values": [host]}
+    return {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}}
 
 
 def host_of_volume(volume: Object) -> str:

@@ -28,7 +28,7 @@ from cluster.apiserver.registry.registry import Registry
 from cluster.machinery.status_errors import ApiError
 from cluster.store import compaction
 from cluster.store.backend import Backend, StoreError
-from cluster.store.cacher import Cacher, TooNewError
+from cluster.store.cacher import Cacher
 from cluster.store.object_store import ObjectStore
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-LEAVE_SECONDS = 1.0
+LEAVE_SECONDS = BOOT_RETRY_SECONDS = 1.0
 PUBLISH_RETRY_SECONDS = 5.0
 
 Job = Coroutine[None, None, None]
@@ -118,13 +118,16 @@ class BackgroundTasks:
 
     async def _boot(self) -> None:
         await self.cache.wait_ready()
-        await post_start_hooks.run(self.registry, self.options, self.profile)
-        # RBAC reads from the cache, so the bootstrap roles must be there before the server reports ready.
         while not self.booted.is_set():
             try:
+                await post_start_hooks.run(self.registry, self.options, self.profile)
+                # RBAC reads from the cache, so the bootstrap roles must be there before the server reports ready.
                 await self.cache.catch_up()
-            except TooNewError as error:
-                log.warning("the cache is behind etcd, still waiting: %s", error)
+            except* StoreError as errors:
+                if errors.subgroup(lambda error: isinstance(error, StoreError) and error.full):
+                    raise
+                log.warning("cannot create the bootstrap objects yet, will retry: %s", errors.exceptions[0])
+                await asyncio.sleep(BOOT_RETRY_SECONDS)
             else:
                 self.booted.set()
 

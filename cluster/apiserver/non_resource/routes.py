@@ -29,7 +29,6 @@ from cluster.apiserver.router import Route
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import method_not_allowed
 from cluster.store.backend import StoreError
-from cluster.store.cacher import TooNewError
 
 if TYPE_CHECKING:
     from cluster.apiserver.aggregation.merged import MergedDiscovery, MergedOpenApi
@@ -119,7 +118,7 @@ class NonResourceHandler:
             await responses.compress(metrics, request, threshold=0)
             return metrics
         if self.catch_up is not None and path.startswith(("/apis", "/openapi")):
-            with contextlib.suppress(StoreError, TooNewError, TimeoutError):  # discovery also works without etcd
+            with contextlib.suppress(StoreError, TimeoutError):  # discovery also works without etcd
                 async with asyncio.timeout(_CATCH_UP_SECONDS):
                     await self.catch_up()
         if path.startswith("/openapi"):

@@ -14,7 +14,7 @@ from cluster.apiserver.registry.services import held_ports
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.store.backend import StoreError
-from cluster.store.cacher import Cacher, TooNewError
+from cluster.store.cacher import Cacher
 from cluster.store.object_store import ObjectStore
 
 log = logging.getLogger(__name__)
@@ -52,5 +52,5 @@ async def run(registry: Registry, store: ObjectStore, cache: Cacher, allocator: 
                 log.warning("releasing node port %s, which no Service uses", port)
                 await allocator.free_port(int(port))
             suspected = orphaned
-        except (ApiError, StoreError, TooNewError) as error:
+        except (ApiError, StoreError) as error:
             log.warning("cannot check for leaked cluster IPs and node ports: %s", error)

@@ -15,7 +15,7 @@ from cluster.backups.carrying.table import (
     Way,
 )
 from cluster.backups.kinds import kind_of
-from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
+from cluster.machinery.objects import Object, annotations_of, kind_name, labels_of, name_of
 
 _KINDS = {"", *(kind for rows in (STAYING, FIELDS) for row in rows for kind in row.kinds)}
 """The empty one stands for those that no row names."""
@@ -48,12 +48,12 @@ def stays(obj: Object, way: Way) -> bool:
 
 def kind_stays(group: str, kind: str, way: Way) -> bool:
     """Return whether no object of the kind takes this way."""
-    return any(row.when is None for row in _STAYING[way][_known(f"{kind}.{group}".rstrip("."))])
+    return any(row.when is None for row in _STAYING[way][_known(kind_name(group, kind))])
 
 
 def needs_managed_fields(group: str, kind: str, way: Way) -> bool:
     """Return whether `drop_fields` reads the field managers of this kind."""
-    return any(unless_set for _, unless_set in _FIELDS[way][_known(f"{kind}.{group}".rstrip("."))])
+    return any(unless_set for _, unless_set in _FIELDS[way][_known(kind_name(group, kind))])
 
 
 def drop_fields(obj: Object, way: Way, *, kept: Collection[Field] = (), dropped: Collection[Field] = ()) -> None:

@@ -12,10 +12,11 @@ from enum import Flag, auto
 from cluster.api.acme.names import is_managed_secret
 from cluster.api.quota import is_terminal
 from cluster.api.resources import by_kind
+from cluster.api.storage import replicas
 from cluster.backups import kinds
 from cluster.backups.finished_jobs import is_finished_job
 from cluster.backups.instant.conversion import REPLACED_CLASS
-from cluster.backups.kinds import CLAIMS, EXCLUDE, FEDERATION, SESSION
+from cluster.backups.kinds import CLAIMS, EXCLUDE, FEDERATION, KEYED_KINDS, SESSION
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 
 
@@ -57,6 +58,10 @@ CLAIM_RECORDS = (
 """The annotations in which a cluster records what has happened to the files of its own claim."""
 
 
+def _has_replica_records(obj: Object) -> bool:
+    return (obj["metadata"].get("namespace"), obj["metadata"].get("name")) == (replicas.NAMESPACE, replicas.NAME)
+
+
 def is_custom(obj: Object) -> bool:
     """Return whether an object or an owner reference is of a kind that neither Kubernetes nor Hanse defines."""
     group = obj["apiVersion"].rpartition("/")[0]
@@ -65,7 +70,7 @@ def is_custom(obj: Object) -> bool:
 
 def is_helm_record(obj: Object) -> bool:
     is_labeled = labels_of(obj).get("owner") == "helm"
-    return kinds.kind_of(obj) in _KEYED and is_labeled and "release" in (obj.get("data") or {})
+    return kinds.kind_of(obj) in KEYED_KINDS and is_labeled and "release" in (obj.get("data") or {})
 
 
 def is_token(obj: Object) -> bool:
@@ -114,7 +119,6 @@ class Staying:
 
 
 ANY: tuple[str, ...] = ()
-_KEYED = ("ConfigMap", "Secret")
 _SLICE = "EndpointSlice.discovery.k8s.io"
 ENDPOINT_KINDS = ("Endpoints", _SLICE)
 _RECREATED = COPY | DATA | UNDO
@@ -135,6 +139,7 @@ STAYING = (
              "CSIStorageCapacity.storage.k8s.io"), ALL, "about one cluster's nodes"),
     Staying(ANY, ALL, "a warm standby's own claim or record", _labeled(kinds.STANDBY)),
     Staying(("ConfigMap",), ALL, "each cluster publishes its own CA", _named("kube-root-ca.crt")),
+    Staying(("ConfigMap",), ALL, "the records of one cluster's replicated volumes", _has_replica_records),
     Staying(ENDPOINT_KINDS, TEMPLATE, "a federation shows those of its members, and stores none"),
     Staying(("Service", *ENDPOINT_KINDS), ALL, "it leads to one cluster's API servers", _is_api_service),
 
@@ -169,8 +174,8 @@ STAYING = (
     Staying(ANY, TEMPLATE | DATA, "a user keeps it in its cluster", _labeled(LOCAL, "true")),
     Staying(ANY, DATA, "a user leaves it out of backups, but not out of moves", _labeled(EXCLUDE, "true")),
     Staying(("Secret",), TEMPLATE | DATA, "a token is valid in one cluster, so a COPY gets a new one", is_token),
-    Staying(_KEYED, DATA | TAKEOVER, "Helm's records are moved to the federation as they are", is_helm_record),
-    Staying(_KEYED, TEMPLATE, "with its record, Helm in a member could change the federation's objects",
+    Staying(KEYED_KINDS, DATA | TAKEOVER, "Helm's records are moved to the federation as they are", is_helm_record),
+    Staying(KEYED_KINDS, TEMPLATE, "with its record, Helm in a member could change the federation's objects",
             lambda obj: obj.get("type") == "helm.sh/release.v1" or (
                 obj["kind"] == "ConfigMap" and labels_of(obj).get("owner") == "helm"
                 and name_of(obj).startswith("sh.helm."))),
@@ -185,7 +190,8 @@ STAYING = (
     Staying(("ConfigMap",), DATA, "its operator creates it again. For a Secret, it would generate another password",
             lambda obj: any(map(is_custom, _owners(obj)))),
     Staying(ANY, DATA, "a program's state is in ConfigMaps, Secrets, and custom resources without an owner",
-            lambda obj: kinds.kind_of(obj) not in (*_KEYED, "ServiceAccount") and (_owners(obj) or not is_custom(obj))),
+            lambda obj: kinds.kind_of(obj) not in (*KEYED_KINDS, "ServiceAccount")
+            and (_owners(obj) or not is_custom(obj))),
     Staying(("ServiceAccount",), DATA, "the others are declared", lambda obj: name_of(obj) != "default"),
 )
 # fmt: on
@@ -269,6 +275,8 @@ FIELDS = (
       for key in ("pv.kubernetes.io/*", "volume.kubernetes.io/*", "volume.beta.kubernetes.io/storage-provisioner")),
     *(Field(ANY, _annotation(key), "about one cluster's files and restores", ELSEWHERE)
       for key in CLAIM_RECORDS if key != REPLACED_CLASS),
+    *(Field(_CLAIM, _annotation(key), "about the nodes of one cluster's replicated volume", ELSEWHERE)
+      for key in (replicas.GIVE_UP_NODE, replicas.MISSING_WRITES)),
     Field(_CLAIM, _annotation(REPLACED_CLASS), "it explains the class of a converted claim and its COPY", TEMPLATE),
     *(Field(("PersistentVolume",), ("spec", "claimRef", name), "differs for the claim in each cluster", ELSEWHERE)
       for name in ("uid", "resourceVersion")),

@@ -11,6 +11,7 @@ from cluster.backups.claims import volume_of
 from cluster.backups.dead_nodes import dead_nodes, node_of
 from cluster.backups.instant.copies import InstantCopies
 from cluster.backups.kinds import CLAIMS, SESSION
+from cluster.backups.pod_start import GROWTH_SECONDS
 from cluster.backups.repository import Repository
 from cluster.backups.selection import list_all
 from cluster.backups.session import open_session
@@ -32,6 +33,8 @@ class End:
     image: str = ""
     lease: str = "hanse-copy"
     """It owns the Pods. The caller must exclude other users of this name."""
+    growth_seconds: float = GROWTH_SECONDS
+    """How long the Pods of a target wait for a new node."""
     _volumes: Volumes | None = None
     _exits: contextlib.AsyncExitStack = field(default_factory=contextlib.AsyncExitStack)
 
@@ -47,7 +50,9 @@ class End:
             session = await self._exits.enter_async_context(open_session(self.client, self.namespace, self.lease))
             if writable:
                 await session.delete_pods(wait=True)  # those of a killed operation may still be writing
-            self._volumes = await Volumes.mount(session, self.groups, repository, self.image, writable=writable)
+            self._volumes = await Volumes.mount(
+                session, self.groups, repository, self.image, writable=writable, growth_seconds=self.growth_seconds
+            )
         return self._volumes
 
     async def why_lost(self) -> str:

@@ -40,7 +40,7 @@ class InstantCopier(Copier):
         With `with_history`, the target also gets the copies that the source shares with a warm standby.
         """
         super().__init__(claims)
-        self._source, self._target, self._prefix, self._rate = source, target, prefix, bytes_per_second
+        self.source, self._target, self._prefix, self._rate = source, target, prefix, bytes_per_second
         self._with_history, self._last = with_history, ""
 
     async def prepare(self) -> None:
@@ -48,33 +48,40 @@ class InstantCopier(Copier):
 
     async def take(self) -> tuple[str, Taken]:
         """Take a copy of the source's claims, and return its name."""
-        name = f"{self._prefix}{secrets.token_hex(6)}"
-        return name, await self._source.take(self.claims, name)
+        name = self.new_name()
+        return name, await self.source.take(self.claims, name)
+
+    def new_name(self) -> str:
+        return f"{self._prefix}{secrets.token_hex(6)}"
 
     async def send(self, name: str) -> int:
         """Give the target's claims this copy, and return the bytes that were sent. Their files do not change."""
-        relay = Relay(self._source, self._target, self._rate)
+        relay = Relay(self.source, self._target, self._rate)
         await for_each(self.claims, lambda claim: relay.send(claim, self.claims[claim], name))
         self._last = name
         return relay.sent
 
-    async def _send_history(self) -> int:
-        relay = Relay(self._source, self._target, self._rate)
+    async def send_history(self) -> int:
+        """Give the target the copies that the source shares with a warm standby, so that it can continue with that."""
+        relay = Relay(self.source, self._target, self._rate)
         for claim, target in self.claims.items():
-            lasting = [copy.name for copy in await self._source.copies(claim) if not copy.space_percent]
+            lasting = [copy.name for copy in await self.source.copies(claim) if not copy.space_percent]
             names = [name for name in lasting if name.startswith(STANDBY_PREFIX)]
-            for name in names:
+            present = await self._target.names(target) if names else []
+            for name in (name for name in names if name not in present):
                 try:
                     await relay.send(claim, target, name)
                 except BackupError:
-                    if name in await self._source.names(claim):  # otherwise the standby has replaced it
+                    if await self.source.has(claim, name):  # otherwise the standby has replaced it
                         raise
-            await self._target.prune([target], STANDBY_PREFIX, names)
+            # A federation names a shared copy on a replica first, and the source's listing may be a moment older.
+            newest = [name for name in present if name.startswith(STANDBY_PREFIX)][-1:]
+            await self._target.prune([target], STANDBY_PREFIX, [*names, *newest])
         return relay.sent
 
     async def copy(self, *, live: bool) -> Copied:
         began = monotonic()
-        sent = await self._send_history() if self._with_history else 0
+        sent = await self.send_history() if self._with_history else 0
         for attempts_left in reversed(range(_ATTEMPTS)):
             name, _ = await self.take()
             try:
@@ -82,10 +89,10 @@ class InstantCopier(Copier):
                 break
             except BackupError:
                 # An update of a warm standby, or a kubelet that is short of space, may have deleted the copy.
-                if not attempts_left or name in [copy.name for copy in await self._source.complete(self.claims)]:
+                if not attempts_left or name in [copy.name for copy in await self.source.complete(self.claims)]:
                     raise
         if live:
-            await self._source.prune(self.claims, self._prefix, [name])
+            await self.source.prune(self.claims, self._prefix, [name])
             await self._target.prune(self.claims.values(), self._prefix, [name])
         return Copied(len(self.claims), sent, monotonic() - began, is_difference=True)
 

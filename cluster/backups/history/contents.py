@@ -13,6 +13,7 @@ from typing import Annotated
 
 import msgspec
 
+from cluster.api.storage.replicas import survival_of
 from cluster.backups.kinds import CONTENTS, LOST, MAY_BE_EMPTIED, RETAINED
 from cluster.backups.workloads import is_replica_claim
 from cluster.earlier_releases import for_releases_until
@@ -183,4 +184,6 @@ def was_emptied(claim: Object, before: Files, now: Files) -> bool:
         return False
     # A database that has truncated its log still has its main file.
     sizes = dict(now.sizes)
+    if survival_of(claim) is not None:  # the files of a replica have other inodes
+        sizes = {inode: max(sizes.values(), default=0) for inode, _ in before.sizes}
     return not any(size and 2 * sizes.get(inode, 0) >= size for inode, size in before.sizes)

@@ -11,13 +11,14 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 
 from cluster.backups.history.lines import Backup
-from cluster.backups.kinds import FEDERATION, SCHEDULES
+from cluster.backups.kinds import CLAIMS, FEDERATION, SCHEDULES
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of
 
 READS_CONFIRMATIONS = f"{FEDERATION}reads-confirmations"
 """Annotation that a federation sets on a member's BackupSchedule if it notices a new time of the same backup."""
 _BOOKKEEPING = ("resourceVersion", "managedFields")
+_BUSY_KINDS = {(kind.api_version, kind.kind) for kind in (SCHEDULES, CLAIMS)}
 
 
 @for_releases_until("0.4.0")
@@ -38,10 +39,10 @@ def fingerprint_of(backup: Backup, objects: Iterable[Object], claims: Mapping[st
 
 
 def _without_bookkeeping(obj: Object) -> Object:
-    """Leave out the status of schedules too, because each backup changes it."""
-    is_schedule = (obj.get("apiVersion"), obj.get("kind")) == (SCHEDULES.api_version, SCHEDULES.kind)
+    """Leave out the status of schedules, which each backup changes, and of claims, which has their replica's age."""
+    is_busy = (obj.get("apiVersion"), obj.get("kind")) in _BUSY_KINDS
     metadata = {key: value for key, value in obj["metadata"].items() if key not in _BOOKKEEPING}
-    return {**obj, "metadata": metadata, "status": None if is_schedule else obj.get("status")}
+    return {**obj, "metadata": metadata, "status": None if is_busy else obj.get("status")}
 
 
 def repeated_by(new: Backup, backups: Sequence[Backup], name: str) -> Backup | None:

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from cluster.api.storage import annotations
 from cluster.api.storage.claims import annotation, class_of_claim, has_chosen_class, is_shared, volume_mode
 from cluster.api.storage.classes import INSTANT_CLASS, LOCAL_PROVISIONER, default_class
+from cluster.api.storage.replicas import wants_replica
 from cluster.backups.kinds import EXCLUDE
 from cluster.machinery.objects import Object, labels_of, name_of
 
@@ -33,6 +34,8 @@ def convert_new_claim(claim: Object, namespace: Object | None, storage_classes: 
     name = class_of_claim(claim) if is_chosen else name_of(default_class(classes.values()) or {})
     if (is_chosen and name not in converted) or name == INSTANT_CLASS or INSTANT_CLASS not in classes:
         return
+    if wants_replica(classes.get(name, {})):
+        return  # it has instant copies, and would lose its replica
     if is_shared(claim) and classes.get(name, {}).get("provisioner", LOCAL_PROVISIONER) != LOCAL_PROVISIONER:
         return  # its Pods may need different nodes
     claim["spec"]["storageClassName"] = INSTANT_CLASS

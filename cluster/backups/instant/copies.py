@@ -18,7 +18,15 @@ import msgspec
 from cluster.api.resources import NODES
 from cluster.api.storage.claims import is_bound_to
 from cluster.api.storage.classes import LOCAL_PROVISIONER, STORAGE_CLASSES
-from cluster.api.storage.local_volumes import HOSTNAME, Backing, backing_at, host_of_volume, is_local, requested_backing
+from cluster.api.storage.local_volumes import (
+    HOSTNAME,
+    Backing,
+    Role,
+    backing_at,
+    host_of_volume,
+    is_local,
+    requested_backing,
+)
 from cluster.backups.claims import volume_of
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import Files, is_lost
@@ -38,7 +46,11 @@ from cluster.machinery.url_paths import url_path
 T = TypeVar("T")
 USE_BTRFS = "a StorageClass of local.hanse.io with the parameter backing: btrfs"
 _REQUEST_SECONDS, _LISTING_SECONDS = 120, 10.0
-_REASONS = {HTTPStatus.LOCKED: Reason.CLAIM_IN_USE, HTTPStatus.PRECONDITION_FAILED: Reason.EXISTING_DATA}
+_REASONS = {
+    HTTPStatus.LOCKED: Reason.CLAIM_IN_USE,
+    HTTPStatus.PRECONDITION_FAILED: Reason.EXISTING_DATA,
+    HTTPStatus.INSUFFICIENT_STORAGE: Reason.LIMIT_EXCEEDED,
+}
 
 
 class Copy(msgspec.Struct, frozen=True):
@@ -60,6 +72,8 @@ class Taken(msgspec.Struct, frozen=True):
     """The seconds for which the Pods were frozen."""
     files: dict[str, Files] = {}
     """By claim. Of a volume with thousands of files, only a part is counted."""
+    age: float = 0.0
+    """The seconds from `time` until the response, on the node's clock. Set only for an alias."""
 
 
 class Listing(msgspec.Struct):
@@ -69,6 +83,9 @@ class Listing(msgspec.Struct):
     """One of which the volume has received a part."""
     slowdown: float = 1.0
     """How many times as long the kubelet's work has lately taken, because it waited for a core."""
+    role: Role = Role.ACTIVE
+    token: str = ""
+    """It opens a closed volume."""
 
     @property
     def names(self) -> list[str]:
@@ -96,13 +113,13 @@ class _Disk(msgspec.Struct):
 
 
 @dataclass(frozen=True, slots=True)
-class _Volume:
+class LocatedVolume:
     node: str
     name: str
     is_copied_first: bool = False
 
     def path(self, *parts: str) -> str:
-        return _path(self.node, "volumes", self.name, "copies", *parts)
+        return node_path(self.node, "volumes", self.name, "copies", *parts)
 
     def call(self, method: str, *parts: str, **params: str) -> Call:
         return Call(method, ("volumes", self.name, "copies", *parts), params)
@@ -119,6 +136,10 @@ _NO_BATCHES = for_releases_until("0.4.0")(Unavailable)
 
 class Unreachable(BackupError):
     """A node or its API server does not respond."""
+
+
+class Absent(BackupError):
+    """The node lacks the volume or the copy, or the cluster lacks the node."""
 
 
 def common_base(source: Sequence[str], target: Collection[str]) -> str:
@@ -169,7 +190,7 @@ class InstantCopies:
         async def on_node(node: str) -> Taken:
             params = {"volumes": ",".join(by_node[node])}
             if len(by_node) > 1:  # in batches, the instants of the nodes would be further apart
-                return await self._change("PUT", _path(node, "copies", name), Taken, **params)
+                return await self._change("PUT", node_path(node, "copies", name), Taken, **params)
             return await self._call(node, Call("PUT", ("copies", name), params), Taken, is_slow=True)
 
         results: dict[str, Taken] = {}
@@ -225,7 +246,7 @@ class InstantCopies:
         volume = await self._volume(claim)
 
         async def request(entries: Sequence[str]) -> list[tuple[bool, bool]]:
-            survey = await self._request("GET", _path(volume.node, "survey"), _Survey, copies=",".join(entries))
+            survey = await self._request("GET", node_path(volume.node, "survey"), _Survey, copies=",".join(entries))
             return [(entry in survey.present, entry in survey.unchanged) for entry in entries]
 
         try:
@@ -276,6 +297,12 @@ class InstantCopies:
             raise BackupError(f"claim {claim} is on node {source.node}, and claim {to_claim} on node {target.node}")
         await self._change("PUT", target.path(name), dict, source=source.name)
 
+    async def alias(self, claim: str, name: str, alias: str) -> Taken:
+        """Give a copy a second name, which is kept and deleted by itself. No Pod is frozen, and no data is copied."""
+        volume = await self._volume(claim)
+        taken = await self._change("PUT", volume.path(alias, "alias"), Taken, of=name)
+        return msgspec.structs.replace(taken, files={claim: taken.files.get(volume.name, Files())})
+
     async def make_expendable(self, claim: str, name: str, space_percent: int) -> None:
         """Let the kubelet delete the copy when space is short, or all copies exceed this share of the claim's size."""
         await self._change(
@@ -307,7 +334,7 @@ class InstantCopies:
 
         await for_each(claims, prune_claim)
 
-    async def _volume(self, name: str, namespace: str = "") -> _Volume:
+    async def _volume(self, name: str, namespace: str = "") -> LocatedVolume:
         claim = await self._client.get(CLAIMS, name, namespace=namespace or self._namespace)
         volume = await volume_of(self._client, claim)
         # Anyone who can create a claim can name any volume in it.
@@ -320,7 +347,7 @@ class InstantCopies:
             raise BackupError(f"claim {name} is on node {host}, which is no longer in the cluster")
         if not is_ready(nodes[0]):
             raise BackupError(f"claim {name} is on node {name_of(nodes[0])}, which is not ready")
-        return _Volume(name_of(nodes[0]), name_of(volume), annotations_of(claim).get(COPY_FIRST) == "true")
+        return LocatedVolume(name_of(nodes[0]), name_of(volume), annotations_of(claim).get(COPY_FIRST) == "true")
 
     async def _has_only_btrfs(self) -> bool:
         """Return whether the nodes that answer, and that take any Pod, keep their volumes on a Btrfs disk."""
@@ -328,7 +355,7 @@ class InstantCopies:
         for node in (await self._client.list(NODES))["items"]:
             if any(taint["effect"] != "PreferNoSchedule" for taint in node["spec"].get("taints") or ()):
                 continue
-            if not (await self._request("GET", _path(name_of(node), "volumes"), _Disk)).btrfs:
+            if not (await self._request("GET", node_path(name_of(node), "volumes"), _Disk)).btrfs:
                 return False
             found = True
         return found
@@ -341,7 +368,7 @@ class InstantCopies:
 
     async def _call(self, node: str, call: Call, kind: type[T], *, is_slow: bool = False) -> T:
         """Make a request that routine updates share with the others that are due."""
-        path = _path(node, *call.parts)  # an invalid name must not fail the calls of other applications
+        path = node_path(node, *call.parts)  # an invalid name must not fail the calls of other applications
         try:
             if self._exchanges is None:
                 return await self._request(call.method, path, kind, **call.params)
@@ -356,7 +383,7 @@ class InstantCopies:
     async def _batch(self, node: str, calls: Sequence[Call]) -> list[object | Failure]:
         async def separately(call: Call) -> object | Failure:
             try:
-                return await self._request(call.method, _path(node, *call.parts), object, **call.params)
+                return await self._request(call.method, node_path(node, *call.parts), object, **call.params)
             except Unreachable:
                 raise
             except BackupError as error:
@@ -364,7 +391,7 @@ class InstantCopies:
 
         if len(calls) > 1:
             with contextlib.suppress(_NO_BATCHES):
-                replies = await self._request("PUT", _path(node, "batch"), list[Reply], msgspec.json.encode(calls))
+                replies = await self._request("PUT", node_path(node, "batch"), list[Reply], msgspec.json.encode(calls))
                 if len(replies) != len(calls):
                     raise BackupError(f"node {node} has answered {len(replies)} of {len(calls)} requests")
                 return [
@@ -393,11 +420,12 @@ class InstantCopies:
 def _failure(node: str, error: ApiError) -> BackupError:
     if "404 page not found" in str(error):
         return Unavailable(f"the kubelet of node {node} is too old for instant copies")
-    failure = Unreachable if isinstance(error, ServiceUnavailable) else BackupError
+    other = Absent if isinstance(error, NotFound) else BackupError
+    failure = Unreachable if isinstance(error, ServiceUnavailable) else other
     return failure(f"node {node}: {str(error).strip()}", reason=_reason(error))
 
 
-def _nodes_in_order(volumes: Iterable[_Volume]) -> list[list[str]]:
+def _nodes_in_order(volumes: Iterable[LocatedVolume]) -> list[list[str]]:
     """
     Return the groups of nodes that are copied one after another: all, some and none of their claims have COPY_FIRST.
 
@@ -414,5 +442,5 @@ def _reason(error: ApiError) -> Reason:
     return next((reason for code, reason in _REASONS.items() if code == error.http_code), Reason.ERROR)
 
 
-def _path(node: str, *parts: str) -> str:
+def node_path(node: str, *parts: str) -> str:
     return NODES.path("", node, "proxy") + url_path("hanse", *parts)

@@ -120,6 +120,8 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
     origin_time: Time | None = None
     """When the origin began, on the source's clock. Set only while `backup` is of an earlier origin."""
     suspected: dict[str, Suspicion] = {}
+    rewound_to: str = ""
+    """If a claim has continued from its replica, and its former node has not returned: the time of that replica."""
 
     def encode(self) -> bytes:
         content = msgspec.to_builtins(self, enc_hook=format_micro_time)  # for the datetime class of virtual time

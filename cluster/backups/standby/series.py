@@ -20,24 +20,29 @@ def with_point(
     """
     Return the points to keep, oldest first, now that `current` has replaced the copy `previous`.
 
-    That copy becomes a point if the gap would otherwise exceed a minute, or if it undoes a restore. The point
+    That copy becomes a point if the gap would otherwise exceed a minute, or if its history ends with it. The point
     from before a claim looked emptied stays for as long as that suspicion, even if the span is zero.
     """
     points, needed = list(series), {suspicion.point for suspicion in current.suspected.values()}
     if previous is not None and previous.until is not None and all(point.name != previous.name for point in series):
         is_due = not series or (current.until or current.time) - series[-1].time > _GAP
-        points += [previous] if is_due or previous.origin != current.origin or previous.name in needed else []
+        points += [previous] if is_due or _is_end(previous, current) or previous.name in needed else []
     points = [point for point in points if current.time - point.time < span or point.name in needed]
     if not span:
         return [point for point in points if point.name in needed]
     following = [*points[1:], current][: len(points)]
-    ends = [point.name for point, later in zip(points, following, strict=True) if point.origin != later.origin]
+    ends = [point.name for point, later in zip(points, following, strict=True) if _is_end(point, later)]
     kept = {*needed, *ends[-_ENDS:], *(point.name for point in points if current.time - point.time <= _DENSE + _GAP)}
     for step, reach in ((_DENSE, _QUARTERS), (span / _COARSE_POINTS, span)):
         # The first point of a period stays the first, so each one is thinned only once.
         first = {point.time.timestamp() // step.total_seconds(): point for point in reversed(points)}
         kept |= {point.name for point in first.values() if current.time - point.time <= reach}
     return [point for point in points if point.name in kept][-MAX_POINTS:]
+
+
+def _is_end(copy: StandbyCopy, later: StandbyCopy) -> bool:
+    """Return whether the later copy may lack writes of this one, after a restore or the promotion of a replica."""
+    return copy.origin != later.origin or copy.rewound_to < later.rewound_to
 
 
 def replaced_in_points(previous: StandbyCopy, current: StandbyCopy, points: Sequence[StandbyCopy]) -> list[str]:

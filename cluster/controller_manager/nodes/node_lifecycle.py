@@ -24,7 +24,7 @@ from cluster.controller_manager.pods import condition
 from cluster.machinery.objects import Key, Object, annotations_of, copy_object, is_ready, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
-from cluster.maintenance.cordons import CORDONED_FOR
+from cluster.maintenance.cordons import CORDONED_FOR, LEAVING
 from cluster.process.supervision import restart_on_error
 
 log = logging.getLogger(__name__)
@@ -341,5 +341,6 @@ class NodeLifecycleController:
         changed = copy_object(node)
         changed.setdefault("spec", {})["taints"] = wanted
         if not changed["spec"].get("unschedulable"):  # a later cordon is a person's, which no update may undo
-            annotations_of(changed).pop(CORDONED_FOR, None)
+            for mark in (CORDONED_FOR, LEAVING):
+                annotations_of(changed).pop(mark, None)
         await self._client.update(resources.NODES, changed)

@@ -27,6 +27,7 @@ from cluster.controller_manager.volumes.local_volumes import (
     hostname_of,
 )
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
+from cluster.controller_manager.volumes.replica_records import RECORDS_KEY, readable_records, records_informer
 from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, is_ready
 from cluster.machinery.quantity import BINARY_SI, Quantity
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
@@ -83,6 +84,15 @@ def _state_of(node: Object) -> object:
     return is_ready(node), has_kubelet(node), hostname_of(node), boot, {each.identity for each in problems_of(node)}
 
 
+def _replicas_in(config_map: Object | None) -> dict[str, set[str]]:
+    """Return the replicated volumes of which each node may have a directory."""
+    by_node: dict[str, set[str]] = {}
+    for name, record in readable_records(config_map).items():
+        for node in (record.node, *record.others):
+            by_node.setdefault(node, set()).add(name)
+    return by_node
+
+
 class LocalCapacity:
     def __init__(self, context: Context) -> None:
         self._client = context.client
@@ -99,6 +109,8 @@ class LocalCapacity:
         self.controller = Controller("local-volumes-capacity", self.reconcile, workers=5)
         self._nodes.add_handler(self.controller.enqueue, self._node_changed)
         self._volumes.add_handler(self._volume_changed, self._volume_updated, self._volume_changed)
+        self._records = records_informer(context)
+        self._records.add_handler(None, self._records_changed)
         self._claims.add_handler(None, self._claim_changed)
         self._classes.add_handler(self._class_changed, None, self._class_changed)
         self._capacities.add_handler(on_delete=lambda obj: self.controller.queue.add(Key("", _node_of(obj))))
@@ -117,9 +129,17 @@ class LocalCapacity:
         if states[0] != states[1] and (volume := self._volumes.get(Key("", new["spec"].get("volumeName") or ""))):
             self._volume_changed(volume)
 
+    def _records_changed(self, old: Object, new: Object) -> None:
+        before, after = _replicas_in(old), _replicas_in(new)
+        for node in before.keys() | after.keys():
+            if before.get(node) != after.get(node):
+                self.controller.queue.add_after(Key("", node), SETTLE)
+
     def _volume_updated(self, old: Object, new: Object) -> None:
         if (old["spec"], old.get("status")) != (new["spec"], new.get("status")):
             self._volume_changed(new)
+        if host_of_volume(old) != host_of_volume(new):
+            self._volume_changed(old)
 
     def _volume_changed(self, volume: Object) -> None:
         for node in (
@@ -160,7 +180,8 @@ class LocalCapacity:
         on_disk = (await self._disks.disk_capacity(name)).volumes
         contents = await self._contents() if any(each.startswith("snap-") for each in on_disk) else []
         others = [volume for each in on_disk for volume in self._volumes.by_index(_BY_DIRECTORY, each)]
-        expected = expected_on(host, self._volumes.by_index(_BY_HOME, host), others, self._claims.get)
+        replicas = _replicas_in(self._records.get(RECORDS_KEY)).get(name, ())
+        expected = expected_on(host, self._volumes.by_index(_BY_HOME, host), others, self._claims.get, replicas)
         expected |= expected_snapshots(contents, on_disk)
         disk = await self._disks.expect(name, expected)
         return disk, not disk.volumes.keys() <= expected.keys()

@@ -1,26 +1,28 @@
 """
-Create the default StorageClass `local`, the class with instant copies, and their CSIDriver object.
+Create the default StorageClass `local`, the classes `instant` and `replicated`, and their CSIDriver object.
 
 They are created only once per cluster, so that a user's changes or deletions persist.
 """
 
+import contextlib
 from collections.abc import Iterable
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.api.storage import annotations
+from cluster.api.storage import annotations, replicas
 from cluster.api.storage.classes import (
     BOOTSTRAPPED,
     INSTANT_CLASS,
     LOCAL_CLASS,
     LOCAL_PROVISIONER,
+    REPLICATED_CLASS,
     STORAGE_CLASSES,
     is_default_class,
     local_class,
 )
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import AlreadyExists, NotFound
+from cluster.machinery.status_errors import AlreadyExists
 
 DRIVERS = resources.named("csidrivers.storage.k8s.io")
 MARK = "hanse-local-volumes"
@@ -48,18 +50,26 @@ def _desired_objects(*, default: bool) -> Iterable[tuple[Resource, Object]]:
 
 async def ensure_local_class(client: ApiClient) -> None:
     """Create the objects once, keeping any existing default class. Raises ApiError."""
-    try:
-        await client.get(resources.CONFIG_MAPS, MARK, namespace=NAMESPACE)
-    except NotFound:
+    if (mark := await get_or_none(client, resources.CONFIG_MAPS, MARK, NAMESPACE)) is None:
         present = (await client.list(STORAGE_CLASSES)).get("items") or ()
+        default = not any(is_default_class(c) and c["metadata"]["name"] != LOCAL_CLASS for c in present)
+        objects = list(_desired_objects(default=default))
+    elif REPLICATED_CLASS not in (mark.get("data") or {}):  # the cluster is older than this class
+        objects = []
     else:
         return
-    default = not any(is_default_class(c) and c["metadata"]["name"] != LOCAL_CLASS for c in present)
-    mark = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": MARK, "namespace": NAMESPACE}}
-    made = f"The StorageClasses local and {INSTANT_CLASS}, and the CSIDriver {LOCAL_PROVISIONER}."
-    message = {"made": f"{made} Delete this ConfigMap to recreate them."}
-    for resource, obj in (*_desired_objects(default=default), (resources.CONFIG_MAPS, {**mark, "data": message})):
-        try:
+    replicated = local_class(REPLICATED_CLASS, backing="btrfs", **{replicas.PARAMETER: "true"})
+    for resource, obj in ((STORAGE_CLASSES, replicated), *objects):
+        with contextlib.suppress(AlreadyExists):  # it was created before a restart, or by a user
             await client.create(resource, obj)
-        except AlreadyExists:
-            continue  # created before a restart
+    made = f"The StorageClasses local and {INSTANT_CLASS}, and the CSIDriver {LOCAL_PROVISIONER}."
+    data = {
+        "made": f"{made} Delete this ConfigMap to recreate them.",
+        REPLICATED_CLASS: f"The StorageClass {REPLICATED_CLASS}. Delete this key to recreate it.",
+    }
+    if mark is None:
+        with contextlib.suppress(AlreadyExists):
+            metadata = {"name": MARK, "namespace": NAMESPACE}
+            await client.create(resources.CONFIG_MAPS, {"metadata": metadata, "data": data})
+    else:
+        await client.patch(resources.CONFIG_MAPS, MARK, {"data": data}, namespace=NAMESPACE)

@@ -18,15 +18,27 @@ def directory_of(volume: Object) -> str:
 
 
 def expected_on(
-    host: str, own: Iterable[Object], others: Iterable[Object], claim_of: Callable[[Key], Object | None]
+    host: str,
+    own: Iterable[Object],
+    others: Iterable[Object],
+    claim_of: Callable[[Key], Object | None],
+    replicas: Iterable[str],
 ) -> ExpectedVolumes:
-    """`own` are the volumes that were provisioned on this host, and `others` all that use a directory that it has."""
+    """
+    Return the expectation for a host.
+
+    Args:
+        own: The volumes whose files are on this host.
+        others: All volumes that use a directory that it has.
+        replicas: The names of the replicated volumes of which it may have a directory.
+    """
     expected: ExpectedVolumes = {}
     for volume in others:
         if (home := host_of_volume(volume)) in ("", host):
             expected[directory_of(volume)] = ExpectedVolume(Expect.OPTIONAL)
         else:
             expected.setdefault(directory_of(volume), ExpectedVolume(Expect.ELSEWHERE, host=home))
+    expected |= dict.fromkeys(replicas, ExpectedVolume(Expect.OPTIONAL))
     return expected | {name_of(volume): _own(volume, claim_of) for volume in own}
 
 

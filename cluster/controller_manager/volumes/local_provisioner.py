@@ -20,6 +20,7 @@ from cluster.api.storage.claims import (
 )
 from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER, STORAGE_CLASSES
 from cluster.api.storage.local_volumes import Backing, backing_at, host_of_volume, is_local, requested_backing
+from cluster.api.storage.replicas import survival_of
 from cluster.backups.instant.conversion import REPLACED_CLASS
 from cluster.client.controller import Controller, Requeue
 from cluster.clock import utc_now
@@ -307,6 +308,8 @@ class LocalProvisioner:
         claim = self._claims.get(Key(holder.get("namespace") or "", holder.get("name") or ""))
         if claim is None or is_being_deleted(claim):
             return None
+        if (survival := survival_of(claim)) and survival.complete_until:  # its condition says how to use the replica
+            return Requeue(EVENT_REPEAT_INTERVAL)
         namespace, name = key_of(claim)
         detail = (
             f"the data is on node {host_of_volume(volume)}, which is no longer in the cluster: add the node again. "

@@ -13,11 +13,19 @@ from http import HTTPStatus
 import msgspec
 
 from cluster.api.resources import NODES
-from cluster.api.storage import annotations
+from cluster.api.storage import annotations, replicas
 from cluster.api.storage.claims import annotation, class_of_claim, requested_bytes, volume_mode
 from cluster.api.storage.classes import LOCAL_PROVISIONER, binds_late
 from cluster.api.storage.expected_volumes import ExpectedVolumes
-from cluster.api.storage.local_volumes import BACKING, HOSTNAME, Backing, backing_at, host_of_volume, requested_backing
+from cluster.api.storage.local_volumes import (
+    BACKING,
+    HOSTNAME,
+    Backing,
+    affinity_for,
+    backing_at,
+    host_of_volume,
+    requested_backing,
+)
 from cluster.client.rest import ApiClient
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, key_of
@@ -47,6 +55,10 @@ def unsupported_reason(claim: Object, storage_class: Object) -> str:
     backing = requested_backing(storage_class)
     if backing not in list(Backing):
         return f"class {name} has the parameter {BACKING}: {backing}, which is not directory, image or btrfs"
+    if (value := (storage_class.get("parameters") or {}).get(replicas.PARAMETER, "false")) not in ("true", "false"):
+        return f"class {name} has the parameter {replicas.PARAMETER}: {value}, which is not true or false"
+    if replicas.wants_replica(storage_class) and backing != Backing.BTRFS:
+        return f"class {name} has the parameter {replicas.PARAMETER}, which needs {BACKING}: btrfs"
     if volume_mode(claim) == "Block" and backing != Backing.IMAGE:
         return f"volumes of class {name} are directories: volumeMode Block needs a class with {BACKING}: image"
     if spec.get("volumeAttributesClassName"):
@@ -62,9 +74,9 @@ def unsupported_reason(claim: Object, storage_class: Object) -> str:
 
 def ignored_parameters(storage_class: Object) -> str:
     """Return a warning about the class's parameters that have no effect, or "" if there are none."""
-    names = sorted((storage_class.get("parameters") or {}).keys() - {BACKING})
+    names = sorted((storage_class.get("parameters") or {}).keys() - {BACKING, replicas.PARAMETER})
     text = f"class {storage_class['metadata']['name']} has parameters that have no effect: {', '.join(names)}"
-    return f"{text}; the only parameter is {BACKING}" if names else ""
+    return f"{text}; the parameters are {BACKING} and {replicas.PARAMETER}" if names else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,13 +91,12 @@ class VolumeLocation:
 def volume_for(claim: Object, storage_class: Object, node: Object, location: VolumeLocation) -> Object:
     """The PersistentVolume of a directory or an image."""
     namespace, name = key_of(claim)
-    # Node affinity matches the hostname label, which may differ from the Node's name.
-    on_node = {"key": HOSTNAME, "operator": "In", "values": [hostname_of(node)]}
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
         "metadata": {
             "name": volume_name(claim),
+            **({"labels": {replicas.REPLICATED: "true"}} if replicas.wants_replica(storage_class) else {}),
             "annotations": {
                 annotations.PROVISIONED_BY: LOCAL_PROVISIONER,
                 SIZE_LIMIT: "enforced" if location.is_limited else "none",
@@ -100,7 +111,7 @@ def volume_for(claim: Object, storage_class: Object, node: Object, location: Vol
             "volumeMode": volume_mode(claim),
             "local": {"path": location.path},
             **({"mountOptions": options} if (options := storage_class.get("mountOptions")) else {}),
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}},
+            "nodeAffinity": affinity_for(hostname_of(node)),
             "claimRef": {
                 "kind": "PersistentVolumeClaim",
                 "apiVersion": "v1",

@@ -2,10 +2,13 @@
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from cluster.client.rest import ApiClient
+from cluster.api.resources import CONFIG_MAPS, NODES
+from cluster.api.storage import replicas
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import boot_time
 from cluster.fencing import maintenance
 from cluster.fencing.node import NodeFences
@@ -15,9 +18,11 @@ from cluster.kubelet.resources.cgroups import CgroupTree
 from cluster.kubelet.resources.pod_processes import CgroupProcesses
 from cluster.machinery.status_errors import ApiError, Forbidden
 from cluster.settings import KUBELET_LEASES_NAME, LEASE_GUARD_FILE
+from cluster.waiting import Wait
 
 log = logging.getLogger(__name__)
 
+HANDOVER_SECONDS = 10.0
 ANNOUNCE_SECONDS, RECEIPT_SECONDS = 8.0, 20.0
 """
 How long a shutdown waits for the API server, and then for the federation.
@@ -47,15 +52,31 @@ def node_fences(
     )
 
 
-async def announce_shutdown(client: ApiClient, node_name: str) -> None:
+async def announce_shutdown(client: ApiClient, node_name: str, boot_id: str) -> None:
+    """Tell the controller of replicated volumes and a federation that the node will probably return."""
     try:
         async with asyncio.timeout(ANNOUNCE_SECONDS):
+            await client.patch(NODES, node_name, {"metadata": {"annotations": {replicas.SHUTDOWN: boot_id}}})
             announcement = await maintenance.announce(client, _announcer(node_name), f"node {node_name} shuts down")
         if announcement:
             async with asyncio.timeout(RECEIPT_SECONDS):
                 await maintenance.wait_received(client, announcement)
     except (ApiError, TimeoutError) as error:
-        log.warning("cannot announce the shutdown to a federation: %s", str(error) or "it did not answer")
+        log.warning("cannot announce the shutdown: %s", str(error) or "timed out")
+
+
+async def hand_over_volumes(client: ApiClient, node_name: str) -> None:
+    """Wait briefly until the replicas have taken this node's volumes, so that their Pods need not wait for it."""
+
+    async def has_volumes() -> bool:
+        stored = await get_or_none(client, CONFIG_MAPS, replicas.NAME, replicas.NAMESPACE)
+        return any(record.node == node_name and record.replica for record in replicas.records_in(stored).values())
+
+    try:
+        async with asyncio.timeout(HANDOVER_SECONDS):
+            await Wait(math.inf, maintenance.POLL_SECONDS).last_obstacle(has_volumes)
+    except (ApiError, TimeoutError, ValueError) as error:
+        log.warning("replicated volumes may stay on this node: %s", str(error) or "no replica has taken them")
 
 
 async def announce_return(client: ApiClient, node_name: str) -> None:

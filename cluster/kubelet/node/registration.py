@@ -13,7 +13,7 @@ from cluster.api import resources
 from cluster.api.resources import NODE_LEASE_NAMESPACE
 from cluster.api.storage import volume_problems
 from cluster.client.rest import ApiClient
-from cluster.clock import utc_now
+from cluster.clock import monotonic, utc_now
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.node.status import (
     MachineFacts,
@@ -39,6 +39,8 @@ log = logging.getLogger(__name__)
 EAGER_SECONDS = 0.5
 """Status check interval while the node is not Ready."""
 SHUTDOWN_REPORT_SECONDS = 5.0
+RUNTIME_RESTART_SECONDS = 30.0
+"""How long the Node stays Ready after the runtime has stopped responding, as upstream. Pods outlive its restart."""
 _LAST_RETRY_SECONDS = 7.0
 _NOT_READY = "node.kubernetes.io/not-ready"
 
@@ -53,6 +55,8 @@ class NodeRegistration:
         self.runtime = RuntimeStatus()
         """The last status that the runtime reported."""
         self.runtime_error = "status not checked yet"
+        self._tolerated_until = -math.inf
+        """Until when `runtime_error` is not reported."""
         self.registered = asyncio.Event()
         self.shutting_down = False
         """Whether the machine is shutting down, which makes the Node not Ready."""
@@ -129,6 +133,8 @@ class NodeRegistration:
                 self._version = await self._runtime.version()
             self.runtime_error = ""
         except ContainerRuntimeError as error:
+            if not self.runtime_error:
+                self._tolerated_until = monotonic() + RUNTIME_RESTART_SECONDS
             self.runtime_error = error.message
 
     async def _register(self, client: ApiClient) -> None:
@@ -178,7 +184,7 @@ class NodeRegistration:
             **capacity_and_allocatable(self._machine, self._settings, old, self.devices()),
             "conditions": conditions(
                 self.runtime.conditions,
-                self.runtime_error,
+                self.runtime_error if monotonic() >= self._tolerated_until else "",
                 self.shutting_down,
                 self.pressures(),
                 now,

@@ -13,6 +13,7 @@ from pathlib import Path
 import orjson
 from aiohttp import web
 
+from cluster.fencing.promises import PATH as PROMISES_PATH
 from cluster.kubelet.containers.log_selection import NoLog, logged_run
 from cluster.kubelet.containers.logs import open_log, read_log
 from cluster.kubelet.kubelet import Kubelet
@@ -21,7 +22,7 @@ from cluster.kubelet.node.summary import only_cpu_and_memory
 from cluster.kubelet.pods.accessors import find_container
 from cluster.kubelet.pods.worker import PodWorker
 from cluster.kubelet.runtime.interface import Container, ContainerRuntimeError, ContainerState
-from cluster.kubelet.server import local_volumes, node_logs
+from cluster.kubelet.server import local_volumes, node_logs, promises
 from cluster.kubelet.server.authorization import ServerAccess
 from cluster.kubelet.server.configz import configz
 from cluster.kubelet.server.metric_pages import MetricPages
@@ -80,6 +81,10 @@ class KubeletServer:
         first, *rest = [part for part in request.path.split("/") if part] or [""]
         route = self._routes.get(first)
         try:
+            if request.path == PROMISES_PATH:
+                node = await self._auth.calling_node(request)
+                exempt(self.connections, request)
+                return await promises.promise(self._kubelet.fences, request, node)
             await self._auth.check(request)
             exempt(self.connections, request)
             if route is None:
@@ -265,6 +270,8 @@ class KubeletServer:
         return web.Response(text=page)
 
     async def _local_volumes(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
+        if parts == ["silences"]:
+            return await promises.silences(self._kubelet.fences, request)
         return await local_volumes.answer(self._kubelet.local_volumes, request, parts)
 
     async def _stats(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:

@@ -12,6 +12,7 @@ from cluster.client.rest import ApiClient
 ANONYMOUS = Caller("system:anonymous", ("system:unauthenticated",))
 
 _VERBS = {"GET": "get", "HEAD": "get", "POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
+_NODE_PREFIX = "system:node:"
 _FINE_GRAINED = ("pods", "healthz", "configz")
 """Fine-grained subresources. For compatibility, nodes/proxy also grants access to them."""
 
@@ -52,6 +53,14 @@ class ServerAccess:
             f"Forbidden (user={caller.name}, verb={verb}, resource=nodes, subresource(s)=[{' '.join(subresources)}])\n"
         )
         raise web.HTTPForbidden(text=text)
+
+    async def calling_node(self, request: web.BaseRequest) -> str:
+        """Return the node whose certificate the caller has. That needs no API server. Raises HTTPException."""
+        if (caller := await self._caller(request)) is None:
+            raise web.HTTPUnauthorized(text="Unauthorized")
+        if "system:nodes" not in caller.groups or not caller.name.startswith(_NODE_PREFIX):
+            raise web.HTTPForbidden(text=f"Forbidden (user={caller.name} is not a node)\n")
+        return caller.name.removeprefix(_NODE_PREFIX)
 
     async def _caller(self, request: web.BaseRequest) -> Caller | None:
         caller = await self._auth.authenticate(request) if self._auth is not None else None

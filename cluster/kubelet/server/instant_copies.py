@@ -8,6 +8,9 @@ The API of the instant copies of Btrfs volumes, below /hanse. Its client is clus
     PUT    volumes/NAME/copies/COPY/activate?replace=yes  423 if a pod uses the volume, 412 if it has files
     PUT    volumes/NAME/copies/COPY/expendable?percent=N  keep it while all copies hold N % of the volume's size
     PUT    volumes/NAME/copies/COPY/keep?percent=N&seconds=S  keep it for that long, while space is ample
+    PUT    volumes/NAME/copies/COPY/alias?of=COPY         give one of the volume's copies a second name
+    PUT    volumes/NAME/close, …/open?token=…             change its role, see cluster/kubelet/volumes/btrfs/roles.py
+    PUT    volumes/NAME/copies/COPY/demote, …/promote     the same
     DELETE volumes/NAME/copies/COPY
     PUT    volumes/NAME/copies/COPY/interrupt             stop receiving it, and return {"base": …, "position": …}
     GET    volumes/NAME/copies/COPY/send?base=…&position=…  a WebSocket, see cluster/backups/instant/streams.py
@@ -26,10 +29,11 @@ from aiohttp import web
 
 from cluster.backups.instant.batches import Batch, Call, Reply
 from cluster.backups.instant.streams import KEEP_OPEN, NextStream
+from cluster.clock import utc_now
 from cluster.kubelet.server import copy_streams
 from cluster.kubelet.server.copy_streams import copy_name, volume_name
 from cluster.kubelet.server.request_options import query_of
-from cluster.kubelet.volumes.btrfs import local_points
+from cluster.kubelet.volumes.btrfs import local_points, roles
 from cluster.kubelet.volumes.btrfs.checkpoints import Checkpoint
 from cluster.kubelet.volumes.btrfs.store import HasFiles, Missing
 from cluster.kubelet.volumes.btrfs.volumes import BtrfsVolumes
@@ -108,6 +112,15 @@ def _work(volumes: BtrfsVolumes, call: Call) -> Callable[[], object]:
         case "PUT", ["volumes", volume, "copies", name, "keep"]:
             limits = _percent(query.get("percent", "")), _seconds(query.get("seconds", ""))
             work = partial(local_points.keep, store, volume_name(volume), copy_name(name), *limits)
+        case "PUT", ["volumes", volume, "copies", name, "alias"]:
+            work = partial(_alias, volumes, volume_name(volume), copy_name(query.get("of", "")), copy_name(name))
+        case "PUT", ["volumes", volume, "close"]:
+            work = partial(roles.close, volumes, volume_name(volume))
+        case "PUT", ["volumes", volume, "open"]:
+            work = partial(roles.open_again, volumes, volume_name(volume), query.get("token", ""))
+        case "PUT", ["volumes", volume, "copies", name, "demote" | "promote" as verb]:
+            change = roles.demote if verb == "demote" else roles.promote
+            work = partial(change, volumes, volume_name(volume), copy_name(name))
         case "DELETE", ["volumes", volume, "copies", name]:
             work = partial(store.drop, volume_name(volume), copy_name(name))
         case _:
@@ -119,8 +132,17 @@ def _take(volumes: BtrfsVolumes, names: list[str], name: str) -> object:
     return volumes.snapshots.take(names, name)._asdict()
 
 
+def _alias(volumes: BtrfsVolumes, volume: str, name: str, alias: str) -> object:
+    volumes.store.share(volume, name, volume, alias)
+    taken = volumes.snapshots.take([volume], alias)  # it only describes a copy that exists
+    return taken._asdict() | {"age": (utc_now() - taken.time).total_seconds()}
+
+
 def _list(volumes: BtrfsVolumes, volume: str) -> object:
+    role, token = volumes.store.role(volume)
     return {
+        "role": role,
+        "token": token,
         "copies": volumes.store.copies(volume),
         "incomplete": volumes.incomplete(volume),
         "slowdown": volumes.cpu_waits.slowdown,

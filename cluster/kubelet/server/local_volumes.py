@@ -9,6 +9,8 @@
                                              from=NAME copies another volume: {"path": null} until that finishes,
                                              409 while a pod uses the source, unless live=yes
     DELETE /hanse/volumes/pvc-UID
+    PUT    /hanse/replicas/pvc-UID?bytes=N   create a replica of another node's volume, or reserve more space for it
+    DELETE /hanse/replicas/pvc-UID           412 if the directory is not a replica
 
 The other paths are in instant_copies.py.
 """
@@ -25,6 +27,7 @@ from cluster.api.storage.local_volumes import Backing, backing_at
 from cluster.kubelet.server import instant_copies
 from cluster.kubelet.server.request_options import query_of
 from cluster.kubelet.volumes import project_quotas
+from cluster.kubelet.volumes.btrfs.store import HasFiles
 from cluster.kubelet.volumes.local_directories import LocalDirectories, NoSpace
 from cluster.kubelet.volumes.survey import NAME
 from cluster.kubelet.volumes.volume import InUse
@@ -41,6 +44,8 @@ async def answer(directories: LocalDirectories, request: web.BaseRequest, parts:
             raise web.HTTPMethodNotAllowed(request.method, ["GET", "PUT"])
         capacity = await directories.disk_capacity()
         return _json(capacity._asdict())
+    if len(parts) == 2 and parts[0] == "replicas" and NAME.fullmatch(parts[1]):
+        return await _replica(directories, request, parts[1])
     if len(parts) != 2 or parts[0] != "volumes":
         return await instant_copies.answer(directories.btrfs, request, parts)
     if not NAME.fullmatch(parts[1]):
@@ -65,6 +70,21 @@ async def answer(directories: LocalDirectories, request: web.BaseRequest, parts:
             return _json({})
         case _:
             raise web.HTTPMethodNotAllowed(request.method, ["PUT", "DELETE"])
+
+
+async def _replica(directories: LocalDirectories, request: web.BaseRequest, name: str) -> web.Response:
+    try:
+        if request.method == "PUT":
+            await directories.make_replica(name, _bytes(request))
+        elif request.method == "DELETE":
+            await directories.delete(name, only_replica=True)
+        else:
+            raise web.HTTPMethodNotAllowed(request.method, ["PUT", "DELETE"])
+    except NoSpace as rejection:
+        raise web.HTTPInsufficientStorage(text=f"{rejection}\n") from rejection
+    except HasFiles as rejection:
+        raise web.HTTPPreconditionFailed(text=f"{rejection}\n") from rejection
+    return _json({})
 
 
 async def _copy(

@@ -18,10 +18,11 @@ from typing import NamedTuple
 
 from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_REMOVED, LOCAL_SUBVOLUME
 from cluster.api.storage.expected_volumes import Expect, ExpectedVolumes
+from cluster.api.storage.local_volumes import Role
 from cluster.clock import monotonic
 from cluster.kubelet.volumes import project_quotas
 from cluster.kubelet.volumes.btrfs import subvolumes
-from cluster.kubelet.volumes.btrfs.store import FILES, link_to
+from cluster.kubelet.volumes.btrfs.store import FILES, HasFiles, link_to
 from cluster.kubelet.volumes.btrfs.taking import Freezers
 from cluster.kubelet.volumes.btrfs.volumes import BtrfsVolumes
 from cluster.kubelet.volumes.disk_usage import bytes_below
@@ -98,6 +99,11 @@ class LocalDirectories:
         async with self._lock:
             return await run_uninterrupted(asyncio.to_thread(self._make, name, size, as_image, as_btrfs))
 
+    async def make_replica(self, name: str, size: int) -> None:
+        """Create or grow a replica. An existing directory keeps its role. Raises NoSpace, VolumeError or OSError."""
+        async with self._lock:
+            await run_uninterrupted(asyncio.to_thread(self._make, name, size, False, True, as_replica=True))
+
     async def copy(
         self, name: str, size: int, source: str, *, as_image: bool = False, as_btrfs: bool = False, live: bool = False
     ) -> Path | None:
@@ -125,7 +131,7 @@ class LocalDirectories:
             is_snapshot, is_btrfs = name.startswith("snap-"), await asyncio.to_thread(self.usage.is_btrfs, source)
             as_btrfs = is_btrfs if is_snapshot else await asyncio.to_thread(self._needs_btrfs, as_image, as_btrfs)
             if is_btrfs:
-                source_path = await asyncio.to_thread(self._store.files, source)
+                source_path = await asyncio.to_thread(self._store.current_files, source, for_writing=False)
             is_instant = is_btrfs and as_btrfs
             if (as_image or not (live or is_instant)) and await asyncio.to_thread(self._is_used, source_path):
                 raise InUse(f"a pod of this node uses volume {source}")
@@ -171,11 +177,13 @@ class LocalDirectories:
             await run_uninterrupted(asyncio.to_thread(self._store.add_volume, name, work))
         await run_uninterrupted(asyncio.to_thread(self._link, name))
 
-    async def delete(self, name: str) -> None:
-        """Delete a volume if it exists. Raises VolumeError or OSError."""
+    async def delete(self, name: str, *, only_replica: bool = False) -> None:
+        """Delete a volume if it exists. Raises HasFiles, VolumeError or OSError."""
         async with self._lock:
             if fault := await asyncio.to_thread(self.inventory.check):  # its files would return with the disk
                 raise VolumeError(fault)
+            if only_replica and await asyncio.to_thread(self._has_own_files, name):
+                raise HasFiles(f"volume {name} is not a replica")
             if (task := self._copies.pop(name, None)) is not None:
                 task.cancel()
                 await asyncio.gather(task, return_exceptions=True)
@@ -245,11 +253,19 @@ class LocalDirectories:
     def _is_blank(self, name: str) -> bool:
         path = self._root / name
         if not path.is_dir():
-            return not (self._pool.open() and name in self._store.volumes())
+            return not self._has_subvolume(name)
         if self.usage.is_btrfs(name):
             return not (self._store.copies(name) or any(self._store.files(name).iterdir()))
         entries = list(path.iterdir())
         return not entries or (entries == [path / LOCAL_IMAGE] and _was_never_written(entries[0]))
+
+    def _has_subvolume(self, name: str) -> bool:
+        return self._pool.open() and name in self._store.volumes()
+
+    def _has_own_files(self, name: str) -> bool:
+        if self._has_subvolume(name):
+            return self._store.role(name)[0] is not Role.REPLICA
+        return (self._root / name).is_dir() and not self.usage.is_btrfs(name)
 
     def _needs_btrfs(self, as_image: bool, as_btrfs: bool) -> bool:
         self._root.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -270,18 +286,21 @@ class LocalDirectories:
         self.btrfs.snapshots.clone(source, name)
         return self._link(name)
 
-    def _make(self, name: str, size: int, as_image: bool, as_btrfs: bool) -> Path:
+    def _make(self, name: str, size: int, as_image: bool, as_btrfs: bool, *, as_replica: bool = False) -> Path:
         path, reservation = self._root / name, self._reservations / name
         self._require_disk()
-        if self.inventory.has_held_data(name) and not path.is_dir():
+        if self.inventory.has_held_data(name) and not (path.is_dir() or as_replica):
             raise VolumeError(f"{path} does not exist, and an empty volume must not take its place")
         as_btrfs = self.usage.is_btrfs(name) if path.is_dir() else self._needs_btrfs(as_image, as_btrfs)
         before = self._reserve(name, size, as_btrfs, as_image)
         try:
             if as_btrfs:
                 if not path.is_dir():
-                    self._store.create(name)
+                    self._store.create(name, as_replica=as_replica)
                     self._link(name)
+                elif as_replica and not self._has_subvolume(name):  # the image was lost, or deleted after damage
+                    self._provide_btrfs(name, size)
+                    self._store.create(name, as_replica=True)
             elif not path.is_dir():
                 # Rename the volume into place only once it is complete.
                 new = self._reservations / f"{name}.new"

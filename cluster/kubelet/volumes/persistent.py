@@ -103,8 +103,8 @@ class PersistentVolumes:
         """Return the directory with the volume's files, or with its copy. Blocking. Raises VolumeError or OSError."""
         path = Path(volume["spec"]["local"]["path"])
         if path.name == LOCAL_SUBVOLUME and (path.parent.parent / RESERVATIONS).is_dir():
-            store = Store(Pool(path.parent.parent))
-            return store.copy_files(path.parent.name, copy) if copy else store.files(path.parent.name)
+            store, name = Store(Pool(path.parent.parent)), path.parent.name
+            return store.copy_files(name, copy) if copy else store.current_files(name, for_writing=True)
         if copy:
             raise VolumeError(f"the annotation {MOUNT_COPY} names a volume that has no instant copies")
         location = local_volume_path(volume["spec"]["local"]["path"])

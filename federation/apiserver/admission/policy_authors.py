@@ -16,7 +16,7 @@ from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest,
 from cluster.backups.kinds import SCHEDULES
 from cluster.backups.permissions import TO_STOP_AND_BACK_UP
 from cluster.machinery.json_values import json_equal
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, kind_name
 from federation.api import resources as own
 from federation.api.refs import group_of
 from federation.apiserver.admission.annotations import annotation_of, set_annotation
@@ -30,7 +30,6 @@ from federation.placement.tenancy.author_rights import (
     RBAC,
     UNDOING_DELETION,
     AuthorRights,
-    kind_name,
 )
 
 _DEFINITIONS = resources.named("customresourcedefinitions.apiextensions.k8s.io")

@@ -4,6 +4,7 @@ from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest
 from cluster.backups.carrying.rules import is_default_account
+from cluster.backups.carrying.table import is_custom
 from cluster.machinery.objects import Object
 from federation.api.kinds import CLUSTER_VERSION, GROUP, SYSTEM_NAMESPACE
 from federation.api.refs import group_of
@@ -33,6 +34,11 @@ class PropagationWarnings(Plugin):
             return
         if why := self._not_propagated_reason(request, obj):
             request.warnings.append(f"{obj['kind']} {request.name} is not propagated to member clusters: {why}")
+        elif request.operation == CREATE and is_custom(obj) and (finalizers := obj["metadata"].get("finalizers")):
+            request.warnings.append(
+                f"the finalizers of {obj['kind']} {request.name} are not propagated to member clusters, because a move "
+                f"would run them: {', '.join(map(str, finalizers))}"
+            )
         elif obj["kind"] == "CustomResourceDefinition" and _converts_in_members(obj):
             request.warnings.append(
                 f"the federation cannot reach the Service of the conversion webhook of {request.name}: "

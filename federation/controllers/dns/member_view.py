@@ -3,7 +3,8 @@ Informers for the federated Services, Ingresses and HTTPRoutes in one member, an
 
 Each member has three watches, limited to managed objects, and one for its CRDs. Gateways and HTTPRoutes are watched if
 it serves them, and Nodes once their addresses are needed. All Services and endpoints are watched once a route has a
-host in the zone, because its requests also pass those that are not federated.
+host in the zone, because its requests also pass those that are not federated. The names of all Secrets are watched once
+such a host has a TLS Secret.
 """
 
 import asyncio
@@ -31,7 +32,7 @@ from federation.dns.addresses import (
 from federation.dns.faults import ENTRY, Endpoint, Fault, endpoints_in
 from federation.dns.probes.exposure import ingress_exposure, route_exposure, service_exposure
 from federation.dns.probes.targets import Exposure
-from federation.dns.request_paths import Host, MemberObjects, host_facts
+from federation.dns.request_paths import Host, MemberObjects, host_facts, tls_secrets
 from federation.dns.routes import accepted_parents, ingress_facts, record_key, route_facts, route_of
 
 log = logging.getLogger(__name__)
@@ -81,6 +82,8 @@ class MemberView:
         self._all_endpoints: Informer | None = None
         """Set when it and `_all_services` have synced."""
         self._hosts_wanted = asyncio.Event()
+        self._secrets = Informer(client, resources.SECRETS, metadata_only=True, keep=_only_identity)
+        self._secrets_wanted = asyncio.Event()
         self._followed: set[Key] = set()
         """The Services that routes of other namespaces depend on."""
 
@@ -119,6 +122,10 @@ class MemberView:
     def host_facts(self, host: Host) -> ServiceFacts | None:
         """Return the facts for a host of Ingresses and HTTPRoutes, or None if they are not known yet."""
         self._hosts_wanted.set()
+        copies = (self._route(route["kind"], key_of(route)) for route in host.routes)
+        if tls_secrets(host.name, filter(None, copies)) and not self._secrets.has_synced:
+            self._secrets_wanted.set()
+            return None
         all_endpoints, namespace = self._all_endpoints, key_of(host.routes[0]).namespace
         needs_gateways = any(route["kind"] != "Ingress" for route in host.routes)
         if all_endpoints is None or (needs_gateways and not self._gateways.has_synced):
@@ -139,6 +146,7 @@ class MemberView:
             service=lambda service: self._all_services.get(followed(service)),
             endpoints=endpoints,
             services_at=lambda address: self._all_services.by_index("address", address),
+            has_secret=lambda secret: self._secrets.get(secret) is not None,
         )
         facts = host_facts(host, objects)
         nodes = self._known_nodes() if len(facts.addresses) > 1 else []
@@ -203,6 +211,7 @@ class MemberView:
             self.synced = True
             self._complete()
             tasks.create_task(self._follow_hosts(tasks, endpoints.resource), name=f"hosts of {self.name}")
+            tasks.create_task(self._follow_secrets(tasks), name=f"certificates of {self.name}")
             if not self.nodes_wanted:
                 await self._nodes_wanted.wait()
                 await self._start_nodes(tasks)
@@ -231,6 +240,17 @@ class MemberView:
         services.add_handler(service, service_updated, service)
         endpoints.add_handler(slices, _if_readiness_differs(slices), slices)
         self._all_endpoints = endpoints
+        self._complete()
+
+    async def _follow_secrets(self, tasks: asyncio.TaskGroup) -> None:
+        def added_or_deleted(secret: Object) -> None:
+            if self._secrets.has_synced:
+                self._notify_routes(key_of(secret).namespace)
+
+        await self._secrets_wanted.wait()
+        self._secrets.add_handler(added_or_deleted, None, added_or_deleted)
+        tasks.create_task(self._secrets.run(), name=f"Secrets of {self.name}")
+        await self._secrets.wait_synced()
         self._complete()
 
     def _backend_changed(self, service: Key, *, may_be_proxy: bool = False) -> None:
@@ -305,11 +325,18 @@ def _by_service(client: ApiClient, resource: Resource, selector: str = "") -> In
     return informer
 
 
+def _only_identity(obj: Object) -> Object:
+    """The annotations of a Secret can contain its data."""
+    return {
+        "metadata": {field: obj["metadata"].get(field) for field in ("namespace", "name", "uid", "resourceVersion")}
+    }
+
+
 def _if_readiness_differs(call: Callable[[Object], None]) -> Callable[[Object, Object], None]:
     """Return an update handler that ignores the number of endpoints, which changes often and decides nothing."""
 
     def readiness(obj: Object) -> object:
-        return {(endpoint.ports, endpoint.is_ready, endpoint.is_terminating) for endpoint in endpoints_in([obj])}
+        return {endpoint._replace(address="", node="") for endpoint in endpoints_in([obj])}
 
     return lambda old, new: call(new) if readiness(old) != readiness(new) else None
 

@@ -27,10 +27,10 @@ from federation.controllers.dns.name_owners import NameOwners
 from federation.controllers.dns.probe_results import ProbeResults
 from federation.controllers.dns.record_sets import ProbesByField, RecordSets
 from federation.controllers.dns.zone_publisher import ZonePublisher
-from federation.dns.addresses import ServiceFacts
+from federation.dns.addresses import AUTO, ServiceFacts, despite_unready_nodes
 from federation.dns.cluster_problems import MAX_PROBLEMS, ClusterProblem, cluster_problems, problems_in
 from federation.dns.endpoints import READY, SUSPECT, DnsState, FederatedService, MemberFacts, decide, state_from_records
-from federation.dns.host_claims import HostClaims
+from federation.dns.host_claims import HostClaims, why_invalid
 from federation.dns.plan import BRAKE_ABOVE
 from federation.dns.policies import DnsPolicy, policy_for
 from federation.dns.probes.reachability import REACHABLE, Reachability, assess
@@ -39,6 +39,7 @@ from federation.dns.probes.verdicts import failed_for, without_failed
 from federation.dns.providers.provider import Provider
 from federation.dns.public_addresses import (
     PUBLIC,
+    address_rank,
     forwarded,
     private_address_warning,
     public_addresses,
@@ -51,7 +52,7 @@ from federation.dns.routes import KINDS, hosts_in, is_challenge, record_key, rou
 from federation.dns.traffic_shares import with_shares
 from federation.membership.health import UNREACHABLE
 from federation.membership.isolation.holds import is_isolated_from
-from federation.membership.remedies import is_drained, is_without_traffic
+from federation.membership.remedies import is_drained, is_without_traffic, restarts_only_services
 from federation.placement.rollout.traffic import limits_for, traffic_of
 
 log = logging.getLogger(__name__)
@@ -209,7 +210,7 @@ class RecordSetPublisher:
 
         def cluster_changed(old: Object, new: Object) -> None:
             inputs = (_location_and_phase, is_drained, is_isolated_from, listed_networks, public_addresses)
-            if any(read(old) != read(new) for read in inputs):
+            if any(read(old) != read(new) for read in (*inputs, restarts_only_services)):
                 everything(new)
 
         def service_deleted(obj: Object) -> None:
@@ -259,6 +260,15 @@ class RecordSetPublisher:
         """Return a route and the others in its namespace with this host. Other namespaces have no say in the name."""
         others = (other for other in self._owners.routes_with(host, key.namespace) if other != key)
         return [key, *(other for other in others if host in self._hosts_of(other))]
+
+    def _ranked(self, host: str, keys: Sequence[Key]) -> Sequence[Key]:
+        """Put the route first that gives a host its addresses, so that all of its DNSRecordSets agree."""
+
+        def rank(key: Key) -> tuple[tuple[bool, str, bool], Key]:
+            facts = (self._members.facts(cluster, key, AUTO) for cluster in self._clusters_of(key))
+            return address_rank(self._sources.template(key) or {}, host, facts), key
+
+        return sorted(keys, key=rank) if len(keys) > 1 else keys
 
     def _routes_sharing(self, key: Key) -> set[Key]:
         return {other for host in self._hosts_of(key) for other in self._routes_with(host, key)} - {key}
@@ -334,7 +344,9 @@ class RecordSetPublisher:
             ).probes,
         }
         keys = {host: self._routes_with(host, key) for host in service.hosts}
-        by_name = {host: self._members_of(keys[host], policy, memory[host], limits, host) for host in keys}
+        by_name = {
+            host: self._members_of(self._ranked(host, keys[host]), policy, memory[host], limits, host) for host in keys
+        }
         by_name = by_name or {service.global_name: whole}
         by_name = {name: list(map(without_private, members)) for name, members in by_name.items()}
         refused = self._owners.refused(key, obj, policies, by_name)
@@ -353,7 +365,7 @@ class RecordSetPublisher:
                 default_ttl=settings.default_ttl,
             )
             is_wanted = service.hosts or decided[name].records or any(member.is_exposed for member in members)
-            if is_wanted and name not in refused:
+            if is_wanted and (name not in refused or why_invalid(name)):
                 problems += cluster_problems(name, members, reachable, decided[name], policy, problems_in(stored))
         self._memory[key] = decided
         records = tuple(record for state in decided.values() for record in state.records)
@@ -493,6 +505,8 @@ class RecordSetPublisher:
             return MemberFacts(name, region, zones, phase, *memory.published_for(name), ready=1, faults=None)
         if facts is None or not (facts.current or answered or phase not in (READY, SUSPECT)):
             return MemberFacts(name, region, zones, phase)
+        if answered and restarts_only_services(cluster):
+            facts = despite_unready_nodes(facts, *memory.published_for(name))
         facts = seen_from_outside(facts, public_addresses(cluster))
         namespace = "" if public_addresses(cluster) else key.namespace
         resolved = tuple(address for hostname in facts.hostnames for address in self._resolve(hostname, namespace))

@@ -4,8 +4,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 
+from msgspec import structs
+
 from cluster.api.resources import Resource
-from cluster.backups.finished_jobs import final_status
+from cluster.backups.finished_jobs import final_status, is_finished_job
 from cluster.client.metrics import Counter
 from cluster.clock import monotonic
 from cluster.machinery.objects import Object
@@ -20,6 +22,7 @@ from federation.controllers.member_sync.decide import (
     Create,
     Fail,
     Fetch,
+    Missing,
     ObservedState,
     Rendered,
     SyncedState,
@@ -74,8 +77,16 @@ class Applier:
         member = context.member()
         if member is None:
             return
-        overrides = context.sources.overrides_for(template)
-        rendered = render_for_member(template, part, member, overrides, partial(context.sources.snapshot, ref))
+        overrides, snapshot = context.sources.overrides_for(template), partial(context.sources.snapshot, ref)
+        rendered = render_for_member(template, part, member, overrides, snapshot)
+        if part.assignment is not None and is_finished_job(template) and not shows_result(template, part.assignment):
+            # If the copy that ran was deleted in the member, the one that replaces it only shows the result.
+            ended = replace(part, assignment=structs.replace(part.assignment, replicas=0))
+            result = render_for_member(template, ended, member, overrides, snapshot)
+            if (known := context.known(ref)) is Missing.UNSEEN:
+                known = await context.fetch(ref, resource)
+            if result is not None and (not isinstance(known, Copy) or known.deleting or known.hash == result.hash):
+                part, rendered = ended, result
         if rendered is not None and not rendered.fault:
             schedules = context.sources.schedules_in(ref.namespace)
             rendered = replace(rendered, is_program=programs_of(rendered.obj, schedules))

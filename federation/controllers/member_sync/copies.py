@@ -7,13 +7,15 @@ everything except the status.
 """
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
 import orjson
 
-from cluster.backups.kinds import STOPPED
+from cluster.api.storage import replicas
+from cluster.backups.kinds import CLAIMS, STOPPED
+from cluster.backups.writers import is_person, manager_of
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.membership.retention.marks import is_retained
@@ -52,6 +54,8 @@ class Copy:
     """A backup in the member has stopped the workload, and will start it again."""
     owned: bool = False
     """The federation wrote this object itself; it is not a third party's duplicate of a managed object."""
+    is_shared: bool = False
+    """A field that is removed from the template would stay; see `sole_ownership`."""
     fingerprint: bytes = b""
     status: bytes = b""
     """The status as JSON, or empty."""
@@ -67,11 +71,19 @@ class Copy:
         return status
 
 
+def _without_survival(status: Object) -> Object:
+    """The age of a claim's replica changes all the time, and each change would be a write to the Placement."""
+    others = [each for each in status.get("conditions") or () if each.get("type") != replicas.CONDITION]
+    return {key: value for key, value in {**status, "conditions": others}.items() if value or key != "conditions"}
+
+
 def copy_of(obj: Object) -> Copy:
     """Build a Copy from an object as the server returned it, including managedFields."""
     metadata = obj["metadata"]
     annotations = metadata.get("annotations") or {}
     status = obj.get("status")
+    if obj.get("kind") == CLAIMS.kind and isinstance(status, dict):
+        status = _without_survival(status)
     generation = str(annotations.get(TEMPLATE_GENERATION) or "")
     return Copy(
         uid=metadata.get("uid") or "",
@@ -86,6 +98,7 @@ def copy_of(obj: Object) -> Copy:
         retained=is_retained(obj),
         stopped=STOPPED in annotations,
         owned=own_fields(obj) is not None or LAST_APPLIED in annotations,
+        is_shared=sole_ownership(obj) is not None,
         fingerprint=fingerprint_of(obj),
         status=_serialize_compactly(status) if isinstance(status, dict) and status else b"",
         body=_serialize_compactly(obj),
@@ -126,6 +139,31 @@ def owns(obj: Object, path: Iterable[str]) -> bool:
     for name in path:
         fields = (fields or {}).get(f"f:{name}")
     return fields is not None
+
+
+def sole_ownership(live: Object, is_program: Callable[[str], bool] | None = None) -> Object | None:
+    """
+    Return the merge patch after which an apply removes the fields that it omits, or None if it already does.
+
+    The person who created an adopted object still owns its fields, and so do the federation's own patches. A
+    program keeps its fields even if it writes with kubectl, or the next apply would overwrite its data.
+    """
+    own, entries, kept = own_fields(live) or {}, live["metadata"].get("managedFields") or [], []
+    for entry in entries:
+        is_patch = manager_of(entry) == FIELD_MANAGER and entry.get("operation") != "Apply"
+        is_persons = is_person(manager_of(entry)) and not (is_program and is_program(manager_of(entry)))
+        if entry.get("subresource") or not (is_patch or is_persons):
+            kept.append(entry)
+        elif fields := _without(entry.get("fieldsV1") or {}, own):
+            kept.append({**entry, "fieldsV1": fields})
+    if kept == entries or not own:
+        return None
+    return {"metadata": {"resourceVersion": live["metadata"].get("resourceVersion"), "managedFields": kept}}
+
+
+def _without(fields: Object, others: Object) -> Object:
+    rest = {key: _without(below, others[key]) if key in others else below for key, below in fields.items()}
+    return {key: below for key, below in rest.items() if below or key not in others}
 
 
 def fingerprint_of(obj: Object) -> bytes:

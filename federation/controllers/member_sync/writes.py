@@ -11,15 +11,17 @@ import orjson
 
 from cluster.acme.tls_secrets import supersedes
 from cluster.api.resources import Resource, by_kind
-from cluster.api.storage.classes import INSTANT_CLASS
+from cluster.api.storage.classes import INSTANT_CLASS, REPLICATED_CLASS
 from cluster.backups.carrying.table import CLAIM_RECORDS, DATA_SOURCES
 from cluster.backups.kinds import CLAIMS
 from cluster.client.rest import PatchType
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of
+from cluster.machinery.shapes import Shape
 from cluster.machinery.status_errors import ApiError, Conflict, Invalid, NotFound
 from federation.api.refs import Ref
-from federation.controllers.member_sync.copies import HANDED_OVER, LAST_APPLIED, Copy, copy_of, owns
+from federation.controllers.member_sync.colliding_edits import undo_patch
+from federation.controllers.member_sync.copies import HANDED_OVER, LAST_APPLIED, Copy, copy_of, owns, sole_ownership
 from federation.controllers.member_sync.decide import Adopt, Apply, Create, Rendered
 from federation.controllers.member_sync.member_api import MemberApi
 from federation.controllers.member_sync.member_fields import owned_records, without_program_keys
@@ -84,6 +86,8 @@ class Writer:
         wanted = with_tracking_annotations(
             rendered.obj, generation=generation, adopted=adopted, uid=copy.uid if copy else ""
         )
+        if self._api.applies and copy is not None and copy.hash != rendered.hash and copy.is_shared:
+            await self._own_alone(resource, rendered)
         is_shared = rendered.is_program is not None or resource.qualified == CLAIMS.qualified
         if is_shared and isinstance(action, Apply) and (live := await self._live(resource, wanted)):
             await self._hand_over_records(resource, live)
@@ -91,9 +95,27 @@ class Writer:
         if self._api.applies:
             if rendered.autoscaled:
                 await self._hand_over(action, resource, rendered, wanted)
-            return await self._api.apply(resource, wanted)
+            return await self._apply(resource, wanted)
         live = None if isinstance(action, Create) else await self._live(resource, wanted)
         return await self._merge(resource, wanted, live, rendered)
+
+    async def _own_alone(self, resource: Resource, rendered: Rendered) -> None:
+        live = await self._live(resource, rendered.obj)
+        if live is not None and (patch := sole_ownership(live, rendered.is_program)):
+            await self._api.patch(resource, live["metadata"], patch, "merge")
+
+    async def _apply(self, resource: Resource, wanted: Object) -> Object:
+        """Apply the object. If it is invalid together with an edit in the member, revert that edit first."""
+        try:
+            return await self._api.apply(resource, wanted)
+        except Invalid as rejected:
+            live, shape = await self._live(resource, wanted), _shape_of(resource)
+            if live is None or not (patch := undo_patch(shape, wanted, live, _refused_fields(rejected))):
+                raise
+        # The patch is refused too if the template itself is at fault, and then changes nothing.
+        patch["metadata"] = {"resourceVersion": live["metadata"]["resourceVersion"]}
+        await self._api.patch(resource, live["metadata"], patch, "merge" if shape is None else "strategic")
+        return await self._api.apply(resource, wanted)
 
     async def _hand_over(self, action: Create | Apply, resource: Resource, rendered: Rendered, wanted: Object) -> None:
         """
@@ -219,7 +241,7 @@ class Writer:
                 patch, patch_type = _patch(resource, wanted, live)
                 result = await self._api.patch(resource, wanted["metadata"], patch, patch_type, dry_run=True)
         except Invalid as rejected:  # usually an immutable field that differs
-            return _refused_field(rejected)
+            return next(iter(_refused_fields(rejected)), "a field that cannot be changed")
         return change_between(live, result)
 
     async def _merge(self, resource: Resource, wanted: Object, live: Object | None, rendered: Rendered) -> Object:
@@ -245,15 +267,16 @@ def _as_claim_exists(wanted: Object, live: Object | None) -> Object:
     """
     Return a claim as the member has it, where that cannot be changed and its template describes only its beginning.
 
-    A conversion has given it the class `instant`, or a restore has created it without its data source.
+    A conversion has given it the class `instant` or `replicated`, or a restore has created it without its data source.
     """
     if (wanted["apiVersion"], wanted["kind"]) != (CLAIMS.api_version, CLAIMS.kind) or live is None:
         return wanted
     is_copy = not annotations_of(live).keys().isdisjoint(CLAIM_RECORDS)
     lacking = [name for name in DATA_SOURCES if is_copy and name not in live["spec"]]
     spec = {name: value for name, value in wanted["spec"].items() if name not in lacking}
-    is_converted = live["spec"].get("storageClassName") == INSTANT_CLASS
-    return {**wanted, "spec": spec | ({"storageClassName": INSTANT_CLASS} if is_converted else {})}
+    if (present := live["spec"].get("storageClassName")) in (INSTANT_CLASS, REPLICATED_CLASS):
+        spec["storageClassName"] = present
+    return {**wanted, "spec": spec}
 
 
 def _with_last_applied(wanted: Object) -> Object:
@@ -271,12 +294,16 @@ def _without_uid(wanted: Object) -> Object:
 def _patch(resource: Resource, wanted: Object, live: Object) -> tuple[Object, PatchType]:
     """Return a strategic merge patch for a built-in kind, and a JSON merge patch for any other."""
     last = _last_applied(live)
-    known = by_kind(resource.api_version, resource.kind)
-    shape = known.shape if known is not None else None
+    shape = _shape_of(resource)
     patch = three_way_patch(shape, last, _without_uid(wanted), live)
     if patch:
         patch.setdefault("metadata", {})["uid"] = live["metadata"]["uid"]
     return patch, "strategic" if shape is not None else "merge"
+
+
+def _shape_of(resource: Resource) -> Shape | None:
+    known = by_kind(resource.api_version, resource.kind)
+    return known.shape if known is not None else None
 
 
 def _last_applied(live: Object) -> Object:
@@ -289,7 +316,6 @@ def _last_applied(live: Object) -> Object:
     return last if isinstance(last, dict) else {}
 
 
-def _refused_field(rejected: ApiError) -> str:
+def _refused_fields(rejected: ApiError) -> list[str]:
     causes = (rejected.details or {}).get("causes") or ()
-    fields = [str(cause["field"]) for cause in causes if cause.get("field")]
-    return fields[0] if fields else "a field that cannot be changed"
+    return [str(cause["field"]) for cause in causes if cause.get("field")]

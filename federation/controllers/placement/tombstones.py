@@ -2,7 +2,8 @@
 Handles deleted templates: turns their copies into tombstones, and deletes the Placement with the last one.
 
 A template counts as deleted only if both the cache and a live GET miss it. The `orphan` and `foregroundDeletion`
-finalizers are processed here, because they also apply to the copies in the members.
+finalizers are processed here, because they also apply to the copies in the members. So are those in the manifest of a
+custom resource, because its operator runs in the members and never sees the template.
 """
 
 import datetime as dt
@@ -13,7 +14,8 @@ from enum import Enum
 from msgspec.structs import replace
 
 from cluster.api.resources import SECRETS, Resource
-from cluster.backups.writers import KEYED_KINDS
+from cluster.backups.carrying.table import is_custom
+from cluster.backups.writers import KEYED_KINDS, declared_finalizers
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, key_of, labels_of
@@ -198,19 +200,23 @@ class Tombstones:
     # Terminating templates.
 
     async def deleting(self, ref: Ref, template: Object) -> tuple[Record | None, float | None]:
-        """Process the orphan and foregroundDeletion finalizers. With only other finalizers, nothing changes."""
+        """Process the finalizers that no controller of the federation removes. With only others, nothing changes."""
         finalizers = template["metadata"].get("finalizers") or ()
         stored = self._store.get(ref)
         if ORPHAN_FINALIZER in finalizers:
             record = await self._finalize_deletion(ref, stored, ORPHAN)
             await self._release_dependents(ref, template["metadata"]["uid"])
-            await self._remove_finalizer(ref, template, ORPHAN_FINALIZER)
+            await self._remove_finalizers(ref, template, ORPHAN_FINALIZER)
             return record, None
         if FOREGROUND_FINALIZER in finalizers:
             record = await self._finalize_deletion(ref, stored, FOREGROUND)
             if record is None or not any(self._reachable(tombstone.cluster) for tombstone in record.tombstones):
-                await self._remove_finalizer(ref, template, FOREGROUND_FINALIZER)
+                await self._remove_finalizers(ref, template, FOREGROUND_FINALIZER)
             return record, None
+        if is_custom(template) and (resource := self._templates.resource_of(ref)) is not None:
+            live = await get_or_none(self._client, resource, ref.name, ref.namespace)  # with its field managers
+            if live is not None and live["metadata"].get("deletionTimestamp") and (own := declared_finalizers(live)):
+                await self._remove_finalizers(ref, live, *own)
         return (record_of(stored) if stored is not None else None), None
 
     async def _release_dependents(self, owner: Ref, uid: str) -> None:
@@ -240,13 +246,13 @@ class Tombstones:
         member = self._fleet.members.get(cluster)
         return member is not None and member.reachable
 
-    async def _remove_finalizer(self, ref: Ref, template: Object, finalizer: str) -> None:
-        """Remove a finalizer. Removing the last one deletes the template."""
+    async def _remove_finalizers(self, ref: Ref, template: Object, *finalizers: str) -> None:
+        """Remove finalizers. Removing the last one deletes the template."""
         resource = self._templates.resource_of(ref)
         if resource is None:
             return
         metadata = template["metadata"]
-        left = [entry for entry in metadata.get("finalizers") or () if entry != finalizer]
+        left = [entry for entry in metadata.get("finalizers") or () if entry not in finalizers]
         change = {"metadata": {"finalizers": left, "resourceVersion": metadata["resourceVersion"]}}
         try:
             await self._client.patch(resource, ref.name, change, namespace=ref.namespace)

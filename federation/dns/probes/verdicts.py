@@ -29,7 +29,7 @@ def failed_for(name: str, failed: Iterable[Probe], by_name: Mapping[str, Sequenc
         (checked_host(other), member.cluster)
         for other, members in by_name.items()
         for member in members
-        if other != name and member.faults
+        if other != name and not all(fault.is_relative for fault in member.faults or ())
     }
     return {probe.address for probe in failed if (probe.host, probe.cluster) not in explained}
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from cluster.backups.standby.updates import FRESH, NODE_WAIT as NODE_WAIT
 from cluster.fencing.timers import SHORT
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
@@ -15,13 +16,12 @@ from federation.failover.records.operation import Type
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import DataState, DeadNode, Kind, Outage, Place
 
-NODE_WAIT = dt.timedelta(minutes=10)
-"""How long a failover waits for a node, unless it would lose only the last moments. A reboot takes less."""
 NOTICE = dt.timedelta(seconds=60)
 """A node has been silent for up to this long when the federation learns that it is not ready."""
-FRESH = dt.timedelta(seconds=60)
 PROBE_TIME = dt.timedelta(seconds=30)
 """An application that still seems to answer this long after a loss was noticed is really running."""
+REPLICA_WAIT = dt.timedelta(seconds=90)
+"""How long a cluster has to continue from the replicas of a dead node's claims. It needs about a third of that."""
 _ANSWER_STEP = dt.timedelta(seconds=10)
 _MAX_MESSAGE = 1024
 
@@ -165,7 +165,8 @@ def why_cannot_stop(state: DataState, situation: Situation) -> str:
 
 def failover_time(node: DeadNode, situation: Situation) -> dt.datetime:
     """Return when the node becomes a reason to fail over. Pods without claims may yet be replaced in the cluster."""
-    return parse_time(node.since) + (dt.timedelta(seconds=situation.toleration_seconds) if node.claims else NODE_WAIT)
+    wait = dt.timedelta(seconds=situation.toleration_seconds) if node.claims else NODE_WAIT
+    return parse_time(node.since) + (max(wait, REPLICA_WAIT) if node.has_replicas else wait)
 
 
 def waits_for_node(state: DataState, situation: Situation) -> bool:
@@ -202,7 +203,9 @@ def node_hold(state: DataState, situation: Situation, places: Sequence[Place]) -
     for node in state.dead_nodes:
         until, since = failover_time(node, situation), parse_time(node.contact)
         why = describe_node(node, state.cluster)
-        if node.claims and not any(_is_fresh(place, since, situation) for place in usable):
+        if node.has_replicas and situation.now < until:
+            why += f"; {state.cluster} continues from its replicas, and the application fails over only if that fails"
+        elif node.claims and not any(_is_fresh(place, since, situation) for place in usable):
             until = max(until, since + NODE_WAIT)
             loss = f"the writes after {usable[0].since}" if usable and usable[0].since else "writes"
             why += f"; without a fresh copy or replica, a failover loses {loss}, so it waits for the node"

@@ -58,8 +58,13 @@ class Heartbeats:
                 heartbeat.due = format_time(time - dt.timedelta(seconds=heartbeat.overdue))
             self._nodes[name_of(lease)] = heartbeat
 
-    def silence(self, origin: str, nodes: Collection[str]) -> Silence:
+    def silence(self, origin: str, nodes: Collection[str], urgent: Collection[str] | None = None) -> Silence:
+        """Only the `urgent` nodes count as late. The Pods of any other one need their lease on its successor."""
         own = {name: self._nodes[name] for name in nodes if name in self._nodes}
-        is_late = any(LATE_SECONDS <= heartbeat.overdue < DOUBT_SECONDS for heartbeat in own.values())
+        is_late = any(
+            LATE_SECONDS <= heartbeat.overdue < DOUBT_SECONDS
+            for name, heartbeat in own.items()
+            if urgent is None or name in urgent
+        )
         dead = {name: heartbeat.due for name, heartbeat in own.items() if heartbeat.due}
         return Silence(origin, is_late, dead) if is_late or dead else Silence()

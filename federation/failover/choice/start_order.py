@@ -38,6 +38,8 @@ def stale_claims_of(template: Object, state: DataState) -> tuple[str, ...]:
     if (needed := needed_replicas_of(template) or 0) == ALL_REPLICAS or needed > replicas_of(template) // 2 + 1:
         return ()
     patterns = {pattern for pattern in claims_of(template) if pattern.endswith("*")}
+    if not patterns.isdisjoint(state.stale_claims):  # all of its replicas are stale, so none has to start first
+        return ()
     return tuple(name for name in state.stale_claims if matches(name, patterns))
 
 

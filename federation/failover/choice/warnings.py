@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from cluster.backups.kinds import MAY_BE_EMPTIED
 from cluster.backups.schedules import RETENTION_COMPLETE, failure_of, omission_of, overlooked_hooks, why_destructible
 from cluster.problems import Problem
+from cluster.wording import printable
 from federation.failover.choice.availability import node_warnings, readiness_warnings
 from federation.failover.choice.drills import failed_drills
 from federation.failover.choice.replicas import replica_warnings
@@ -50,6 +51,8 @@ def warnings_for(state: DataState, situation: Situation) -> Iterator[Problem]:
             yield Problem(Reason.STANDBY_COLD, f"no standby is warm, so a failover restores a backup: {why}")
     if (spec.get("consistency") or situation.status.get("consistency")) == "Live" and not situation.has_no_claims:
         yield Problem(Reason.LIVE_BACKUPS, "a database may not start from a backup with the consistency Live")
+    for claim, loss in sorted(source.missing_writes.items() if source else ()):
+        yield Problem(Reason.MISSING_WRITES, f"claim {claim} in {cluster}: {printable(loss)}")
     if source is not None and source.error:
         yield Problem(Reason.CLAIMS_NOT_CHECKED, f"cannot read the claims in {cluster}: {source.error}")
     if source is not None and source.why_no_last_backup:

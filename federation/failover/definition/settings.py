@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from cluster.backups.standby.passes import longest_interval
 from cluster.machinery.objects import Object, annotations_of
-from federation.failover.standby.passes import longest_interval
 from federation.placement.waits import FROM_OBJECTIVE, SHORTEST_RECOVERY
 
 BASIS = "federation.hanse.io/protection-basis"

@@ -1,4 +1,4 @@
-"""Finds the missing or unsuitable classes and the unavailable addresses that an API server accepts in a dry run."""
+"""Finds the missing or unsuitable classes, volumes and addresses that an API server accepts in a dry run."""
 
 import re
 from collections.abc import Collection, Sequence
@@ -7,6 +7,7 @@ from cluster.api.resources import SERVICES, Resource
 from cluster.api.storage.claims import class_of_claim
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.kinds import CLAIMS, kind_of, title_of
+from cluster.backups.provided_volumes import obstacles
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, key_of
@@ -49,6 +50,17 @@ async def unsuitable_classes(client: ApiClient, objects: Sequence[Object]) -> li
             if storage_class and (why := why_not_shared(storage_class)):
                 refusals.append(Refusal(f"cannot provision {title_of(claim)}: {why}"))
     return refusals
+
+
+async def unavailable_volumes(
+    client: ApiClient, namespace: str, claims: Sequence[Object], *, may_bind: bool
+) -> list[Refusal]:
+    """Find the claims that a restore would reject, or that would stay pending."""
+    found = await obstacles(client, claims, namespace, may_bind=may_bind)
+    advice = "reserve a volume for it there with spec.claimRef"
+    return [
+        Refusal(f"has no volume for the data: {error.why}; {advice}", prevents_start=True) for error in found.values()
+    ]
 
 
 async def taken_addresses(client: ApiClient, objects: Sequence[Object]) -> list[Refusal]:

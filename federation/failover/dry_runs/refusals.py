@@ -4,17 +4,13 @@ import re
 from collections.abc import Collection
 from typing import NamedTuple
 
+from cluster.backups.needs import POD_CLASSES
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, annotations_of, labels_of
 from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref
 from federation.placement.rendering.overrides import OWN_PREFIX
 
-POD_CLASSES = {
-    "priorityClassName": ("scheduling.k8s.io", "PriorityClass"),
-    "runtimeClassName": ("node.k8s.io", "RuntimeClass"),
-}
-"""The fields of a Pod that name a class, which the API server requires to exist."""
 _PASSING_CODES = (401, 408, 429)
 _NO_VERDICT = ("does not support dry run", 'cannot create resource "pods"', "status unknown for quota")
 _MISSING = re.compile("not found|does not exist|doesn't exist|no such")
@@ -65,10 +61,10 @@ def needs_earlier_object(error: ApiError, subject: Ref, absent: Collection[Ref])
 
 
 def missing_class(error: ApiError, pod: Object) -> Ref | None:
-    for field, (group, kind) in POD_CLASSES.items():
-        name = pod["spec"].get(field)
+    for field, resource in POD_CLASSES.items():
+        name, kind = pod["spec"].get(field), resource.kind
         if name and (f"no {kind} with name {name} " in error.message or f'{kind} "{name}" not found' in error.message):
-            return Ref(group, kind, "", name)
+            return Ref(resource.group, kind, "", name)
     return None
 
 

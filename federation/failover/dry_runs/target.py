@@ -11,12 +11,13 @@ import orjson
 
 from cluster.api.resources import NAMESPACES, PODS, Resource, by_kind, named
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, SESSION, title_of
+from cluster.backups.needs import POD_CLASSES, is_paused
 from cluster.backups.selection import list_all
 from cluster.backups.waiting import for_each
 from cluster.backups.workloads import pod_of
 from cluster.client.discovery import served_resources
 from cluster.client.rest import PATCH_MEDIA_TYPES, ApiClient, get_or_none
-from cluster.machinery.objects import Object, key_of, labels_of, name_of
+from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Forbidden, Invalid, UnsupportedMediaType
 from federation.api.refs import Ref
 from federation.failover.dry_runs import refusals
@@ -26,12 +27,14 @@ from federation.failover.dry_runs.references import (
     missing_classes,
     ports_out_of_range,
     taken_addresses,
+    unavailable_volumes,
     unsuitable_classes,
 )
-from federation.failover.dry_runs.refusals import POD_CLASSES, Refusal
+from federation.failover.dry_runs.refusals import Refusal
 from federation.failover.inventory.expected import essential_pods
 from federation.membership.retention.marks import is_managed, is_retained
 from federation.placement.dropped_fields import ALLOW, dropped_fields
+from federation.placement.rollout.revisions import REVISION
 from federation.placement.tenancy.quota_shares import is_federation_wide
 
 QUOTAS, ACCOUNTS = named("resourcequotas"), named("serviceaccounts")
@@ -44,11 +47,15 @@ _FIELD_MANAGER = "federation"
 _SUBSTITUTE = "default"
 
 
-async def ask(client: ApiClient, namespace: str, planned: Sequence[Planned]) -> list[Refusal]:
+async def ask(
+    client: ApiClient, namespace: str, planned: Sequence[Planned], *, may_bind_volumes: bool = False
+) -> list[Refusal]:
     """Return what the cluster would refuse. Raises ApiError if it does not answer."""
+    copied = [each.obj for each in planned if each.ref.kind == CLAIMS.kind and not each.is_federated]
     served, undiscovered = await served_resources(client)
     has_namespace = await get_or_none(client, NAMESPACES, namespace) is not None
-    return await _Target(client, namespace, served, undiscovered, has_namespace=has_namespace).ask(planned)
+    found = await _Target(client, namespace, served, undiscovered, has_namespace=has_namespace).ask(planned)
+    return found + await unavailable_volumes(client, namespace, copied, may_bind=may_bind_volumes)
 
 
 class _Target:
@@ -113,7 +120,10 @@ class _Target:
             return None
         if resource.qualified != PODS.qualified and (refusal := await self._try_object(planned, resource)):
             return refusal
-        pod = first_pod(planned.obj)
+        pod, live = first_pod(planned.obj), self._live[planned.ref]
+        has_replica_set = planned.is_federated and live is not None and REVISION in annotations_of(live)
+        if pod and is_paused(planned.obj) and not has_replica_set:
+            return Refusal(f"would start no Pods of {title_of(planned.obj)}, which is paused; resume its rollout")
         return await self._try_pod(planned, pod) if pod else None
 
     async def _is_aggregated(self, resource: Resource) -> bool:
@@ -171,7 +181,7 @@ class _Target:
         """Leave out what the Pod names and the cluster gets before it, because a dry run has not created that."""
         spec, stored = dict(pod["spec"]), pod
         for field, kind in POD_CLASSES.items():
-            if self._is_absent(Ref(*kind, "", spec.get(field) or "")):
+            if self._is_absent(Ref(kind.group, kind.kind, "", spec.get(field) or "")):
                 del spec[field]
         account = spec.get("serviceAccountName") or spec.get("serviceAccount")
         if is_substituted := bool(account and await self._comes_later(planned, account)):

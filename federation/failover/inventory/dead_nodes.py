@@ -7,7 +7,7 @@ from cluster.backups.history.contents import is_lost
 from cluster.backups.inventory import Inventory, Workload
 from cluster.backups.workloads import mounted_claims
 from cluster.machinery.labels import selector_of
-from cluster.machinery.objects import Object, is_ready, labels_of
+from cluster.machinery.objects import Object, controller_of, is_being_deleted, is_ready, labels_of
 from federation.failover.inventory.patterns import ALL_REPLICAS, Declared, matches
 from federation.failover.records.state import DeadNode
 
@@ -43,24 +43,40 @@ def node_losses(inventory: Inventory, serving: Sequence[Workload], declared: Dec
     dead, missing, is_serving = [], [], bool(serving) or declared.has_serving_peer
     for node, claims in sorted(claims_by_node.items()):
         affected = [each for each in serving if _is_affected(each, node, claims)]
-        broken, down = set[str](), set[str]()
+        broken, down, decisive = set[str](), set[str](), set[str]()
         for workload in affected:
             living = list(filter(is_living, workload.pods))
             if claims & _claims_of(workload.pods) and not has_enough(workload, living):
                 broken.add(str(workload.owner))
+                decisive |= claims & _claims_of(workload.pods)
             elif not has_enough(workload, list(filter(is_ready, living))):
                 down.add(str(workload.owner))
         unused = claims - _claims_of([pod for each in affected for pod in each.pods])
         # A claim that only Jobs or Pods without an owner use takes down nothing that serves.
-        is_needed = any(matches(name, declared.served) for name in unused) or bool(unused and not is_serving)
-        if broken or is_needed:
-            dead.append(DeadNode(node, claims=tuple(sorted(claims)), workloads=tuple(sorted(broken | down))))
+        decisive |= {name for name in unused if matches(name, declared.served) or not is_serving}
+        if decisive:
+            # Once these have left the node, the application runs without the others, such as a quorum member's.
+            has_replicas = all(inventory.claims[name].outlasts(node) for name in decisive)
+            workloads = tuple(sorted(broken | down))
+            dead.append(DeadNode(node, claims=tuple(sorted(claims)), workloads=workloads, has_replicas=has_replicas))
             continue
         if claims:
             missing.append(DeadNode(node, claims=tuple(sorted(claims))))
         if down:
             dead.append(DeadNode(node, workloads=tuple(sorted(down))))
     return NodeLosses(tuple(dead), tuple(missing))
+
+
+def replaceable_pods(inventory: Inventory, dead: Collection[DeadNode]) -> list[Object]:
+    """Return the Pods of workloads that are down only until their ReplicaSet may replace a Pod on a dead node."""
+    down = {(node.name, workload) for node in dead if not node.claims for workload in node.workloads}
+    return [
+        pod
+        for workload in inventory.workloads
+        for pod in workload.pods
+        if (pod["spec"].get("nodeName"), str(workload.owner)) in down
+        if (controller_of(pod) or {}).get("kind") == "ReplicaSet" and not is_being_deleted(pod)
+    ]
 
 
 def _claims_of(pods: Collection[Object]) -> set[str]:

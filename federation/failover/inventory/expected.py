@@ -1,10 +1,11 @@
 """What an application's federated objects would create in a cluster, and what else uses the application. Pure."""
 
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable
 
 import orjson
 
+from cluster.api.pod_references import optional_names
 from cluster.backups.expected_pods import expected_pods
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from federation.failover.inventory.patterns import claims_of, is_service_workload, matches
@@ -24,21 +25,9 @@ def essential_objects(workload: Object) -> list[Reference]:
     """Return the Secrets, ConfigMaps and ServiceAccount without which the workload's Pods do not start."""
     if not is_service_workload(workload) or (pod := pod_template(workload)) is None:
         return []
-    optional = {
-        *_optional_names(pod["spec"]),
-        *(entry.get("name") for entry in pod["spec"].get("imagePullSecrets") or ()),
-    }
+    optional = optional_names(pod["spec"])
     needed = (reference for reference in dependencies_of(workload) if reference.kind != "PersistentVolumeClaim")
     return [reference for reference in needed if reference.name not in optional]
-
-
-def _optional_names(value: object) -> Iterator[object]:
-    if isinstance(value, dict):
-        if value.get("optional") is True:
-            yield value.get("name") or value.get("secretName")
-        value = list(value.values())
-    for part in value if isinstance(value, list) else ():
-        yield from _optional_names(part)
 
 
 def uses_application(

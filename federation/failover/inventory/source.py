@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+from cluster.api.storage.replicas import MISSING_WRITES
 from cluster.backups.expected_pods import reduced
 from cluster.backups.history.contents import Contents, contents_of, is_lost, is_retained
 from cluster.backups.history.continuity import Break
@@ -54,6 +55,12 @@ class Source:
     error: str = ""
     nodes: dict[str, str] = field(default_factory=dict)
     """The application's claims, each with the node of its volume."""
+    nodes_without_replicas: frozenset[str] = frozenset()
+    """Those of the nodes whose loss the cluster is not expected to repair."""
+    replicated: dict[str, str] = field(default_factory=dict)
+    """The volume of each claim that has a record as a replicated one."""
+    missing_writes: dict[str, str] = field(default_factory=dict)
+    """For each claim whose replica was promoted, what its cluster says about the loss."""
     found: tuple[str, ...] = ()
     """Those of operators, which no federated object names."""
     spawned: tuple[str, ...] = ()
@@ -185,6 +192,13 @@ def assess(
             if each.is_wanted and each.name in present and present[each.name].has(each.contents, 0)
         ),
         nodes={name: claim.node for name, claim in inventory.claims.items()},
+        nodes_without_replicas=frozenset(
+            each.node for each in inventory.claims.values() if not each.outlasts(each.node)
+        ),
+        replicated={name: claims[name]["spec"]["volumeName"] for name, each in inventory.claims.items() if each.record},
+        missing_writes={
+            name: text for name, claim in claims.items() if (text := annotations_of(claim).get(MISSING_WRITES))
+        },
         found=tuple(
             sorted(name for name in {*claims, *lost} - spawned if declared.operated and not declared.has(name))
         ),

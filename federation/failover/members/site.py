@@ -69,6 +69,11 @@ class Site:
         for pod in running.spawned(claims):
             await self.delete(pod)
 
+    async def delete_jobs_without(self, lost_claims: Collection[str]) -> None:
+        """Delete the Jobs that suspended CronJobs have left. Their Pods would start on a half-restored claim."""
+        for job in (await self.workloads()).jobs_without(lost_claims) if lost_claims else ():
+            await self.delete(job)
+
     async def served(self) -> dict[tuple[str, str], Resource]:
         """Return the resources by apiVersion and kind."""
         served, _ = await served_resources(self.client)

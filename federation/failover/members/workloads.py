@@ -41,6 +41,13 @@ class Workloads:
                 return f"{ref_of(workload)} is not stopped"
         return next((f"{ref_of(pod)} still runs" for pod in self._alive() if ref_of(self.top(pod)) in refs), "")
 
+    def why_job_runs(self, refs: Collection[Ref], claims: Collection[str]) -> str:
+        """Name a Pod of a CronJob that is among the workloads, or that uses one of the claims. No stop ends it."""
+        for pod in self._alive():
+            if (top := ref_of(self.top(pod))).kind == "CronJob" and (top in refs or is_using(pod, claims)):
+                return f"{ref_of(pod)} still runs"
+        return ""
+
     def _alive(self) -> list[Object]:
         return [pod for pod in self.active if node_of(pod) not in self._dead_nodes]
 
@@ -50,6 +57,11 @@ class Workloads:
         stopped = {ref_of(obj) for obj in self.among(waiting.intersection(refs)) if obj["spec"].get("replicas") == 0}
         pods = (pod for pod in self._alive() if not pod["metadata"].get("deletionTimestamp"))
         return [pod for pod in pods if ref_of(self.top(pod)) in stopped]
+
+    def jobs_without(self, claims: Collection[str]) -> list[Object]:
+        """Return the Jobs of CronJobs whose Pod waits for one of these claims, and so has never started."""
+        pods = (pod for pod in self.active if not node_of(pod) and is_using(pod, claims))
+        return [self._owner(pod) for pod in pods if ref_of(self.top(pod)).kind == "CronJob"]
 
     def spawned(self, claims: Collection[str]) -> list[Object]:
         """Return the Pods without a workload that a program has created on these claims."""

@@ -36,8 +36,9 @@ async def set_stale_claims_aside(target: Site, record: MoveRecord, seconds: floa
 async def create_claims(source: Site, target: Site, record: MoveRecord) -> None:
     """Create the target's claims. They are marked as retained, so that the federation reuses them for templates."""
     claims, storage_classes = await _moved(source, record), record.request.storage_classes
-    if not record.request.privileged:
-        await require_new_volumes(target.client, claims, target.namespace, storage_classes)
+    await require_new_volumes(
+        target.client, claims, target.namespace, storage_classes, may_bind=record.request.privileged
+    )
     await create_objects(target.client, claims, target.namespace, storage_classes)
     for claim in await _moved(target, record):
         if name_of(claim) not in record.claims.existing and not is_managed(claim):

@@ -18,7 +18,7 @@ from cluster.backups.saved_objects import SavedObjects, restore_objects
 from cluster.backups.selection import list_all, read_application
 from cluster.backups.unread import Unread
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.machinery.objects import Object, labels_of, name_of
+from cluster.machinery.objects import Object, kind_name, labels_of, name_of, owner_uids
 from federation.api.refs import Ref, ref_of
 from federation.failover.members.site import Site
 from federation.failover.moves.record import MoveRecord
@@ -64,13 +64,9 @@ def moving(objects: Sequence[Object], request: Request) -> list[Object]:
         or request.excludes(ref_of(obj))
         or (obj["kind"] == CLAIMS.kind and is_retained(obj))
     }
-    while owned := {obj["metadata"]["uid"] for obj in objects if _owners(obj) & staying} - staying:
+    while owned := {obj["metadata"]["uid"] for obj in objects if owner_uids(obj) & staying} - staying:
         staying |= owned
     return [obj for obj in objects if obj["metadata"]["uid"] not in staying]
-
-
-def _owners(obj: Object) -> set[str]:
-    return {owner["uid"] for owner in obj["metadata"].get("ownerReferences") or ()}
 
 
 async def read_moving(source: Site, request: Request, planned: Iterable[Ref] = ()) -> MemberObjects:
@@ -83,7 +79,7 @@ async def read_moving(source: Site, request: Request, planned: Iterable[Ref] = (
     schedules = (obj for obj in application.objects if obj["kind"] == SCHEDULES.kind and is_managed(obj))
     saved = [SavedObjects.of(schedule["spec"]) for schedule in schedules]  # `carry_saved` replaces these in the target
     saved = [each.with_pull_secrets(application.objects) for each in saved]
-    kinds = (*(f"{ref.kind}.{ref.group}" for ref in planned), *(kind for each in saved for kind in each.kinds))
+    kinds = (*(kind_name(ref.group, ref.kind) for ref in planned), *(kind for each in saved for kind in each.kinds))
     if lacking := ", ".join(kind for kind in application.lacks(kinds) if kind not in request.excluded):
         raise Refused(f"the namespace uses {lacking}, and {source.name} cannot list {application.unread}")
     namespaced = [
@@ -143,7 +139,7 @@ async def remove_left_behind(target: Site, request: Request, seconds: float) -> 
     for obj in left:
         resource, uid = await target.resource_of(obj), obj["metadata"]["uid"]
         await protect_data(target.client, resource, target.namespace, name_of(obj), uid=uid, cause="was replaced")
-        if _owners(obj):  # the garbage collector would run its finalizers
+        if owner_uids(obj):  # the garbage collector would run its finalizers
             await target.patch(obj, {"metadata": {"ownerReferences": None}})
     for obj in left:
         finalizers = obj["metadata"].get("finalizers") or []
@@ -190,7 +186,7 @@ async def leave_behind(site: Site, objects: Sequence[Object], request: Request) 
     for caller in await _callers(site, objects, request) if objects else ():
         await site.delete(caller)
     # Owners come last, because the next attempt would skip the objects of a labeled owner.
-    for obj in sorted(filter(_is_replaceable, objects), key=lambda obj: not _owners(obj)):
+    for obj in sorted(filter(_is_replaceable, objects), key=lambda obj: not owner_uids(obj)):
         # A backup of the old data must not become the newest one.
         suspension = {"spec": {"suspend": True}} if group_kind(obj) == (SCHEDULES.group, SCHEDULES.kind) else {}
         await site.patch(obj, {"metadata": {"labels": {MOVED: "true"}}, **suspension})

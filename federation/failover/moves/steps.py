@@ -220,7 +220,9 @@ class _Move:
         """Return one end of the copy. Its Pods outlast a step, so that starting them is not part of the downtime."""
         if site.name not in self._ends:
             groups, image = self._record.claims.groups, self._state.settings.image
-            self._ends[site.name] = End(site.client, site.namespace, groups, self.staging.open_repository, image)
+            self._ends[site.name] = End(
+                site.client, site.namespace, groups, self.staging.open_repository, image, growth_seconds=self._seconds
+            )
         return self._ends[site.name]
 
     async def _lock(self, site: Site) -> Session:
@@ -272,7 +274,9 @@ class _Move:
                 raise Refused("; ".join(findings.blockers))
         await self._federated.prepare()
         if self._record.claims.groups:
-            if used := await (await self._end_in(target).mount(writable=True)).claims_with_data():
+            # The Pods may wait for a new node, and the failover of a lost source waits for the end of the move.
+            volumes = await watched(self._end_in(target).mount(writable=True), partial(self._state.wait_for, source))
+            if used := await volumes.claims_with_data():
                 raise Refused(f"claim {used[0]} in {target.name} already has files, which the move would replace")
             await claims.mark(target, self._record, claims.INCOMPLETE, present=True)
 
@@ -362,12 +366,14 @@ class _Move:
         """Let scheduled Jobs finish while the rest still runs. Then stop operators before the workloads they own."""
         await self._lock(site)
         await self._state.report(f"Stopping the application in {site.name}.")
-        refs = set(self._record.workloads)
+        refs, running = set(self._record.workloads), await self._observe(site)
         scheduled = {ref for ref in refs if ref.kind == "CronJob"}
-        owned = {
-            ref_of(obj) for obj in (await self._observe(site)).among(refs) if obj["metadata"].get("ownerReferences")
-        }
-        for batch in filter(None, (scheduled - owned, refs - scheduled - owned, owned)):
+        owned = {ref_of(obj) for obj in running.among(refs) if obj["metadata"].get("ownerReferences")}
+        # Their operators may undo this, so it is not awaited, and is repeated with the last batch.
+        await stop_workloads(site.client, running.among(scheduled & owned - set(self._record.templates.stopped)))
+        await self._stop_batch(site, scheduled - owned)
+        await wait_until(partial(self._why_job_runs, site), self._seconds)
+        for batch in (refs - scheduled - owned, owned):
             await self._stop_batch(site, batch)
 
         async def obstacle() -> str:
@@ -378,7 +384,17 @@ class _Move:
 
         await wait_until(obstacle, self._seconds)
 
+    async def _why_job_runs(self, site: Site) -> str:
+        """Look at all namespaces of the group, because a Job may need the workloads of another one."""
+        for part in self._parts:
+            running = await part._observe(part._source if site is self._source else part._target)
+            if why := running.why_job_runs(part._record.workloads, part._record.claims.copied):
+                return f"{why} in {site.name}"
+        return ""
+
     async def _stop_batch(self, site: Site, refs: Collection[Ref]) -> None:
+        if not refs:
+            return
         federated = set(self._record.templates.stopped).intersection(refs)
         if site is self._target or not self._record.has_handed_over:
             await self._federated.stop_in(EVERYWHERE, sorted(federated))

@@ -82,7 +82,8 @@ async def check_target(
         if current is not None and not all(json_equal(current.get(key), obj.get(key)) for key in _CONTENT):
             findings.warn(f"{ref_of(obj)} differs in {target.name}, and stays as it is there")
     planned += [replace(each, overwrites=each.overwrites or each.ref in replaced) for each in templates]
-    for refusal in await ask(target.client, target.namespace, planned):
+    # The move's privileges decide whether its claims may bind existing volumes.
+    for refusal in await ask(target.client, target.namespace, planned, may_bind_volumes=True):
         report = findings.block if refusal.is_certain else findings.warn
         report(f"{target.name} {refusal.message}{_advice(refusal, request)}")
     wanted = [each.obj for each in planned]

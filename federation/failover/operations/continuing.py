@@ -172,6 +172,10 @@ class Continuation:
         is_stopped, decisions = decider.operation.status.is_source_stopped, self._decisions
         if not is_stopped and (hold := decider.before_exceeding_loss(age)):
             return hold
+        # While the failover could not switch, the source may as well continue from its replicas.
+        is_stuck = (decider.situation.evidence.cannot_revoke or not decider.may_revoke) and decider.gate(switching=True)
+        if not is_stuck and (hold := await decisions.hold_replicas()):
+            return hold
         self._has_asked_to_revoke, decisions.is_ready = True, is_stopped or decider.may_revoke
         if decisions.is_ready and (late := [other.key.namespace for other in decisions.others if not other.is_ready]):
             return Problem(Reason.GROUP_WAITS, f"namespace {late[0]} of the group cannot switch yet")

@@ -15,10 +15,13 @@ from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.pacing import shared_pause
 from federation.failover.choice.places import Findings
 from federation.failover.members.access import FAILURES, PRIORITY_CLASSES, READ_TIMEOUT, Members, describe_failure
+from federation.failover.members.replica_holds import hold_replicas
 from federation.failover.operations.context import Context, Refusal
 from federation.failover.operations.decider import Decider
+from federation.failover.operations.handover import replicas_to_hold
 from federation.failover.operations.joint_choice import as_group
 from federation.failover.records.operation import Stage
+from federation.failover.records.reasons import Reason
 from federation.failover.standby.fitness import read_replica, what_standby_lacks, what_standby_refuses
 from federation.failover.standby.updates import WarmStandbys
 
@@ -85,6 +88,24 @@ class Decisions:
             await for_each(decider.targets(), lambda cluster: self._survey(decider, cluster, cached=cached))
             self._surveyed, self._surveyed_targets = monotonic(), set(decider.targets())
         return self.now()
+
+    async def hold_replicas(self) -> Problem | None:
+        """Keep the source from promoting replicas. Return why a failover must not go on. A request always does."""
+        decider = self.now()
+        cluster, volumes = decider.state.cluster, replicas_to_hold(decider)
+        if not volumes or self.members.why_read_only(cluster):
+            return None
+        try:
+            async with asyncio.timeout(GLANCE_SECONDS):
+                if await hold_replicas(self.members.client(cluster), volumes):
+                    return None
+            why = f"{cluster} has continued from a replica, and the failover ends when its Pods have left the dead node"
+        except FAILURES as error:
+            why = f"the federation cannot keep {cluster} from promoting a replica: {describe_failure(error)}"
+        if decider.is_automatic:
+            return Problem(Reason.NODE_LOST, why, decider.situation.command("restore"))
+        log.info("%s continues, although %s", decider.operation.title, why)
+        return None
 
     async def priority_in(self, cluster: str) -> int:
         """Return the highest priority that one of the application's Pods would have."""

@@ -67,6 +67,16 @@ def revocation_before_switch(decider: Decider) -> Revocation:
     return Revocation(decider.may_revoke, any(other.shows_group_down for other in decider.others))
 
 
+def replicas_to_hold(decider: Decider) -> dict[str, str]:
+    """Return the replicated volumes that the source could still promote, each with its dead node."""
+    state, situation = decider.state, decider.situation
+    source, is_staying = situation.source(state), decider.operation.spec.target == state.cluster
+    if source is None or is_staying or state.cluster not in situation.reachable:
+        return {}
+    nodes = {claim: node.name for node in (*state.dead_nodes, *state.missing_nodes) for claim in node.claims}
+    return {source.replicated[claim]: node for claim, node in nodes.items() if claim in source.replicated}
+
+
 def instead_of_switch(decider: Decider) -> Outcome | None:
     """
     Return the end of an operation that has not ordered its switch yet.

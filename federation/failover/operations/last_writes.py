@@ -75,6 +75,8 @@ class LastWrites:
             refs = [Ref(resource.group, resource.kind, namespace, name) for resource, name, _ in workloads]
             await site.delete_stuck_pods(running, refs)
             await site.delete_spawned_pods(running, state.claim_nodes)
+            if not unstopped and (source := decider.situation.source(state)):
+                await site.delete_jobs_without(source.lost)
             pods = without_stranded(running.listed, state.stranded_claims if dead_nodes else ())
             return unstopped or why_written(pods, state.claims or state.claim_nodes, dead_nodes)
         except (ApiError, MemberError):  # its agent may have no tunnel

@@ -43,7 +43,6 @@ log = logging.getLogger(__name__)
 
 START_TIME = dt.timedelta(minutes=15)
 """How long the application has to become ready. A database may have a long log to replay."""
-_CROWDING_SECONDS = 5.0
 _SAVING = (Stage.STOPPING, Stage.BACKING_UP)
 
 
@@ -101,6 +100,7 @@ class _Steps:
             for part, (_, verdict) in verdicts.items():
                 if isinstance(verdict, Outcome) and verdict.event not in (Event.DONE, Event.SOURCE_READY):
                     return labeled(part.context, verdict)
+            verdicts |= await self._hold_replicas(verdicts)
             ready = [
                 (part.context, partial(part.begin, decider, verdict))
                 for part, (decider, verdict) in verdicts.items()
@@ -111,6 +111,17 @@ class _Steps:
             for part, (decider, verdict) in verdicts.items():
                 await part.show_wait(decider, verdict)
             await asyncio.sleep(POLL_SECONDS)
+
+    async def _hold_replicas(
+        self, verdicts: Mapping["_Part", tuple[Decider, Verdict]]
+    ) -> dict["_Part", tuple[Decider, Verdict]]:
+        """Hold the source's replicas if the next stage stops Pods or switches. Return the verdict that this changes."""
+        own = [verdict for _, verdict in verdicts.values()]
+        only_restores = self._context.operation.spec.type != Type.DECLARE and all(each in (DONE, STAYS) for each in own)
+        for part in () if only_restores or any(isinstance(each, Problem) for each in own) else self._parts:
+            if problem := await part.decisions.hold_replicas():
+                return {part: (verdicts[part][0], problem)}
+        return {}
 
     async def restore(self) -> Outcome:
         active = self._active()
@@ -295,11 +306,8 @@ class _Part:
         return Outcome(Event.DONE, "; ".join(filter(None, parts)))
 
     async def relieve_crowding(self) -> None:
-        try:
-            async with asyncio.timeout(_CROWDING_SECONDS):
-                await self._crowding.relieve(self.context.member(self.context.operation.status.target))
-        except FAILURES as error:  # the wait shows why the application has not started
-            log.info("cannot make room for the Pods of %s: %s", self._key, describe_failure(error))
+        with contextlib.suppress(MemberError):  # the wait shows that the target has no client
+            await self._crowding.relieve(self.context.member(self.context.operation.status.target))
 
     def why_not_started(self, until: dt.datetime, switched: str) -> Outcome | Problem | None:
         """Return the end of the operation, or what it waits for. `switched` is the message of the switch."""

@@ -6,7 +6,7 @@ import msgspec
 
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.names import dns_label, dns_subdomain
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, kind_name
 from federation.api.refs import Ref
 from federation.failover.records.operation import Operation
 from federation.placement.stored import Stored
@@ -48,7 +48,7 @@ class Request(Stored, frozen=True):
         return next((message for message, applies in mistakes.items() if applies), "")
 
     def excludes(self, ref: Ref) -> bool:
-        kind = f"{ref.kind}.{ref.group}".rstrip(".")
+        kind = kind_name(ref.group, ref.kind)
         return kind in self.excluded or f"{kind}/{ref.name}" in self.excluded
 
     @property

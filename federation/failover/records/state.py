@@ -87,6 +87,8 @@ class DeadNode(Stored, frozen=True):
     """`since` is when its heartbeat was due. Otherwise it may have been silent for a minute by then."""
     answered: str = ""
     """When the application was last seen to run although the node was not ready."""
+    has_replicas: bool = False
+    """Its cluster is expected to continue from the replicas of all those claims."""
 
     @property
     def contact(self) -> str:

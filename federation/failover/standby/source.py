@@ -1,8 +1,9 @@
 """Decides which of an application's claims a standby's copy may follow, and reads what else the copy records."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from cluster.api.storage.replicas import Record
 from cluster.backups.dead_nodes import describe_dead
 from cluster.backups.errors import BackupError
 from cluster.backups.expected_pods import MAX_PODS, expected_pods, mounts_any, reduced
@@ -26,10 +27,16 @@ class SourceClaims:
     """The claims that the application needs and that cannot be copied now, each with the reason."""
     stranded: Collection[str] = ()
     """Those that only lack their node."""
+    records: Mapping[str, Record] = field(default_factory=dict)
+    """Those of the intact claims whose volumes are replicated."""
 
     @property
     def identities(self) -> dict[str, str]:
         return {name: contents_of(claim).id for name, claim in self.intact.items()}
+
+    @property
+    def rewound_to(self) -> str:
+        return max((term.complete_until for record in self.records.values() for term in record.terms), default="")
 
 
 def describe_missing_backup(state: DataState) -> str:
@@ -70,7 +77,8 @@ def sort_claims(
         is_wanted = name in claims or name in backup.earlier or any(mounts_any(pod, [name]) for pod in inventory.pods)
         return name in known and (is_wanted or not intact)
 
-    return SourceClaims(intact, {name: why for name, why in problems.items() if is_needed(name)}, stranded)
+    records = {name: record for name in intact if (record := inventory.claims[name].record)}
+    return SourceClaims(intact, {name: why for name, why in problems.items() if is_needed(name)}, stranded, records)
 
 
 def _break_of(claim: Object | None, identity: str) -> Break | None:

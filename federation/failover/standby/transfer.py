@@ -1,10 +1,9 @@
 """One update of a warm standby. See federation/decisions/0041-warm-standby.md."""
 
-import contextlib
 import datetime as dt
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import msgspec
 
@@ -12,18 +11,21 @@ from cluster.backups.copying.instant import MOVE_PREFIX, STANDBY_PREFIX, Instant
 from cluster.backups.errors import BackupError
 from cluster.backups.expected_pods import MAX_PODS
 from cluster.backups.history.contents import contents_of, was_emptied
-from cluster.backups.instant.copies import InstantCopies, Taken, common_base
+from cluster.backups.instant.copies import InstantCopies, Taken
+from cluster.backups.instant.exchanges import Exchanges
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.objects import cleaned
 from cluster.backups.saved_objects import SavedObjects
 from cluster.backups.selection import list_all
+from cluster.backups.standby.passes import Turn
 from cluster.backups.standby.provision import Wanted, provide
 from cluster.backups.standby.record import StandbyCopy, Suspicion, standby_name
 from cluster.backups.standby.storage import StandbyStorage
+from cluster.backups.standby.updates import has_same_files, resumable, send_new_copy
 from cluster.backups.waiting import for_each
 from cluster.backups.writers import KEYED_KINDS
 from cluster.client.rest import ApiClient
-from cluster.clock import monotonic, utc_now
+from cluster.clock import utc_now
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import Forbidden
@@ -32,8 +34,15 @@ from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.records.state import DataState, ReportedBackup
 from federation.failover.standby.leftovers import dispose_of_leftovers, retire
-from federation.failover.standby.passes import Lane
 from federation.failover.standby.recovery_points import record_copy, reduce_to_points
+from federation.failover.standby.shared_copies import (
+    OLDEST,
+    REPLICA_SECONDS,
+    Shared,
+    SharedCopies,
+    has_backup,
+    may_follow,
+)
 from federation.failover.standby.source import (
     SourceClaims,
     describe_missing_backup,
@@ -65,14 +74,13 @@ class Transfer:
     storage: StandbyStorage
     series: list[StandbyCopy]
     """The recovery points. The update changes them."""
-    lane: Lane | None = None
-    """Where the new copy waits before it is sent."""
-    waited: float = 0.0
-    """The seconds for which the update has already waited for its turn."""
+    turn: Turn = field(default_factory=Turn)
+    exchanges: Exchanges | None = None
+    """Set for a routine update. Any other one needs the files as they are now."""
 
     async def has_same_files(self, last: StandbyCopy) -> bool:
         """Return whether the claims and the saved custom resources are unchanged. No cache shows a change in them."""
-        if not all(await for_each(last.claims, lambda name: self.copies.is_unchanged(name, last.name))):
+        if not await has_same_files(self.copies, last.claims, last.name):
             return False
         return self._saved.kinds <= {*KEYED_KINDS} or await self._has_same_objects(last)
 
@@ -109,7 +117,12 @@ class Transfer:
             await self._undo_promotion(last)
             last = await self._without_emptied(last)
         source = await self._compare(last)
-        claims = source.intact
+        claims, replicas = source.intact, SharedCopies(self.source, key.namespace, source, self.exchanges)
+        offered = await replicas.newest() if last is not None and self._may_share(last) else None
+        if last is not None and offered is not None and offered.time <= last.source_time:
+            if utc_now() - last.time < OLDEST and not await has_same_files(self.copies, claims, offered.name):
+                return  # the replica's next copy is due
+            offered = None
         is_kept = last is not None and state.restored is not None and state.restored.replaced_copy == last.name
         if last is not None and last.origin != state.origin and not (is_kept or last.is_contained_in(claims)):
             await retire(storage, last.unmerged_part(claims))
@@ -130,27 +143,37 @@ class Transfer:
         )
         try:
             targets, why_not_moved = await self._provide(wanted, may_move=may_move)
-            await self._prune_failed(wanted, targets, parts)
+            await self._prune_failed(wanted, targets, parts, replicas)
         except BackupError as error:
             raise BackupError(f"in {self.cluster}, {error}") from error
-        copy = await self._send(wanted, targets, parts)
+        copier = self._copier({name: name_of(targets[name]) for name in claims})
+        shared = await replicas.share(offered, copier.new_name()) if offered else None
+        copy = await self._send(copier, shared, wanted, targets, parts)
+        if last is not None and shared is not None:
+            copy = _dated(copy, shared, last, state)
         if not await self._has_same_claims(source, parts):
             raise BackupError(f"the claims in {state.cluster} have changed during the copy")
         for name in source.broken:
             copy = copy.with_earlier(parts[name])
         sent = copy.sent_bytes + (last.sent_bytes if last else 0)
         saved = await self._saved.read(self.source, key.namespace)
-        copy = msgspec.structs.replace(copy, sent_bytes=sent).with_saved(saved)
+        copy = msgspec.structs.replace(copy, sent_bytes=sent, rewound_to=source.rewound_to).with_saved(saved)
         for name, standby_claim in standby_claims.items():
             if name in (last.claims if last else ()) and parts[name].volumes[name] != copy.volumes.get(name):
                 await storage.release(standby_claim, parts[name])
         self.series[:] = await record_copy(self.copies, storage, copy, last, self.series, self.situation.warm_standby)
         await on_complete(copy)
-        await self._prune({name: name_of(targets[name]) for name in claims}, {copy.name})
+        await self._prune({name: name_of(targets[name]) for name in claims}, {copy.name}, replicas)
         if copy.volumes != (last.volumes if last else {}):
             await dispose_of_leftovers(storage, copy, self.series, source, state, self.situation)
         if why_not_moved:
             raise BackupError(f"in {self.cluster}, the copy cannot move to other nodes: {why_not_moved}")
+
+    def _may_share(self, last: StandbyCopy) -> bool:
+        """Return whether a copy that was taken for the replicas will do, although it is a few seconds old."""
+        settings, is_routine = self.situation.warm_standby, self.exchanges is not None
+        is_slower = settings is not None and settings.interval_seconds >= REPLICA_SECONDS
+        return is_routine and is_slower and may_follow(last, self.state)
 
     async def _pods(self, claims: Collection[str], last: StandbyCopy | None) -> tuple[Object, ...]:
         """Return the Pods that decide which nodes the standby's claims need."""
@@ -228,22 +251,22 @@ class Transfer:
             if name not in parts or parts[name].origin != self.state.origin:
                 raise BackupError(f"in {self.state.cluster}, {why}, and the standby has no earlier copy of it")
 
+    def _copier(self, pairs: Mapping[str, str]) -> InstantCopier:
+        rate = self.situation.warm_standby.bytes_per_second if self.situation.warm_standby else None
+        return InstantCopier(self.copies, self.storage.copies, pairs, _prefix(self.state), rate)
+
     async def _send(
-        self, wanted: Wanted, targets: Mapping[str, Object], parts: Mapping[str, StandbyCopy]
+        self,
+        copier: InstantCopier,
+        shared: Shared | None,
+        wanted: Wanted,
+        targets: Mapping[str, Object],
+        parts: Mapping[str, StandbyCopy],
     ) -> StandbyCopy:
         """Return the record of the claims that were sent."""
-        state, settings, backup, time = self.state, self.situation.warm_standby, self._backup, utc_now()
-        claims, rate = wanted.claims, settings.bytes_per_second if settings else None
-        pairs = {name: name_of(targets[name]) for name in claims}
-        copier = InstantCopier(self.copies, self.storage.copies, pairs, _prefix(state), rate)
-        began = monotonic() - self.waited
-        name, taken = await copier.take()
-        until = utc_now()
-        async with contextlib.AsyncExitStack() as stack:
-            if self.lane is not None:
-                await for_each(claims, self.copies.listing)  # the relay needs them, and the pass is still together
-                await stack.enter_async_context(self.lane.slot(self.storage.namespace, began))
-            sent = await copier.send(name)
+        state, claims, backup, time = self.state, wanted.claims, self._backup, utc_now()
+        existing = (shared.name, shared.taken) if shared else None
+        name, taken, until, sent = await send_new_copy(copier, self.storage.namespace, self.turn, existing)
         log.debug("sent %d bytes to the standby of %s, after a pause of %.3f s", sent, self.situation.key, taken.pause)
         awaits_backup = backup.origin != state.origin and state.backup_seen
         return StandbyCopy(
@@ -294,22 +317,28 @@ class Transfer:
         return claim not in backup.earlier and parse_time(backup.time) > suspicion.since + _CLOCK_ERROR
 
     async def _prune_failed(
-        self, wanted: Wanted, targets: Mapping[str, Object], parts: Mapping[str, StandbyCopy]
+        self, wanted: Wanted, targets: Mapping[str, Object], parts: Mapping[str, StandbyCopy], replicas: SharedCopies
     ) -> None:
         """Delete the copies that failed updates have left, except for what the next one continues with."""
         names = {name: name_of(claim) for name, claim in targets.items()}
         kept = {part.copy_of(name) for name, part in parts.items()}
         for name, target in names.items():
             listing = await self.storage.copies.listing(target)
-            kept |= {common_base(wanted.copies[name], listing.names), listing.incomplete}
+            kept |= resumable(wanted.copies[name], listing)
             kept |= set(() if name in wanted.standby_claims else listing.names[-1:])  # the record may be missing
-        await self._prune(names, kept)
+        await self._prune(names, kept, replicas)
 
-    async def _prune(self, targets: Mapping[str, str], kept: Collection[str]) -> None:
+    async def _prune(self, targets: Mapping[str, str], kept: Collection[str], replicas: SharedCopies) -> None:
         """Delete the other copies. The source keeps its points, and what a running move or a third cluster needs."""
         state, source = self.state, self.copies
         points = {point.copy_of(name) for point in self.series for name in point.claims}
-        await self.storage.copies.prune(targets.values(), "", kept, points)
+
+        async def prune_standby(claim: str) -> None:
+            """A copy that the standby has taken itself reaches the replica a few seconds later."""
+            bases = await replicas.bases_after_promotion(claim, self.storage.copies, targets[claim])
+            await self.storage.copies.prune([targets[claim]], "", {*kept, *bases}, points)
+
+        await for_each(targets, prune_standby)
         copies = dict(zip(targets, await for_each(targets, source.copies), strict=True))
         is_busy = (self.data.state_of(self.situation.key) or state).operation is not None
         keeps_others = is_busy or any(entry.cluster not in (self.cluster, state.cluster) for entry in state.unmerged)
@@ -318,6 +347,14 @@ class Transfer:
             for copy in copies[claim]:
                 if copy.name.startswith(unwanted) and copy.name not in kept and not copy.space_percent:
                     await source.drop(claim, copy.name)
+
+
+def _dated(copy: StandbyCopy, shared: Shared, last: StandbyCopy, state: DataState) -> StandbyCopy:
+    """Return the record of a copy that is older than its update. It names only a backup that it is known to contain."""
+    copy = msgspec.structs.replace(copy, time=shared.time)
+    if has_backup(shared.time, state):
+        return copy
+    return msgspec.structs.replace(copy, sequence=last.sequence, backup=last.backup, backup_time=last.backup_time)
 
 
 def _parts_of(copy: StandbyCopy | None) -> dict[str, StandbyCopy]:

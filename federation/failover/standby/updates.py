@@ -16,19 +16,17 @@ import msgspec
 from cluster.backups.copying.instant import MOVE_PREFIX, STANDBY_PREFIX
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import is_lost
-from cluster.backups.instant.copies import InstantCopies, Unreachable
-from cluster.backups.instant.exchanges import Exchanges
+from cluster.backups.instant.copies import InstantCopies
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.selection import list_all
+from cluster.backups.standby.passes import Passes, stretched, until_next_pass
 from cluster.backups.standby.provision import NODE_WAIT_SECONDS
 from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.standby.storage import Fitness, StandbyStorage
+from cluster.backups.standby.updates import retry_seconds
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key, Object, name_of
-from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.machinery.timestamps import format_time, parse_time
-from cluster.shares.limits import ROUTINE_COPIES
-from cluster.shares.turns import Slots
 from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.situation import Situation
 from federation.failover.choice.standby import warm_cluster
@@ -36,7 +34,6 @@ from federation.failover.members.access import FAILURES, Members, describe_failu
 from federation.failover.records.state import DataState, Standby
 from federation.failover.standby.confirmations import Confirmations
 from federation.failover.standby.leftovers import retire
-from federation.failover.standby.passes import LARGE_BYTES, Lane, stretched, until_next_pass
 from federation.failover.standby.recovery_points import as_point, reduce_to_points, until_of
 from federation.failover.standby.source import sort_claims
 from federation.failover.standby.transfer import Transfer
@@ -54,13 +51,7 @@ _MAX_MESSAGE = 1024
 class WarmStandbys:
     def __init__(self, data: ApplicationData, members: Members, confirmations: Confirmations) -> None:
         self._data, self._members, self._confirmations = data, members, confirmations
-        self._exchanges = Exchanges()
-        self._small: dict[str, Lane] = defaultdict(lambda: Lane(6, longest=2.0))
-        self._large: dict[str, Lane] = defaultdict(lambda: Lane(3, longest=10.0))
-        self._begun: dict[str, Slots] = defaultdict(lambda: Slots(ROUTINE_COPIES, 24, longest=10.0))
-        """Limits the small updates that run together, because their copies age while they wait to be sent."""
-        self._sent: dict[Key, int] = {}
-        """The bytes of the last update, if that has succeeded."""
+        self._passes = Passes()
         self._locks: dict[tuple[Key, str], asyncio.Lock] = defaultdict(asyncio.Lock)
         self._fitness: dict[Key, tuple[str, Fitness, float]] = {}
         """The copy that was examined last, the result, and since when copies have had an obstacle."""
@@ -83,7 +74,7 @@ class WarmStandbys:
         """Raises MemberError."""
         client = self._members.client(cluster, cached=cached)
         sites = self._members.site_reader(cluster, cached=cached)
-        return StandbyStorage(client, *key, sites, self._exchanges if cached else None)
+        return StandbyStorage(client, *key, sites, self._passes.exchanges if cached else None)
 
     def _require_writable(self, *clusters: str) -> None:
         for name in clusters:
@@ -106,7 +97,9 @@ class WarmStandbys:
                     return max(0.0, began + settings.interval_seconds - monotonic())
                 if await self._confirm_if_current(transfer):
                     return until_next_pass(monotonic(), settings.interval_seconds)
-                lane = await self._update_in_pass(transfer)
+                lane = await self._passes.run(
+                    key, cluster, lambda turn: self._update(dataclasses.replace(transfer, turn=turn))
+                )
         except FAILURES as error:
             message = _describe(error)
             if before is None or before.message != message:
@@ -114,37 +107,21 @@ class WarmStandbys:
             if state.backup is None:
                 self._without_backup.add(key)
             await self._report_fitness(key, cluster, state, message)
-            if isinstance(error, ServiceUnavailable | Unreachable):
-                return RETRY
-            return RETRY + min(CLEAN_SECONDS, monotonic() - began)  # a full disk fails only after a whole transfer
+            return retry_seconds(error, began)
         limits = situation.max_age_seconds, situation.objectives.loss_seconds if situation.objectives else None
         return until_next_pass(began, stretched(settings.interval_seconds, lane.wait_before(began), limits))
 
-    async def _update_in_pass(self, transfer: Transfer) -> Lane:
-        """
-        Run a routine update, and return its lane.
-
-        Small updates take their copies together, and then wait to send them. Any other one waits before it begins,
-        because its queue can be long, and its copy would age there.
-        """
-        key, cluster, began = transfer.situation.key, transfer.cluster, monotonic()
-        if self._sent.pop(key, LARGE_BYTES) < LARGE_BYTES:
-            async with self._begun[cluster].slot(key.namespace):
-                await self._update(dataclasses.replace(transfer, lane=self._small[cluster], waited=monotonic() - began))
-            return self._small[cluster]
-        async with self._large[cluster].slot(key.namespace, began):
-            await self._update(transfer)
-        return self._large[cluster]
-
     def _transfer(self, cluster: str, state: DataState, situation: Situation, *, cached: bool) -> Transfer:
         source = self._members.client(state.cluster, cached=cached)
+        exchanges = self._passes.exchanges if cached else None
         return Transfer(
             data=self._data,
             state=state,
             situation=situation,
             source=source,
             uncached_source=self._members.client(state.cluster),
-            copies=InstantCopies(source, situation.key.namespace, self._exchanges if cached else None),
+            copies=InstantCopies(source, situation.key.namespace, exchanges),
+            exchanges=exchanges,
             cluster=cluster,
             storage=self.storage(situation.key, cluster, cached=cached),
             series=[],
@@ -204,7 +181,7 @@ class WarmStandbys:
         async def on_complete(copy: StandbyCopy) -> None:
             examiner.cancel()
             self._series[key] = copy.name, series
-            self._sent[key] = copy.sent_bytes - (last.sent_bytes if last else 0)
+            self._passes.record_sent(key, copy.sent_bytes - (last.sent_bytes if last else 0))
             self._report_points(key, cluster, series, copy)
             await self._report_fitness(key, cluster, state, copy=copy, storage=storage)
 
@@ -364,7 +341,7 @@ class WarmStandbys:
         await self._remove_points(key, self._with_points.get(key, set()) | {source})
         for known in (self._with_points, self._sites, self._fitness, self._series, self._compared):
             known.pop(key, None)
-        self._sent.pop(key, None)
+        self._passes.forget(key)
         self._without_backup.discard(key)
 
 

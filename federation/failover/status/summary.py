@@ -118,8 +118,13 @@ def _age(time: str, now: dt.datetime) -> int | None:
 
 
 def _standby_fields(standby: Standby, now: dt.datetime) -> Object:
-    age = _age(standby.time, now)
-    return {"cluster": standby.cluster, "time": standby.time or None, "ageSeconds": age, "message": standby.message}
+    return {
+        "cluster": standby.cluster,
+        "time": standby.time or None,
+        "ageSeconds": _age(standby.time, now),
+        "olderClaims": [{"name": name, "time": time} for name, time in sorted(standby.earlier.items())],
+        "message": standby.message,
+    }
 
 
 def _restore_fields(restored: Restored) -> Object:

@@ -70,6 +70,7 @@ def detailed_status(summary: Object) -> list[str]:
     texts += [summary["lastRestore"]["message"]] if summary["lastRestore"] else []
     if (standby := summary.get("standby")) and standby["time"]:
         texts.append(f"the warm standby in {standby['cluster']} has a copy from {standby['ageSeconds']} s ago")
+        texts += (f"  but its claim {each['name']} is from {each['time']}" for each in standby["olderClaims"])
     for kept in summary["unmergedWrites"]:
         texts += kept["messages"]
         if kept["until"]:

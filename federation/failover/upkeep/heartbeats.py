@@ -36,7 +36,10 @@ class HeartbeatWatch:
             for key in self._data.schedules():
                 silence, checks = Silence(), self._data.checks_of(key)
                 if (state := watched.get(key)) is not None:
-                    silence = self._clusters[state.cluster].silence(state.origin, state.claim_nodes.values())
+                    source, heartbeats = checks.source, self._clusters[state.cluster]
+                    is_read = source is not None and source.origin == state.origin and not source.error
+                    urgent = source.nodes_without_replicas if source and is_read else None
+                    silence = heartbeats.silence(state.origin, state.claim_nodes.values(), urgent)
                 if silence != checks.silence:
                     checks.silence = silence
                     self._data.replan(key)

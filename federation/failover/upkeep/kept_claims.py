@@ -42,7 +42,9 @@ class MarkKeptClaims(Job):
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
         unsettled = {entry.cluster for entry in state.unmerged if not entry.until}
         former = {*situation.selected, *(entry.cluster for entry in state.unmerged)}
-        return [(name, (state.origin, name in unsettled)) for name in sorted(former)]
+        # Before its first copy of a new origin, a warm standby sets aside what the application lacks of its last one.
+        warm = state.standby.cluster if state.standby and state.standby.time else ""
+        return [(name, (state.origin, name in unsettled, name == warm)) for name in sorted(former)]
 
     async def run(self, state: DataState, situation: Situation) -> float:
         entry = next((entry for entry in state.unmerged if entry.cluster == self.cluster), None)

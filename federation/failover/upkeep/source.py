@@ -17,10 +17,12 @@ from cluster.machinery.timestamps import parse_time
 from cluster.settings import CONTROL_PLANE_LABEL
 from federation.failover.choice.pacing import shared_pause
 from federation.failover.choice.situation import Checks, Inspection, Situation
+from federation.failover.inventory.dead_nodes import replaceable_pods
 from federation.failover.inventory.local_pods import claims_of_local_pods
 from federation.failover.inventory.patterns import claims_of, matches, may_have_data
 from federation.failover.inventory.source import Source, assess, serving_nodes, why_outdated, with_only_master
 from federation.failover.members.access import FAILURES, READ_TIMEOUT, describe_failure
+from federation.failover.members.replica_holds import evict_from_given_up_nodes, release_replicas
 from federation.failover.members.requests import inspect_repository
 from federation.failover.records.state import DataState
 from federation.failover.upkeep.job import CLAIMS_SECONDS, STANDBY_SECONDS, TICK, Job
@@ -98,7 +100,7 @@ class ReadSource(Job):
         return max(TICK, shared_pause(len(self.data.operations))) if is_starting else CLAIMS_SECONDS
 
     async def _read_and_unmark(self, state: DataState, situation: Situation) -> Source:
-        """Read the application, and remove the mark of unmerged writes from the claims that it uses again."""
+        """Read the application, remove the marks of an earlier or a canceled failover, and complete a promotion."""
         member, schedule = self.member, Object()
         inventory = await self.data.inventory(self.key, member, state, situation)
         with contextlib.suppress(NotFound):
@@ -107,11 +109,23 @@ class ReadSource(Job):
             is_current = not (is_retained(claim) or state.stopped or claim["metadata"].get("deletionTimestamp"))
             if is_unmerged(claim) and is_current:
                 await unmark(member, claim)
+        held = [each.manifest for each in inventory.claims.values() if each.record and each.record.is_held]
+        if held and self._keeps_data():
+            await release_replicas(member, [claim["spec"]["volumeName"] for claim in held], self._keeps_data)
         source = assess(inventory, state, situation.declared, schedule, self.data.claims_in(self.key.namespace))
+        if (pods := replaceable_pods(inventory, source.dead_nodes)) and self._keeps_data():
+            await evict_from_given_up_nodes(member, pods)
         source = replace(source, unmanaged=await self._used_locally(self._without_federated(source.unmanaged)))
         source, nodes = replace(source, is_published=self._is_published()), serving_nodes(inventory, situation.declared)
         master = await self._read_only_master() if len(nodes) > 1 or situation.peers else ""
         return with_only_master(source, inventory, situation.declared, master)
+
+    def _keeps_data(self) -> bool:
+        """Return whether no operation is taking the application out of this cluster, and the cluster accepts writes."""
+        state, situation = self.data.state_of(self.key), self.data.situation(self.key)
+        if state is None or situation is None or self.tools.members.why_read_only(self.cluster):
+            return False
+        return state.cluster == self.cluster and not (state.is_busy or situation.acting)
 
     def _without_federated(self, claims: tuple[str, ...]) -> tuple[str, ...]:
         """Leave out the claims of workloads that a user has taken out of the application with another policy."""

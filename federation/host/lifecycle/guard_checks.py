@@ -1,4 +1,4 @@
-"""Names the objects that the guards and limits of this release would treat differently than the running one does."""
+"""The upgrade notes that a program can check: the objects that this release treats differently, and outdated agents."""
 
 import asyncio
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -9,20 +9,24 @@ from cluster.api import resources
 from cluster.api.acme.kinds import issuers_in
 from cluster.api.gateway_api.kinds import GATEWAYS
 from cluster.api.resources import Resource
+from cluster.apiserver.authorization.rbac import resource_matches, rules_of
 from cluster.backups.kinds import SCHEDULES, SESSION, WORKLOADS
 from cluster.backups.selection import list_all
 from cluster.client.discovery import preferred_resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
+from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api import resources as own
-from federation.api.kinds import GROUP
+from federation.api.kinds import GROUP, SYSTEM_NAMESPACE
 from federation.api.refs import ref_of, ref_of_template
 from federation.dns.addresses import external_ips, one_per_family
 from federation.dns.probes.exposure import ingress_exposure
 from federation.dns.probes.reports import probes_over_limits
 from federation.dns.probes.targets import APPLICATION_PROBES, NETWORKS, PROBES, listed_networks, plan_probes, probes_of
+from federation.host.dashboard import ROLE as DASHBOARD_ROLE
 from federation.host.fleet import Fleet
+from federation.membership.agents import FOLLOWS_SERVERS, is_pull, lease_name
 from federation.multicluster.gateway.topology import CLIENT_NAMESPACES, why_clients_need_gateways
 from federation.multicluster.kinds import CLUSTER_LABEL, EXPORTS, IMPORTED, NETWORK, THROUGH_GATEWAY
 from federation.multicluster.port_limits import exports_over_limits
@@ -36,6 +40,7 @@ from federation.placement.workloads import group_kind, pod_template
 
 MEMBER_SECONDS = 20.0
 _INGRESSES = resources.named("ingresses.networking.k8s.io")
+_ROLES = [resources.named(f"{plural}.rbac.authorization.k8s.io") for plural in ("roles", "clusterroles")]
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +88,16 @@ async def guard_warnings(fleet: Fleet, zone: str) -> list[str]:
             for workload in await _list(federation, *WORKLOADS)
             if SESSION in labels_of(pod_template(workload) or {})
         ),
+        *_of_roles(await _list(federation, *_ROLES)),
+        *await _of_agents(fleet),
     ]
+
+
+@for_releases_until("0.4.0")
+async def has_outdated_agent(federation: ApiClient, cluster: str) -> bool:
+    """Return whether a pull-mode member's agent is of 0.4.0 or earlier. Raises ApiError."""
+    heartbeat = await get_or_none(federation, resources.LEASES, lease_name(cluster), SYSTEM_NAMESPACE)
+    return heartbeat is not None and FOLLOWS_SERVERS not in labels_of(heartbeat)
 
 
 async def _list(client: ApiClient, *kinds: Resource) -> list[Object]:
@@ -95,6 +109,37 @@ async def _list(client: ApiClient, *kinds: Resource) -> list[Object]:
         except NotFound:
             continue
     return objects
+
+
+@for_releases_until("0.4.0")
+async def _of_agents(fleet: Fleet) -> list[str]:
+    return [
+        f"the agent of {name} is of Hanse 0.4.0 or earlier, and stops applying changes when it renews its certificate: "
+        "upgrade it after the federation"
+        for name, cluster in sorted(fleet.clusters.items())
+        if is_pull(cluster) and await has_outdated_agent(fleet.federation, name)
+    ]
+
+
+@for_releases_until("0.5.0")
+def _of_roles(roles: Iterable[Object]) -> Iterator[str]:
+    """Name the users' roles that can read Placements but not ProtectedApplications, which now have the state."""
+    for role in roles:
+        is_ours = name_of(role).startswith("system:") or name_of(role) == DASHBOARD_ROLE or role.get("aggregationRule")
+        if not is_ours and _can_get(role, own.PLACEMENTS) and not _can_get(role, own.PROTECTED_APPLICATIONS):
+            yield (
+                f"{ref_of(role)} will not show whether an application is protected: "
+                f"give it the same access to {own.PROTECTED_APPLICATIONS.plural} as to {own.PLACEMENTS.plural}"
+            )
+
+
+def _can_get(role: Object, kind: Resource) -> bool:
+    return any(
+        {"get", "*"}.intersection(rule.verbs)
+        and {kind.group, "*"}.intersection(rule.api_groups)
+        and resource_matches(rule.resources, kind.plural, "")
+        for rule in rules_of(role)
+    )
 
 
 def _of_imports(member: _Member, members: Mapping[str, _Member], namespaces: Mapping[str, Object]) -> Iterator[str]:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 
 from cluster.api.resources import SECRETS
 from cluster.backups.repository import KEY_ID, PASSWORD, SECRET_KEY
+from cluster.bucket_trials import has_repository
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.fencing.bucket import BucketError
 from cluster.machinery.objects import Key, Object
@@ -37,7 +38,6 @@ from federation.host.protection.keys.holders import (
     values_of,
 )
 from federation.host.protection.keys.servers import server_warnings
-from federation.host.protection.keys.trials import has_repository
 from federation.host.protection.keys.users import of_tenants, with_users
 from federation.host.protection.options import Options, rejected
 

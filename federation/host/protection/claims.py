@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from typing import Protocol
 
 from cluster.api.resources import named
+from cluster.api.storage import replicas
 from cluster.api.storage.claims import class_of_claim, is_shared, requested_bytes
 from cluster.api.storage.classes import INSTANT_CLASS, LOCAL_PROVISIONER, STORAGE_CLASSES, local_class
 from cluster.api.storage.local_volumes import Backing, requested_backing
@@ -149,12 +150,15 @@ class MissingClass:
     name: str
     like: str
     """The standby's own class that it copies. Empty for one with instant copies."""
+    has_replicas: bool = False
+    """An earlier release ignores this parameter until it is upgraded."""
 
     async def create(self, standby: ApiClient) -> None:
         if self.like:
             await provide_class(standby, self.name, self.like)
         else:
-            await standby.create(STORAGE_CLASSES, local_class(self.name, backing=Backing.BTRFS))
+            replicated = {replicas.PARAMETER: "true"} if self.has_replicas else {}
+            await standby.create(STORAGE_CLASSES, local_class(self.name, backing=Backing.BTRFS, **replicated))
 
 
 async def missing_classes(
@@ -183,7 +187,7 @@ async def missing_classes(
             except StorageClassError as error:
                 why = f"{cluster} lacks the StorageClass {name}, and {error}"
                 raise rejected(why, f"Create a StorageClass {name} in {cluster}.") from error
-            missing.append(MissingClass(cluster, name, like))
+            missing.append(MissingClass(cluster, name, like, replicas.wants_replica(original or {})))
             if like and (name, True) in uses:
                 await _require_same_provisioner(standby, missing[-1], original)
     return missing

@@ -17,7 +17,7 @@ from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery import yaml_document
 from cluster.machinery.manifests import MAX_DEPTH
 from cluster.machinery.names import dns_label, dns_subdomain
-from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
+from cluster.machinery.objects import Object, annotations_of, key_of, kind_name, labels_of, name_of
 from federation.api.refs import group_of
 from federation.host.protection.authors import Kinds
 from federation.host.protection.options import rejected
@@ -122,7 +122,7 @@ def _check_history(cluster: str, history: Sequence[Object], stored: Sequence[Obj
 
 
 def _with_contents(records: Sequence[Object], stay: bool, kinds: Kinds) -> Releases:
-    shared = {f"{each.kind}.{each.group}".rstrip(".") for each in kinds.values() if not each.namespaced}
+    shared = {kind_name(each.group, each.kind) for each in kinds.values() if not each.namespaced}
     parsed: dict[tuple[str, str], list[Object]] = {}
     current, groups, unreadable = {}, {}, []
     for record in records:

@@ -3,8 +3,9 @@
 import contextlib
 import re
 
-from cluster.backups.history.contents import ClaimSet
-from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.api.storage.replicas import LACKED_BY_REPLICA
+from cluster.backups.history.contents import ClaimSet, is_retained
+from cluster.backups.kinds import CLAIMS, RETAINED_REASON, SCHEDULES
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
@@ -17,8 +18,15 @@ UNMERGED = "federation.hanse.io/unmerged-writes"
 CONDITION = "UnmergedWrites"
 
 
+def why_unmerged(claim: Object) -> str:
+    """Return the claim's mark. A member's own reason counts as one, because the federation may not have seen it yet."""
+    annotations = annotations_of(claim)
+    reason = annotations.get(RETAINED_REASON, "") if is_retained(claim) else ""
+    return annotations.get(UNMERGED) or (reason if reason.endswith(LACKED_BY_REPLICA) else "")
+
+
 def is_unmerged(claim: Object) -> bool:
-    return UNMERGED in annotations_of(claim)
+    return UNMERGED in annotations_of(claim) or bool(why_unmerged(claim))
 
 
 def is_unmerged_for(claim: Object, schedule: str) -> bool:
@@ -27,12 +35,13 @@ def is_unmerged_for(claim: Object, schedule: str) -> bool:
 
 def unmerged_since(claim: Object) -> str:
     """Return the time in a claim's mark, if it has one."""
-    time = re.search(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", annotations_of(claim).get(UNMERGED, ""))
+    time = re.search(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", why_unmerged(claim))
     return time[0] if time else ""
 
 
 async def mark_unmerged(member: ApiClient, claim: Object, schedule: str, since: str = "") -> None:
     """Mark the claim, unless it has a mark. Raises ApiError."""
+    since = unmerged_since(claim) or since
     writes = f"writes after {since}" if since else "writes"
     message = f"it may have {writes} that the application of BackupSchedule {schedule} lacks"
     await _mark(member, claim, annotations_of(claim).get(UNMERGED) or message)

@@ -14,7 +14,7 @@ from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
 from federation.placement.kind_rules import NO_RULE, KindRule, RuleError, evaluate_status
-from federation.placement.status.conditions import MESSAGE_LIMIT, is_true, merge_conditions, number
+from federation.placement.status.conditions import MESSAGE_LIMIT, conditions_in, is_true, merge_conditions, number
 from federation.placement.status.job_status import aggregate_job
 from federation.placement.tenancy.quota_shares import federation_status
 from federation.placement.workloads import STATEFUL_SET, group_kind
@@ -218,20 +218,49 @@ def _quota(template: Object, reports: Sequence[Reported]) -> Object:
 
 
 def _unknown_kind(template: Object, reports: Sequence[Reported]) -> Object | None:
-    """Return the members' status if they all agree, otherwise a condition that reports the difference."""
-    statuses = [report.status for report in reports if report.status]
-    if not statuses:
+    """Return the fields on which the members agree, their merged conditions, and one that reports other differences."""
+    statuses = {report.cluster: _as_of_template(template, report) for report in reports}
+    if not any(report.status for report in reports):
         return None
-    bare = [{key: value for key, value in status.items() if key != "observedGeneration"} for status in statuses]
+    first, *others = statuses.values()
     observed = observed_generation(template, reports)
-    generation = (
-        {"observedGeneration": observed} if observed is not None and "observedGeneration" in statuses[0] else {}
-    )
-    if len(statuses) == len(reports) and all(json_equal(status, bare[0]) for status in bare):
-        return bare[0] | generation
-    listed = ", ".join(report.cluster for report in reports)
-    message = f"clusters {listed} report different statuses; the object's Placement has each of them"
-    return generation | {"conditions": [_condition(template, reports, "ClustersAgree", "StatusesDiffer", message)]}
+    is_counted = observed is not None and any("observedGeneration" in (report.status or {}) for report in reports)
+    status = {key: value for key, value in first.items() if all(json_equal(each.get(key), value) for each in others)}
+    differing = {key for each in statuses.values() for key in each} - status.keys()
+    if differing and "conditions" not in status:
+        status["conditions"] = _merged_conditions(statuses)
+    if differing - {"conditions"}:
+        listed = ", ".join(statuses)
+        message = f"clusters {listed} report different statuses; the object's Placement has each of them"
+        disagreement = _condition(template, reports, "ClustersAgree", "StatusesDiffer", message)
+        status["conditions"] = [*conditions_in(status), disagreement]
+    return status | ({"observedGeneration": observed} if is_counted else {})
+
+
+def _as_of_template(template: Object, report: Reported) -> Object:
+    """Return a member's status with the template's generations in its conditions. A copy counts its own."""
+    status = {key: value for key, value in (report.status or {}).items() if key != "observedGeneration"}
+    generation = number(template.get("metadata"), "generation")
+
+    def translated(condition: Object) -> Object:
+        if "observedGeneration" not in condition or not generation:
+            return condition
+        is_current = report.current and number(condition, "observedGeneration") >= report.generation
+        return condition | {"observedGeneration": generation if is_current else generation - 1}
+
+    conditions = [translated(condition) for condition in conditions_in(status)]
+    return status | ({"conditions": conditions} if conditions else {})
+
+
+def _merged_conditions(statuses: Mapping[str, Object]) -> list[Object]:
+    """Each has the oldest generation that a member has observed, which `kubectl wait` compares with the object's."""
+    merged = merge_conditions({cluster: {"conditions": conditions_in(each)} for cluster, each in statuses.items()})
+    for condition in merged:
+        same = (each for status in statuses.values() for each in conditions_in(status))
+        same = (each for each in same if each.get("type") == condition["type"] and "observedGeneration" in each)
+        if generations := [number(each, "observedGeneration") for each in same]:
+            condition["observedGeneration"] = min(generations)
+    return merged
 
 
 def _aggregate_by_rule(template: Object, reports: Sequence[Reported], rule: KindRule) -> Object:

@@ -8,7 +8,7 @@ clients cannot set (federation.apiserver.admission.policy_authors).
 import json
 from dataclasses import dataclass
 
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, kind_name
 from federation.api.refs import group_of
 from federation.placement.tenancy.quota_shares import SCOPE
 
@@ -54,10 +54,6 @@ class AuthorRights:
 
 UNCHECKED = AuthorRights()
 _NO_RIGHTS = AuthorRights(kinds=frozenset(), administrator=False)
-
-
-def kind_name(group: str, kind: str) -> str:
-    return f"{kind}.{group}" if group else kind
 
 
 def rights_of(policy: Object) -> AuthorRights:

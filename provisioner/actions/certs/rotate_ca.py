@@ -14,7 +14,12 @@ from cluster.clock import utc_now
 from cluster.pki.service_account_key import PUBLIC_FILE, key_ids
 from cluster.wording import pluralize
 from inventory.model import Role
-from provisioner.actions.certs.federation_gate import affects_federation, require_no_agents, wait_for_federation
+from provisioner.actions.certs.federation_gate import (
+    affects_federation,
+    inform_agents,
+    wait_for_agents,
+    wait_for_federation,
+)
 from provisioner.actions.certs.rotation_gates import running_pods, wait_settled
 from provisioner.actions.certs.rotation_stages import restarts_etcd, starts_new_rotation
 from provisioner.actions.execute import execute
@@ -82,13 +87,14 @@ class AuthorityRotation:
             if stage is Stage.RETIRE:
                 tokens = Action(f"{stage}/tokens", "check that no Pod still has a token signed with the old key")
                 builder.add(tokens, run_once(self._check_tokens))
-            if self._prevents_lockout and affects_federation(now, stage, back=self._back):
-                if not run.spec.federation:
+            is_own = bool(run.spec.federation)
+            if self._prevents_lockout and affects_federation(now, stage, back=self._back, is_own=is_own):
+                if is_own:
+                    agents = Action(f"{stage}/agents", f"wait until the agents, if any, are prepared for {stage}")
+                    builder.add(agents, run_once(partial(wait_for_agents, run, stage)))
+                else:
                     wait = Action(f"{stage}/federation", f"wait until the federation, if any, is prepared for {stage}")
                     builder.add(wait, run_once(partial(wait_for_federation, run, stage)))
-                elif stage is Stage.SIGN:
-                    agents = Action(f"{stage}/agents", "check that no member is in pull mode")
-                    builder.add(agents, run_once(partial(require_no_agents, run)))
             changes = (Difference("CAs", now.effect, stage.effect),) if now is not stage else ()
             issue = Action(f"{stage}/authorities", f"issue the certificates for stage {stage}", changes=changes)
             builder.add(issue, step_for(self._issue, self._is_issued, stage))
@@ -171,6 +177,8 @@ class AuthorityRotation:
     async def _gate(self, stage: Stage) -> None:
         if not (self._dead and stage in (Stage.START, Stage.TRUST)):
             await wait_settled(self._run, stage)
+            if self._run.spec.federation:
+                await inform_agents(self._run)
         if stage in (Stage.START, Stage.RETIRE):
             end(self._run.home)
         else:

@@ -22,6 +22,7 @@ from cluster.backups.errors import BackupError
 from cluster.backups.presigning import presigned
 from cluster.backups.repository import Bucket, Repository
 from cluster.backups.repository_trial import try_repository
+from cluster.bucket_trials import reject_bucket_in_host
 from cluster.bucket_versions.protection import check_protection
 from cluster.clock import utc_now
 from cluster.fencing import bucket as requests, trial
@@ -109,6 +110,7 @@ class _Trials:
         return "it can renew a lease"
 
     async def with_restic(self) -> str:
+        await reject_bucket_in_host(self._bucket, self._directory)
         repository = Repository(self._bucket, secrets.token_hex(16))
         async with (
             admin_client(self._run) as client,

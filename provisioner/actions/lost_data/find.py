@@ -4,17 +4,20 @@ import asyncio
 import contextlib
 import json
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cluster.api import resources
 from cluster.api.storage import snapshots
 from cluster.api.storage.claims import annotation
+from cluster.api.storage.replicas import is_replicated
 from cluster.backups.history.contents import is_marked_lost, is_retained, lost_patch
 from cluster.backups.kinds import CLAIMS, LOST
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import Conflict, NotFound
+from cluster.maintenance.replica_rules import ReplicatedClaim
+from cluster.maintenance.replicas import read_replicated_claims
 from cluster.node_autoscaler.local_data import VOLUMES
 from cluster.node_autoscaler.snapshot import is_ready
 from cluster.node_autoscaler.volume_snapshots import list_contents
@@ -59,6 +62,8 @@ class Losses:
     """The claims whose files are not where they belong, but may be intact on a disk that is not mounted."""
     returned: list[Location]
     """The claims that are marked as lost, although their host has their files again."""
+    replicated: list[ReplicatedClaim]
+    """The claims whose own node lacks the files, and whose replica is not known to be lost."""
 
 
 async def find_losses(
@@ -84,7 +89,8 @@ async def find_losses(
     nodes = await list_all(client, resources.NODES)
     has_host_paths = any(volume["spec"].get("hostPath") for volume in volumes)
     pods = await list_all(client, resources.PODS) if has_host_paths else []
-    found = list(locations(nodes, volumes, claims, contents, pods))
+    replicated = await read_replicated_claims(client) if any(map(is_replicated, volumes)) else []
+    found = list(locations(nodes, volumes, claims, contents, pods, replicated))
     named = {node for location in found for node in location.nodes}
     record = run.home.read_record()
     whole = describe_record(run.home, record) if record else run.spec  # a restore may have left hosts out
@@ -102,6 +108,7 @@ async def find_losses(
     intact = [each for each in found if each.is_provisioned and each.nodes & checked and not each.loss(gone, absent)]
     returned = [entry for entry in intact if _marked_loss(entry.holder)]
     claims = [claim for claim in claims if all(claim is not entry.holder for entry in returned)]
+    by_uid = {entry.holder["metadata"]["uid"]: entry for entry in found}
     return Losses(
         [(claim, why) for claim in claims if (why := _marked_loss(claim) or reasons.get(claim["metadata"]["uid"]))],
         [
@@ -112,6 +119,12 @@ async def find_losses(
         gone & set(map(name_of, nodes)),
         [entry for entry in undecided if entry.holder in claims and not _marked_loss(entry.holder)],
         returned,
+        [
+            claim
+            for claim in replicated
+            if (entry := by_uid.get(claim.claim["metadata"]["uid"])) and not _marked_loss(entry.holder)
+            if replace(entry, nodes=frozenset({claim.record.node})).loss(gone, absent) and not entry.loss(gone, absent)
+        ],
     )
 
 

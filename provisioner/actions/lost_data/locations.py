@@ -8,6 +8,7 @@ from cluster.api.storage.claims import annotation, is_bound_to
 from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER, LOCAL_SUBVOLUME
 from cluster.api.storage.volume_problems import Reason, problems_of
 from cluster.machinery.objects import Object, labels_of, name_of
+from cluster.maintenance.replica_rules import ReplicatedClaim
 from cluster.node_autoscaler.local_data import host_path_nodes
 from cluster.settings import LOCAL_VOLUMES_DIR
 from provisioner.operations.node_volumes import HOSTNAME
@@ -38,10 +39,12 @@ def locations(
     claims: Iterable[Object],
     contents: Iterable[Object],
     pods: Iterable[Object],
+    replicated: Iterable[ReplicatedClaim] = (),
 ) -> Iterator[Location]:
     """The volumes of CSI drivers are left out, because only the driver knows where their data is."""
     names = {labels_of(node).get(HOSTNAME, name_of(node)): name_of(node) for node in nodes}
     by_name, used = {name_of(volume): volume for volume in volumes}, host_path_nodes(volumes, pods)
+    copies = {name_of(each.volume): frozenset({each.record.node, each.record.replica} - {""}) for each in replicated}
     for claim in claims:
         volume = by_name.get(claim["spec"].get("volumeName") or "")
         if volume is None or not is_bound_to(volume, claim) or claim["metadata"].get("deletionTimestamp"):
@@ -54,7 +57,7 @@ def locations(
             path = source["path"]
             if is_provisioned:
                 path = path.removesuffix(f"/{LOCAL_SUBVOLUME}").removesuffix(f"/{LOCAL_IMAGE}")
-            yield Location(claim, _pinned_to(volume, names), path, is_provisioned)
+            yield Location(claim, copies.get(name_of(volume)) or _pinned_to(volume, names), path, is_provisioned)
     for content in contents:
         if (host := snapshots.local_host(content)) and (handle := (content.get("status") or {}).get("snapshotHandle")):
             path = f"{LOCAL_VOLUMES_DIR}/{handle.partition('/')[2]}"

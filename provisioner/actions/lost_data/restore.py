@@ -22,6 +22,7 @@ from provisioner.actions.lost_data.find import find_losses, mark_losses
 from provisioner.actions.lost_data.plan import LABEL, claims_of, plan_restores, unmark_command
 from provisioner.errors import ProvisionError
 from provisioner.operations.drain import force_delete_pods
+from provisioner.operations.node_replicas import promotion_advice
 from provisioner.phase_status import current_phase
 from provisioner.run import Run
 
@@ -68,6 +69,7 @@ async def restore_lost_claims(run: Run, dead: Sequence[str] = (), lost_disks: Se
                     f"host {host} has no files in {entry.path}, but they may be intact. Check whether its disk is "
                     f"mounted, and see `{run.home.command('status')}`. If the disk is lost, add --lost-disk {host}."
                 )
+            outcome.missing_claims |= {str(claim.key): promotion_advice(claim) for claim in losses.replicated}
             running = await unfinished_restores(client)
             for entry in losses.returned:
                 if all(key_of(entry.holder) not in claims_of(restore) for restore in running):

@@ -18,12 +18,13 @@ from provisioner.actions.nodes.control_plane_change import ControlPlaneChange, c
 from provisioner.actions.nodes.move_volumes import Evacuation
 from provisioner.actions.nodes.new_inventory import require_same_settings
 from provisioner.actions.nodes.plan_control_plane import ControlPlanePlan
-from provisioner.actions.nodes.publish_servers import publish_servers
 from provisioner.actions.nodes.reinstall import report_remains, with_empty_hosts
 from provisioner.actions.nodes.resize import roles_of
+from provisioner.actions.publish_servers import publish_servers
 from provisioner.actions.write_files import record_missed_change
 from provisioner.execution.actions import Approval
 from provisioner.operation_record import MasterChange, end_operation, read_operation, record_operation
+from provisioner.operations.node_replicas import planned_changes
 from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.clean_hosts import forget_hosts
@@ -153,14 +154,19 @@ async def execute_change(
     run = dataclasses.replace(run, spec=with_reachable_bastion(_with_hosts(run.spec, reinstalled), pending.going))
     change = await with_empty_hosts(run, change, resumed=resumed)
     await require_dead(run, [host for host in change.going if host.name in change.dead and host.name not in known])
-    leaving = [host.name for host in change.going]
+    leaving, retiring = ([host.name for host in hosts] for hosts in (change.going, change.retiring))
+    kubeconfig = run.home.path / "admin.conf"
     is_moved = bool(leaving) and not (run.spec.federation or delete_volumes or change.dead)
     if not (run.spec.federation or is_moved) and (not resumed or delete_volumes):  # an earlier run already had consent
-        data = await claims_to_delete(run.home.path / "admin.conf", leaving, wanted=delete_volumes)
+        data = await claims_to_delete(kubeconfig, leaving, wanted=delete_volumes, dead=change.dead)
         change = dataclasses.replace(change, data=data)
     if change.retiring and delete_volumes and not run.spec.federation:  # otherwise the claims wait for their files
-        data = await claims_to_delete(run.home.path / "admin.conf", [h.name for h in change.retiring], wanted=True)
+        data = await claims_to_delete(kubeconfig, retiring, wanted=True, dead=retiring)
         change = dataclasses.replace(change, data=data)
+    if not (run.spec.federation or resumed):
+        new_nodes = sum(host.has(Role.NODE) for host in change.coming)
+        replicas = await planned_changes(kubeconfig, [*leaving, *retiring], {*change.dead, *retiring}, new_nodes)
+        change = dataclasses.replace(change, replicas=replicas)
     undone = None if resumed else read_operation(run.home, MasterChange)
     change = await with_membership(run, change, resumed=resumed or undone is not None)
     if is_moved:

@@ -8,6 +8,7 @@ from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.topology import FEDERATION_SIZES
 from provisioner.actions.nodes.move_volumes import Evacuation
 from provisioner.errors import InventoryError
+from provisioner.execution.actions import Difference
 from provisioner.operations.member_hosts import Mismatch
 from provisioner.operations.membership import Member, MembershipStep
 
@@ -27,6 +28,8 @@ class ControlPlaneChange:
     """Name of a host in `going` -> the claims whose data is lost with it."""
     moves: Evacuation | None = None
     """None if the data of the hosts in `going` is not moved."""
+    replicas: Mapping[str, tuple[Difference, ...]] = field(default_factory=dict)
+    """Name of a host in `going` or `retiring` -> what happens to its replicated claims."""
     members: tuple[Member, ...] = ()
     """The current etcd members, once they were inspected; empty if none is affected."""
     membership: tuple[MembershipStep, ...] = ()

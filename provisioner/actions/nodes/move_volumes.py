@@ -13,6 +13,7 @@ from cluster.backups.errors import BackupError
 from cluster.backups.instant.copies import InstantCopies
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.status_errors import ApiError
+from cluster.maintenance.replicas import read_replicated_claims
 from cluster.node_autoscaler.local_data import CLAIMS, DataHolder
 from inventory.topology import changed_masters, with_changes
 from provisioner.actions.admin_client import admin_client
@@ -21,6 +22,7 @@ from provisioner.errors import InventoryError, ProvisionError
 from provisioner.execution.actions import Action, Approval, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once
+from provisioner.operations.node_replicas import why_pinned
 from provisioner.operations.node_volumes import find_data, unknown_data_error
 from provisioner.operations.volume_moves.mover import EndedError, Mover
 from provisioner.operations.volume_moves.planning import Request, plan_moves, read_namespace
@@ -123,7 +125,7 @@ def _place(node: str, storage_class: str) -> str:
 
 @dataclass(slots=True)
 class Evacuation:
-    """Moves the claims off the healthy nodes that are being removed."""
+    """Moves the claims off the healthy nodes that are being removed, except those that switch to their replicas."""
 
     leaving: Collection[str]
     successors: Mapping[str, str]
@@ -131,12 +133,14 @@ class Evacuation:
     freed: Collection[str]
     """The masters that lose their taint."""
     changes: dict[str, tuple[Difference, ...]] = field(default_factory=dict)
-    """The plan for each host that has data."""
+    """The plan for each host that has data. Replicated claims count, because they too may need a successor."""
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def plan(self, client: ApiClient, *, is_resumed: bool = False) -> None:
         """Raises ProvisionError if some data cannot be moved. After an interruption, the API may be down."""
         try:
+            for claim in await read_replicated_claims(client):
+                self.changes |= dict.fromkeys({claim.record.node, claim.record.replica} & {*self.leaving}, ())
             for host, moves in (await self._moves(client)).items():
                 self.changes[host] = tuple([change for move in moves for change in await _changes(client, move)])
         except ApiError as error:
@@ -150,6 +154,7 @@ class Evacuation:
     def action(self, run: Run, client: ApiClient, host: str, seconds: float) -> tuple[Action, Step]:
         async def move_all() -> None:
             async with self._lock:  # two replicas must not stop at the same time
+                await why_pinned(client, host)  # a claim may get a replica on a node that has just joined
                 while moves := (await self._moves(client)).get(host):
                     is_pointless = moves[0].stage is Stage.COPYING and self._is_to_leaving_node(moves[0])
                     await _perform(run, client, moves[0], seconds, cancel=is_pointless, host=host)
@@ -159,6 +164,7 @@ class Evacuation:
                 return not (await self._moves(client)).get(host)
 
         what = "move its volumes to other nodes, one application at a time"
+        what = what if self.changes[host] else "move any volume that cannot switch to a replica"
         return Action(f"{host}/volumes", what, host, changes=self.changes[host]), Step(move_all, is_empty)
 
     def _is_to_leaving_node(self, move: VolumeMove) -> bool:
@@ -170,6 +176,9 @@ class Evacuation:
         with _explained():
             moves = [move for move in await unfinished_moves(client) if self._host_of(move)]
             data = [holder for holder in data if not any(_belongs_to(holder, move) for move in moves)]
+            if parts := sorted(str(holder) for holder in data if holder.part):
+                advice = "Wait until `kubectl describe pvc` shows a current replica, or follow its advice."
+                raise BackupError(f"no running node that remains has {', '.join(parts)}", advice)
             if others := sorted(str(holder) for holder in data if holder.resource is not CLAIMS):
                 why = f"{', '.join(others)} exists only there, and only claims can be moved"
                 raise BackupError(why, "Give it a claim, or delete it.")

@@ -91,7 +91,8 @@ class ControlPlanePlan:
         work = [(revoke, run_once(partial(steps.retire_credentials, host)))]
         if host.has(Role.NODE):
             leaving, claims = steps.leaving(host), self._change.data.get(host.name, ())
-            work += [leaving.cordon(), *leaving.evacuation(claims, steps.drain_timeout, None), *leaving.end()]
+            evacuation = leaving.evacuation(claims, steps.drain_timeout, None, self._change.replicas.get(host.name, ()))
+            work += [leaving.cordon(), *evacuation, *leaving.end()]
         self._add_in_order(work, [SNAPSHOT.id])
         if host.has(Role.ETCD):
             self._correct_addresses()
@@ -107,7 +108,8 @@ class ControlPlanePlan:
 
     def _evacuate(self, host: HostSpec, after: Sequence[str]) -> None:
         change, steps = self._change, self._steps
-        work = steps.leaving(host).evacuation(change.data.get(host.name, ()), steps.drain_timeout, change.moves)
+        claims, replicas = change.data.get(host.name, ()), change.replicas.get(host.name, ())
+        work = steps.leaving(host).evacuation(claims, steps.drain_timeout, change.moves, replicas)
         self._add_in_order(work, [f"{host.name}/cordon", *after])
 
     def _evacuate_with_volumes(self, host: HostSpec) -> None:

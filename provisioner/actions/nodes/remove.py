@@ -11,6 +11,7 @@ from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.maintenance.drain import pods_to_evict
+from cluster.maintenance.replicas import read_replicated_claims
 from cluster.node_autoscaler.local_data import DataHolder
 from inventory.model import HostSpec, Role
 from inventory.pools.model import MemberState
@@ -30,6 +31,7 @@ from provisioner.machines.base import MachineState
 from provisioner.operation_record import OpenRun, RunKind
 from provisioner.operations import drain, node_traffic, node_volumes
 from provisioner.operations.node_certificates import revoke_node
+from provisioner.operations.node_replicas import ReplicaRelease
 from provisioner.operations.node_taints import taint_actions
 from provisioner.phases.clean_hosts import clean_hosts, forget_hosts
 from provisioner.phases.connect import disconnect
@@ -51,6 +53,7 @@ class Removal:
         data: Mapping[str, Sequence[str]],
         drain_timeout: float,
         moves: Evacuation | None = None,
+        replicas: Mapping[str, tuple[Difference, ...]] | None = None,
     ) -> None:
         """
         Args:
@@ -60,6 +63,7 @@ class Removal:
             data: Host name -> the claims whose data is lost with it.
             drain_timeout: Seconds to wait for Pods to be evicted.
             moves: The planned moves of the hosts' volumes.
+            replicas: Host name -> what happens to its replicated claims.
         """
         self._run, self._record, self._client, self._dead = run, record, admin_client(run), dead
         self._names = [host.name for host in leaving]
@@ -71,7 +75,7 @@ class Removal:
         for host in leaving:
             claims = data.get(host.name, ())
             work = Leaving(run, host, self._names, self._client, dead=dead, keeps_data=not claims)
-            evacuation = work.evacuation(claims, drain_timeout, moves)
+            evacuation = work.evacuation(claims, drain_timeout, moves, (replicas or {}).get(host.name, ()))
             self.builder.add_chain([work.cordon(), *evacuation, *work.end()], after=freed)
 
     async def execute(self) -> None:
@@ -126,24 +130,29 @@ class Leaving:
         return self._action("cordon", "cordon the Node", Difference("unschedulable", "false", "true")), step
 
     def evacuation(
-        self, claims: Sequence[str], drain_timeout: float, moves: Evacuation | None
+        self, claims: Sequence[str], drain_timeout: float, moves: Evacuation | None, replicas: Sequence[Difference] = ()
     ) -> Iterator[tuple[Action, Step]]:
         """Yield the actions that empty the cordoned Node. The data of `claims` is lost with the host."""
         node, hooks = (self._client, self._host.name), dict(AROUND_DRAIN)
+        release = ReplicaRelease(*node, self._going, bool(claims), self._report)
         if moves and self._host.name in moves.changes:
             action, step = moves.action(self._run, *node, drain_timeout)
             yield action, with_hooks(self._run, self._host, step, before=hooks.pop("before"), unless=self._has_no_node)
         if claims:
             what = "delete the claims whose data exists only on this host"
-            yield self._action("volumes", what, lost_claims(claims)), Step(self._give_up_data, self._has_no_data)
+            step = Step(partial(self._give_up_data, claims), partial(self._has_no_data, claims))
+            yield self._action("volumes", what, lost_claims(claims)), step
         if self._dead:
-            step = Step(partial(drain.force_delete_pods, *node), self._has_given_up_pods)
-            yield self._action("pods", "force-delete its Pods", Difference("pods", "on a dead host", "")), step
+            step = Step(partial(self._give_up_pods, release), partial(self._has_given_up_pods, release))
+            yield (
+                self._action("pods", "force-delete its Pods", Difference("pods", "on a dead host", ""), *replicas),
+                step,
+            )
         else:
-            step = Step(partial(self._drain, drain_timeout), self._is_empty)
+            step = Step(partial(self._drain, release, drain_timeout), partial(self._is_empty, release))
             step = with_hooks(self._run, self._host, step, **hooks, unless=self._has_no_node)
             what = "drain the Node, respecting disruption budgets"
-            yield self._action("drain", what, Difference("pods", "running", "elsewhere")), step
+            yield self._action("drain", what, Difference("pods", "running", "elsewhere"), *replicas), step
 
     def end(self) -> Iterator[tuple[Action, Step]]:
         """Yield the last actions. The Node is deleted last, because a running kubelet would register it again."""
@@ -157,33 +166,48 @@ class Leaving:
             delete = self._action("node", "delete its Node", Difference("node", host.name, ""))
             yield delete, Step(self._delete_node, self._has_no_node)
 
-    def _action(self, name: str, what: str, change: Difference) -> Action:
-        return Action(f"{self._host.name}/{name}", what, self._host.name, changes=(change,))
+    def _action(self, name: str, what: str, *changes: Difference) -> Action:
+        return Action(f"{self._host.name}/{name}", what, self._host.name, changes=changes)
+
+    def _report(self, text: str) -> None:
+        self._run.progress.line(text, self._host.name)
 
     async def _data(self) -> Sequence[DataHolder]:
-        return (await node_volumes.find_data(self._client, self._going)).get(self._host.name, ())
+        dead = [self._host.name] if self._dead else []
+        return (await node_volumes.find_data(self._client, self._going, dead)).get(self._host.name, ())
 
-    async def _give_up_data(self) -> None:
-        await node_volumes.delete_data(self._client, await self._data_to_delete())
-        await node_volumes.delete_data(self._client, await self._data_to_delete())  # the volumes that were retained
+    async def _give_up_data(self, planned: Collection[str]) -> None:
+        await node_volumes.delete_data(self._client, await self._data_to_delete(planned))
+        await node_volumes.delete_data(self._client, await self._data_to_delete(planned))  # the retained volumes
 
-    async def _data_to_delete(self) -> Sequence[DataHolder]:
-        return [holder for holder in await self._data() if not holder.stays]
+    async def _data_to_delete(self, planned: Collection[str]) -> Sequence[DataHolder]:
+        """A replicated claim that the plan would let switch is never deleted."""
+        replicated = {claim.key for claim in await read_replicated_claims(self._client)}
+        data = (holder for holder in await self._data() if holder.key not in replicated or str(holder) in planned)
+        return [holder for holder in data if not holder.stays]
 
-    async def _has_no_data(self) -> bool:
-        return not await self._data_to_delete()
+    async def _has_no_data(self, planned: Collection[str]) -> bool:
+        return not await self._data_to_delete(planned)
 
-    async def _drain(self, max_wait: float) -> None:
-        name = self._host.name
-        await drain.drain(self._client, name, max_wait, lambda text: self._run.progress.line(text, name))
+    async def _drain(self, release: ReplicaRelease, max_wait: float) -> None:
+        await release.require_switchable()
+        await drain.drain(self._client, self._host.name, max_wait, self._report)
+        await release.wait(max_wait)
         self._drained = True
 
-    async def _is_empty(self) -> bool:
+    async def _is_empty(self, release: ReplicaRelease) -> bool:
         """A Pod that tolerates the cordon may have returned since the drain."""
-        return self._drained or not await pods_to_evict(self._client, self._host.name)
+        return self._drained or not (await pods_to_evict(self._client, self._host.name) or await release.is_involved())
 
-    async def _has_given_up_pods(self) -> bool:
-        return not await drain.has_active_pods(self._client, self._host.name)
+    async def _give_up_pods(self, release: ReplicaRelease) -> None:
+        await drain.force_delete_pods(self._client, self._host.name)
+        await release.give_up()
+        self._drained = True
+
+    async def _has_given_up_pods(self, release: ReplicaRelease) -> bool:
+        if await drain.has_active_pods(self._client, self._host.name):
+            return False
+        return self._drained or not await release.is_involved()
 
     async def _delete_node(self) -> None:
         if self._dead and not self._run.spec.provider.makes_machines:  # its disk was not cleaned

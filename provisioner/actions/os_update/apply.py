@@ -7,10 +7,11 @@ and the turn in a federation are the code of the maintenance window, in `cluster
 
 import contextlib
 import dataclasses
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from functools import partial
 
 from cluster.api import resources
+from cluster.api.storage.replicas import Record
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.status_errors import ApiError
@@ -19,6 +20,8 @@ from cluster.maintenance.drain_rules import is_only_node
 from cluster.maintenance.packages.model import PackageError
 from cluster.maintenance.permission import NAME, NAMESPACE
 from cluster.maintenance.records import fixes_text, progress_in
+from cluster.maintenance.replica_rules import apart
+from cluster.maintenance.replicas import read_records
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
 from inventory.settings_model import MaintenanceWindow
@@ -62,7 +65,8 @@ async def update_os(
         updates = [HostUpdate(run, client, locks, turn, results, host, states[host.name]) for host in run.spec.hosts]
         is_resumed, unreachable = RunKind.OS_UPDATE in open_runs(run.home), states.keys() - run.transports.keys()
         checks = ClusterChecks(client, run.progress.line, is_resumed=is_resumed, unreachable=unreachable)
-        builder = plan_os_update(run, updates, checks, dataclasses.replace(options, takes_turn=takes_turn))
+        records = (await read_records(client)).values() if is_cluster and options.reboot else ()
+        builder = plan_os_update(run, updates, checks, dataclasses.replace(options, takes_turn=takes_turn), records)
         if is_approved := approve(builder.plan):
             await locks.take([host for host in run.spec.hosts if host.name in run.transports])
             await for_each(run.spec.hosts, lambda host: _record_unchanged(run, host, states[host.name], results))
@@ -156,12 +160,18 @@ async def _ending(
 
 
 def plan_os_update(
-    run: Run, updates: Sequence[HostUpdate], checks: ClusterChecks, options: UpdateOptions
+    run: Run,
+    updates: Sequence[HostUpdate],
+    checks: ClusterChecks,
+    options: UpdateOptions,
+    records: Collection[Record] = (),
 ) -> PlanBuilder:
+    """`records` are those of the replicated volumes."""
     builder, by_name = PlanBuilder(RunKind.OS_UPDATE, run.spec.name), {each.host.name: each for each in updates}
     # A federation plans with one node down at a time.
-    for batch in batches(run.spec, 0 if options.takes_turn else options.batch_percent):
-        work = {host.name: actions for host in batch if (actions := list(by_name[host.name].actions(options)))}
+    planned = batches(run.spec, 0 if options.takes_turn else options.batch_percent)
+    for batch in (part for hosts in planned for part in apart([host.name for host in hosts], records)):
+        work = {name: actions for name in batch if (actions := list(by_name[name].actions(options)))}
         if not work:
             continue
         if not builder.last:

@@ -1,7 +1,7 @@
 """The steps of `provision os-update` on one host."""
 
 import contextlib
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -9,12 +9,14 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import annotations_of
 from cluster.maintenance.cordons import CORDONED_FOR, FOR_COMMAND, cordon_for, undo_cordon
-from cluster.maintenance.drain import pods_to_evict
+from cluster.maintenance.drain import is_drained
 from cluster.maintenance.drain_rules import Losses
 from cluster.maintenance.packages.commands import BUSY_SECONDS
 from cluster.maintenance.packages.detect import packages_of
 from cluster.maintenance.packages.model import MissingFix, PackageError
 from cluster.maintenance.packages.update import HostPackages, Pending
+from cluster.maintenance.replica_rules import ReplicatedClaim, awaited_replica, needed_replica
+from cluster.maintenance.replicas import read_replicated_claims
 from cluster.waiting import Wait
 from inventory.model import HostSpec, Role
 from provisioner.actions.hooks import AROUND_DRAIN, with_hooks
@@ -115,7 +117,8 @@ class HostUpdate:
             yield Action(f"{name}/turn", "get the federation's permission to reboot", name), take
         cordons = may_reboot and host.has(Role.NODE) and not state.is_only_node
         if cordons:
-            yield Action(f"{name}/cordon", "cordon the Node", name), Step(self._cordon, self._is_cordoned)
+            cordon = Step(partial(self._cordon, options.drain_timeout), self._is_cordoned)
+            yield Action(f"{name}/cordon", "cordon the Node", name), cordon
         if may_reboot and host.has(Role.NODE):
             once = run_once(partial(self._drain, options.drain_timeout))
             evict = Step(once.do, partial(self._is_drained, once))
@@ -173,7 +176,19 @@ class HostUpdate:
                 await wait_api(run, peer)
         await self.turn.confirm(host.name)
 
-    async def _cordon(self) -> None:
+    async def _wait_for_replicas(self, rule: Callable[[Sequence[ReplicatedClaim], str], str], seconds: float) -> None:
+        """Skip the host if the rule still has an obstacle then."""
+        name, limit, reported = self.host.name, Wait(seconds, 2.0), ""
+        while why := rule(await read_replicated_claims(self.client), name):
+            if not await limit.pause():
+                await self.call_off_reboot()
+                error = ProvisionError("the host cannot reboot", why=why, next_step=drain.REPLICA_ADVICE, host=name)
+                raise skip(self.run, self.results, error)
+            if why != reported:
+                self.run.progress.line(f"waiting for up to {seconds:g} s, because {(reported := why)}", name)
+
+    async def _cordon(self, max_wait: float) -> None:
+        await self._wait_for_replicas(awaited_replica, max_wait)  # a replica on a cordoned node cannot be promoted
         await self._require_fit_to_reboot()
         self._note_interruption()
         self._awaits_reboot = True
@@ -212,7 +227,7 @@ class HostUpdate:
             self.results.interrupted.discard(self.host.name)
 
     async def _is_drained(self, step: Step) -> bool:
-        return await self._is_done_or_needless(step) or not await pods_to_evict(self.client, self.host.name)
+        return await self._is_done_or_needless(step) or await is_drained(self.client, self.host.name)
 
     async def _uncordon(self) -> None:
         self.results.unchecked.add(self.host.name)
@@ -225,6 +240,8 @@ class HostUpdate:
 
     async def _reboot(self) -> None:
         await self._require_fit_to_reboot()
+        if self.host.has(Role.NODE):
+            await self._wait_for_replicas(needed_replica, 0)
         self._note_interruption()
         run, host = self.run, self.host
         before = await reboot.boot_id(run.transport(host))

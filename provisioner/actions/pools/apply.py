@@ -91,7 +91,7 @@ class PoolUpdater:
                 action, run_and_check(partial(self._update, wanted, pool), partial(is_stored, self._home, wanted))
             )
         lost = await self.find_lost(wanted, wanted.pools.members_of(pool.name))
-        async for action, step in self._steps(wanted, [pool], partial(self._find_data, wanted), lost):
+        async for action, step in self._steps(wanted, [pool], partial(self._find_data, wanted, lost=lost), lost):
             builder.add(action, step)
 
     async def remaining_steps(self, wanted: ClusterRecord) -> list[tuple[Action, Step]]:
@@ -184,11 +184,13 @@ class PoolUpdater:
             spec = run.narrowed(hosts_named(run.spec, [member.name for member in members])).spec
             return list(not_ready(spec, (await client.list(resources.NODES))["items"]))
 
-    async def _find_data(self, record: ClusterRecord, members: Sequence[PoolMember]) -> Claims:
+    async def _find_data(
+        self, record: ClusterRecord, members: Sequence[PoolMember], lost: Collection[str] = ()
+    ) -> Claims:
         if not (members and record.quorum_formed):
             return {}
         async with self._running(record) as run, admin_client(run) as client:
-            holders = await find_data(client, [member.name for member in members])
+            holders = await find_data(client, [member.name for member in members], lost)
         return {host: sorted(map(str, kept)) for host, kept in holders.items()}
 
     def _require_consent(self, leaving: Sequence[PoolMember], data: Claims) -> None:
@@ -232,7 +234,8 @@ class PoolUpdater:
 
     async def leave(self, member: PoolMember, *, is_lost: bool = False) -> None:
         """Remove a member. If the autoscaler removes a lost one, its claims stay, and are marked as lost."""
-        data = {} if is_lost and member.cause else await self._find_data(self.record, [member])
+        lost = [member.name] if is_lost else []
+        data = {} if is_lost and member.cause else await self._find_data(self.record, [member], lost)
         self._require_consent([member], data)
         if member.state is MemberState.READY:
             self._store_pools(with_members(self.record.pools, [member], MemberState.LEAVING))

@@ -9,14 +9,17 @@ import json
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
+from cluster.api.storage.replicas import GIVE_UP_NODE, MISSING_WRITES
 from cluster.api.storage.volume_problems import Reason
+from cluster.backups.standby.survival import NOT_CHECKED, describe_command
 from cluster.fencing import fences
+from cluster.machinery.objects import Key
 from cluster.maintenance.cordons import UNDO_CORDON
 from cluster.snapshots.guard.layout import WAITING
 from cluster.wording import are
 from inventory.model import Provider, Role
 from provisioner.actions.lost_data.plan import unmark_command
-from provisioner.actions.status.model import ClusterStatus, HostStatus
+from provisioner.actions.status.model import ClusterStatus, HostStatus, ReplicatedClaim
 from provisioner.actions.status.unfinished import Unfinished
 from provisioner.machines.base import MachineState
 from provisioner.operations.clock import describe_skew, is_skewed
@@ -66,7 +69,7 @@ def advise(status: ClusterStatus) -> list[Advice]:
         *_waiting(status),
     ]
     advice = [*advice, *_volumes(status, critical=True), *_lost_claims(status), *_fenced_pods(status)]
-    advice += [*_cordons(status), *_unfinished_packages(status)]
+    advice += [*_critical_claims(status), *_cordons(status), *_unfinished_packages(status)]
     advice = advice or list(_other_faults(status))
     advice += volume_warnings(status)
     advice += unacknowledged(status, _upkeep(status))
@@ -331,7 +334,7 @@ def _stopped(status: ClusterStatus) -> Iterator[Advice]:
 
 
 def volume_warnings(status: ClusterStatus) -> list[Advice]:
-    return unacknowledged(status, _volumes(status, critical=False))
+    return unacknowledged(status, [*_volumes(status, critical=False), *_claims_at_risk(status)])
 
 
 def _volumes(status: ClusterStatus, *, critical: bool) -> Iterator[Advice]:
@@ -342,25 +345,79 @@ def _volumes(status: ClusterStatus, *, critical: bool) -> Iterator[Advice]:
         step = problem.remedy
         if critical and problem.reason in (Reason.DISK_MISSING, Reason.VOLUME_MISSING):
             restore = f"{status.command('backup restore-lost')} --lost-disk {problem.node}"
+            for claim in _with_replica(status).values():
+                if claim.node == problem.node and problem.claim in ("", claim.name):
+                    step += f" To continue claim {claim.name} from its replica instead, run `{_give_up(claim)}`."
             step += f" Only if no disk has the files any more, run `{restore}`."
         yield Advice(status.command("status"), problem.message, step, finding, (problem.node,))
 
 
+def _with_replica(status: ClusterStatus) -> dict[str, ReplicatedClaim]:
+    return {claim.name: claim for claim in status.replicated_claims if claim.complete_until}
+
+
+def _key(claim: ReplicatedClaim) -> Key:
+    return Key(*claim.name.split("/"))
+
+
+def _annotate(claim: ReplicatedClaim, change: str) -> str:
+    return f"kubectl annotate pvc -n {_key(claim).namespace} {_key(claim).name} {change}"
+
+
+def _give_up(claim: ReplicatedClaim) -> str:
+    return _annotate(claim, f"{GIVE_UP_NODE}={claim.node}")
+
+
+def _critical_claims(status: ClusterStatus) -> Iterator[Advice]:
+    """A claim's message says how to continue without its node. That loses writes, so it is not the command."""
+    critical = [claim for claim in status.replicated_claims if claim.is_critical]
+    for claim in (claim for claim in critical if claim.reason != NOT_CHECKED):
+        reason = f"Claim {claim.name} is unavailable."
+        yield Advice(describe_command(_key(claim)), reason, claim.message, hosts=(claim.node,))
+    if unchecked := [claim.name for claim in critical if claim.reason == NOT_CHECKED]:
+        manual_step = "Look for volume-replicas in `journalctl -u kube-controller-manager` on the masters."
+        yield Advice(status.command("status"), f"The replicas of {', '.join(unchecked)} are not checked.", manual_step)
+
+
+def _claims_at_risk(status: ClusterStatus) -> Iterator[Advice]:
+    for claim in status.replicated_claims:
+        name, command = claim.name.replace("/", "."), describe_command(_key(claim))
+        if claim.needs_attention and not claim.is_critical:
+            reason = f"Claim {claim.name} would not survive its node."
+            manual_step = f"docs/applications/replicated-volumes.md has the remedy for {claim.reason}."
+            yield Advice(command, reason, manual_step, f"{claim.reason}.{name}")
+        if claim.missing_writes:
+            reason = f"Claim {claim.name}: {claim.missing_writes}"
+            manual_step = (
+                "Recover what you need. The note can be removed once the node is back, or has left the cluster."
+            )
+            yield Advice(_annotate(claim, f"{MISSING_WRITES}-"), reason, manual_step, f"missing-writes.{name}")
+
+
 def _lost_claims(status: ClusterStatus) -> Iterator[Advice]:
+    replicas = _with_replica(status)
+    lost = [claim for claim in status.lost_claims if not claim.has_returned]
+    for each in (replicas[claim.name] for claim in lost if claim.name in replicas):
+        reason = f"The replica of claim {each.name} has the writes until {each.complete_until}."
+        manual_step = f"Only if a backup is newer, run `{status.command('backup restore-lost')}` instead."
+        yield Advice(_give_up(each), reason, manual_step)
+    lost = [claim for claim in lost if claim.name not in replicas]
     for claim in (claim for claim in status.lost_claims if claim.has_returned):
         yield Advice(unmark_command(claim.name), f"No Pod starts on claim {claim.name} while it is marked as lost.")
-    if restorable := [claim.name for claim in status.lost_claims if not (claim.obstacle or claim.has_returned)]:
+    if restorable := [claim.name for claim in lost if not claim.obstacle]:
         reason = f"It restores {', '.join(restorable)} from backups. Later writes are lost."
         yield Advice(status.command("backup restore-lost"), reason)
-    if others := [claim for claim in status.lost_claims if claim.obstacle]:
+    if others := [claim for claim in lost if claim.obstacle]:
         reason = " ".join(f"Claim {claim.name} cannot be restored: {claim.obstacle}." for claim in others)
         manual_step = "Restore the data in another way. To start without it, delete the claims and their Pods."
         yield Advice(status.command("status"), reason, manual_step)
 
 
 def _fenced_pods(status: ClusterStatus) -> Iterator[Advice]:
-    if status.fenced_pods:
-        names = ", ".join(pod.name for pod in status.fenced_pods)
+    if names := ", ".join(pod.name for pod in status.fenced_pods if pod.claim):
+        manual_step = "Let their nodes reach the API, or port 10250 of the nodes that have the replicas."
+        yield Advice(status.command("status"), f"These Pods wait for the lease of their claim: {names}.", manual_step)
+    if names := ", ".join(pod.name for pod in status.fenced_pods if not pod.claim):
         manual_step = (
             "Start the federation, or let the nodes reach the bucket. `federate status` shows whether another cluster "
             "has taken over. Only if the federation is gone and no other cluster runs the application, run "

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from cluster.api import resources
+from cluster.api.storage import replicas
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.fencing import fences
 from cluster.machinery.objects import Object, key_of, name_of
@@ -13,15 +14,24 @@ from provisioner.actions.status.model import FencedPod
 async def read_fenced_pods(client: ApiClient, nodes: Iterable[Object]) -> list[FencedPod]:
     """Return them in order. Raises ApiError, or ValueError if the fences are damaged."""
     config_map = await get_or_none(client, resources.CONFIG_MAPS, fences.NAME, namespace=fences.NAMESPACE)
+    records = await get_or_none(client, resources.CONFIG_MAPS, replicas.NAME, namespace=replicas.NAMESPACE)
+    federated, terms = list(fences.fences_in(config_map).values()), replicas.terms_in(records)
     by_name, found = {name_of(node): node for node in nodes}, list[FencedPod]()
-    for namespace in sorted({key.namespace for key in fences.fences_in(config_map)}):
+    for namespace in sorted({fence.namespace for fence in federated} | {term.namespace for term in terms}):
         for pod in (await client.list(resources.PODS, namespace=namespace))["items"]:
             node = by_name.get(pod["spec"].get("nodeName") or "")
             if node is not None and fences.is_paused_on(node, pod):
-                found.append(FencedPod(str(key_of(pod)), is_paused=True, reason="its node has lost the lease"))
+                # The node does not report which of two leases has ended, and a federation's needs a person.
+                claim = "" if any(fence.covers(pod) for fence in federated) else next(_claims(pod, terms), "")
+                found.append(FencedPod(str(key_of(pod)), True, "its node has lost the lease", claim))
             elif why := next(_refusals(pod), ""):
-                found.append(FencedPod(str(key_of(pod)), is_paused=False, reason=printable(why)))
+                claim = "" if fences.NAME in why else next(_claims(pod, terms), "")
+                found.append(FencedPod(str(key_of(pod)), False, printable(why), claim))
     return found
+
+
+def _claims(pod: Object, terms: Iterable[replicas.Term]) -> Iterator[str]:
+    return (f"{term.namespace}/{term.claim}" for term in terms if fences.fence_for(term).covers(pod))
 
 
 def _refusals(pod: Object) -> Iterator[str]:

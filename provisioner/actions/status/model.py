@@ -134,15 +134,39 @@ class VolumeFinding:
     remedy: str
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReplicatedClaim:
+    name: str
+    """NAMESPACE/NAME."""
+    node: str
+    """It has the current files."""
+    survives: bool
+    """Whether its Pods would continue on another node by themselves, if that one were lost."""
+    reason: str
+    """That of its condition SurvivesNodeLoss, or New or NotChecked if it has no recent one."""
+    message: str
+    complete_until: str
+    """RFC 3339 time until which its replica has all writes; empty without a complete replica."""
+    copy_age_seconds: int | None
+    is_critical: bool
+    """Whether it makes the cluster unhealthy, because it is unavailable or was not checked."""
+    needs_attention: bool
+    """Whether it has been at risk for longer than a reboot takes."""
+    missing_writes: str
+    """What its last promotion may have lost."""
+
+
 @dataclass(frozen=True, slots=True)
 class FencedPod:
-    """A Pod of a protected application that does not run, because its node has no lease."""
+    """A Pod of a protected application or of a replicated claim that does not run, because its node has no lease."""
 
     name: str
     """NAMESPACE/NAME."""
     is_paused: bool
     """Whether its processes are frozen. Otherwise its containers wait to start."""
     reason: str
+    claim: str = ""
+    """NAMESPACE/NAME of the replicated claim whose lease it lacks; empty if it lacks that of a federation."""
 
 
 @dataclass(slots=True)
@@ -205,6 +229,9 @@ class ClusterStatus:
     lost_claims: list[LostClaim] = field(default_factory=list)
     """The claims whose files were lost with a host."""
     volume_problems: list[VolumeFinding] = field(default_factory=list)
+    replicated_claims: list[ReplicatedClaim] = field(default_factory=list)
+    unreplicated_claims: list[str] = field(default_factory=list)
+    """The other local claims, as NAMESPACE/NAME. They would not survive their nodes, which is not a fault."""
     fenced_pods: list[FencedPod] = field(default_factory=list)
     nodes_without_host: list[str] = field(default_factory=list)
     expiring_authorities: list[str] = field(default_factory=list)

@@ -41,9 +41,11 @@ from provisioner.actions.status.model import (
     FencedPod,
     HostStatus,
     LostClaim,
+    ReplicatedClaim,
     WindowStatus,
 )
 from provisioner.actions.status.offsite import OffsiteStatus, summarize_copy
+from provisioner.actions.status.replicas import read_local_claims
 from provisioner.actions.status.sandboxes import read_sandbox_failures
 from provisioner.actions.status.unfinished import unfinished_work
 from provisioner.actions.status.volume_moves import read_volume_moves
@@ -122,6 +124,7 @@ async def read_status(run: Run) -> ClusterStatus:
     lost_claims, missing = ([], []) if nodes is None else await _lost_claims(run, backups.problems)
     volume_problems = volume_findings(nodes or (), missing, [claim.name for claim in lost_claims])
     fenced_pods = await _fenced_pods(run, nodes, backups.problems) if nodes else []
+    replicated, unreplicated = await _local_claims(run, backups.problems) if nodes else ([], [])
     firewalls = await _firewalls(run, backups.problems)
     await asyncio.gather(*(transport.close() for transport in run.transports.values()))
     healthy = all(
@@ -152,6 +155,7 @@ async def read_status(run: Run) -> ClusterStatus:
     cordoned = {status.name for status in hosts if status.takes_no_pods}
     healthy = healthy and not any(work.stops_pods or cordoned.intersection(work.leaving_hosts) for work in open_work)
     healthy = healthy and all(result.check != DROPS_POD_TRAFFIC for result in firewalls)
+    healthy = healthy and not any(claim.is_critical for claim in replicated)
     authorities = [entry.name for entry in invalid_authorities(home.pki, now)]
     certificates = read_certificates(run.spec, home.pki, now)
     has_copy = any(now - snapshot.taken <= MAX_COPY_AGE for snapshot in snapshots_in(home.snapshots))
@@ -189,6 +193,8 @@ async def read_status(run: Run) -> ClusterStatus:
         drills=backups.drills,
         lost_claims=lost_claims,
         volume_problems=volume_problems,
+        replicated_claims=replicated,
+        unreplicated_claims=unreplicated,
         fenced_pods=fenced_pods,
         nodes_without_host=[] if open_work else nodes_without_host(nodes or (), [host.name for host in hosts]),
         autoscaler_problem="" if nodes is None else await _autoscaler_problem(run),
@@ -238,6 +244,16 @@ async def _lost_claims(run: Run, problems: list[str]) -> tuple[list[LostClaim], 
         return [], []
 
 
+async def _local_claims(run: Run, problems: list[str]) -> tuple[list[ReplicatedClaim], list[str]]:
+    """If the check fails, add that to `problems`."""
+    try:
+        async with asyncio.timeout(CHECKS_TIMEOUT), admin_client(run) as client:
+            return await read_local_claims(client, utc_now())
+    except (ApiError, OSError) as error:
+        problems.append(f"The replicas of the claims were not checked: {str(error) or 'no response'}")
+        return [], []
+
+
 async def _firewalls(run: Run, problems: list[str]) -> list[Result]:
     """If the check fails, add that to `problems`."""
     try:
@@ -254,7 +270,7 @@ async def _fenced_pods(run: Run, nodes: Sequence[Object], problems: list[str]) -
         async with asyncio.timeout(CHECKS_TIMEOUT), admin_client(run) as client:
             return await read_fenced_pods(client, nodes)
     except (ApiError, OSError, ValueError) as error:
-        problems.append(f"The Pods of protected applications were not checked: {str(error) or 'no response'}")
+        problems.append(f"The leases of the Pods were not checked: {str(error) or 'no response'}")
         return []
 
 

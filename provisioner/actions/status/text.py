@@ -7,6 +7,7 @@ from cluster.wording import pluralize
 from provisioner.actions.status.advice import Advice, advise, take_over, unacknowledged, volume_warnings
 from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus, UnsupportedComponent
 from provisioner.actions.status.packages import package_findings, package_lines
+from provisioner.actions.status.replicas import claim_lines
 from provisioner.operations.prometheus_probe import Monitoring
 
 _COLUMNS = ("HOST", "ADDRESS", "ROLES", "MACHINE", "ETCD", "APISERVER", "NODE", "RELEASE", "CERTIFICATES")
@@ -66,6 +67,7 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *([status.offsite.said] if status.offsite else []),
         *status.backup_problems,
         *status.drills,
+        *claim_lines(status),
         *(
             f"The files of claim {claim.name} {'were lost, but' if claim.has_returned else 'are lost:'} {claim.reason}."
             for claim in status.lost_claims

@@ -18,6 +18,7 @@ from provisioner.actions.certs.schedule import is_scheduled
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import minor_of
+from provisioner.phases.member_addresses import compare_with_hosts, repair_advice
 from provisioner.releases import read_release_state
 from provisioner.run import Run
 from provisioner.state import CLUSTER
@@ -29,9 +30,10 @@ _WORKLOADS = ("DaemonSet", "Job", "ReplicaSet", "ReplicationController", "Statef
 async def upgrade_warnings(run: Run, bundle: Bundle) -> list[str]:
     """Requires the hosts' facts. An upgrade may be what repairs the API, so it does not have to respond."""
     home, state = run.home, read_release_state(run.home)
+    warnings = [repair_advice(run, mismatch) for mismatch in (await compare_with_hosts(run)).mismatches]
     if home.kind != CLUSTER or state is None:
-        return []
-    warnings, old, new = [], state.current.versions.containerd, bundle.versions.containerd
+        return warnings
+    old, new = state.current.versions.containerd, bundle.versions.containerd
     if old and new and minor_of(old)[0] < minor_of(new)[0]:
         warnings.append(
             f"this upgrade cannot be rolled back once it has finished, because containerd {old} cannot reattach to "

@@ -11,6 +11,7 @@ from cluster.backups.kinds import RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
 from cluster.backups.repository import CA, Bucket, Directory, declared_password
 from cluster.backups.repository_trial import try_repository
 from cluster.backups.schedules import next_time
+from cluster.bucket_trials import BucketInHost, reject_bucket_in_host
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.labels import Selector
@@ -50,7 +51,7 @@ async def apply_schedule(
             why = f"Secret {secret_name} has another password, which existing backups may need"
             raise BackupError(why, "Use that password, or save it and delete the Secret.")
     if verify and isinstance(repository.location, Bucket):
-        await _try_bucket(client, request)
+        await _try_bucket(client, request, repository.location)
     values = {**repository.variables, CA: repository.ca}
     data = {key: base64.b64encode(value.encode()).decode() for key, value in values.items() if value}
     scope = await _retention_scope(client, request)
@@ -72,11 +73,14 @@ async def _retention_scope(client: ApiClient, request: BackupRequest) -> dict[st
     return {name: value for name, value in annotations_of(schedule).items() if name == RETENTION_SCOPE}
 
 
-async def _try_bucket(client: ApiClient, request: BackupRequest) -> None:
+async def _try_bucket(client: ApiClient, request: BackupRequest, bucket: Bucket) -> None:
     namespace = request.namespace
     try:
+        await reject_bucket_in_host(bucket, namespace)
         async with open_repository(client, namespace, request.repository.of(namespace), request.image) as restic:
             await try_repository(restic)
+    except BucketInHost as error:
+        raise BackupError(str(error), "Correct the URL.") from error
     except BackupError as error:
         advice = error.next_step or "Correct the URL, the keys or their permissions."
         raise BackupError(error.why, f"{advice} To apply the schedule without this test, use --no-verify.") from error

@@ -9,7 +9,7 @@ from cluster import stored_formats
 from cluster.api.resources import CONFIG_MAPS
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import GROUP
+from cluster.backups.kinds import VOLUME_MOVE
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, name_of
@@ -17,8 +17,7 @@ from cluster.machinery.status_errors import NotFound
 from cluster.snapshots.store_file import BUMP
 from cluster.wording import pluralize
 
-MOVE = f"{GROUP}/volume-move"
-"""Label of the record, and of the other objects that a move creates. Its value is the move's ID."""
+MOVE = VOLUME_MOVE
 PREFIX = "volume-move-"
 """Begins the names of a move's objects and instant copies."""
 _NAMESPACE = "kube-system"

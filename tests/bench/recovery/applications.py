@@ -32,15 +32,18 @@ while (1) {
 """
 
 
-def _manifest(namespace: str) -> str:
+def writer_manifest(namespace: str, storage_class: str = "instant", replicas: int = 1) -> str:
+    """Return a StatefulSet whose Pods write ten times a second while they have the file /tmp/write."""
     container = {"name": "app", "image": IMAGE, "command": ["perl", "-e", _SCRIPT]}
     pod = {"containers": [{**container, "volumeMounts": [{"name": "data", "mountPath": "/data"}]}]}
     claim = {
-        "storageClassName": "instant",
+        "storageClassName": storage_class,
         "accessModes": ["ReadWriteOnce"],
         "resources": {"requests": {"storage": "64Mi"}},
     }
     spec = {
+        "replicas": replicas,
+        "podManagementPolicy": "Parallel",
         "selector": {"matchLabels": {"app": "app"}},
         "template": {"metadata": {"labels": {"app": "app"}}, "spec": pod},
         "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}],
@@ -109,7 +112,7 @@ class Applications:
         """Create more applications with their protection in one command, and return their namespaces."""
         names = self._add_names(count)
         manifests = (
-            each for name in names for each in (*map(json.dumps, _protection(name, self.sites)), _manifest(name))
+            each for name in names for each in (*map(json.dumps, _protection(name, self.sites)), writer_manifest(name))
         )
         self.sites.federation.kubectl("apply", "-f-", stdin="\n".join(manifests), timeout=600)
         return names
@@ -120,7 +123,7 @@ class Applications:
 
     def _deploy(self, names: Sequence[str]) -> None:
         namespaces = ({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": each}} for each in names)
-        for manifests in (map(json.dumps, namespaces), map(_manifest, names)):
+        for manifests in (map(json.dumps, namespaces), map(writer_manifest, names)):
             self.source.kubectl("create", "-f-", stdin="\n".join(manifests))
         self._wait_for_pods(self.source)
 
@@ -146,7 +149,7 @@ class Applications:
         wait_for(lambda: not east.get("pods", "--all-namespaces", "--selector=app=app")["items"], "no Pod is left")
         time.sleep(SETTLE_SECONDS)
         began = time.time()
-        east.kubectl("create", "-f-", stdin="\n".join(map(_manifest, self.namespaces)))
+        east.kubectl("create", "-f-", stdin="\n".join(map(writer_manifest, self.namespaces)))
         return max(self._wait_for_pods(east)) - began
 
     def protect(self, namespaces: Sequence[str]) -> None:

@@ -205,7 +205,8 @@ class Controllers:
                 (resources.CONFIG_MAPS, "kube-root-ca.crt"),
             ):
                 metadata = {"name": name, "namespace": key.name}
-                self._put(resource, {"kind": resource.kind, "apiVersion": "v1", "metadata": metadata})
+                if self._store.get(resource, Key(key.name, name)) is None:
+                    self._put(resource, {"kind": resource.kind, "apiVersion": "v1", "metadata": metadata})
             return
         for location, inside in self._store.in_namespace(key.name):
             self._store.remove_at(location, inside)

@@ -19,6 +19,7 @@ from cluster.api.resources import NAMESPACES, PODS, Resource, named
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.apiserver import rules
 from cluster.apiserver.registry.deletion import check_preconditions, finalizers_for
+from cluster.apiserver.registry.workload_strategies import ClaimStrategy
 from cluster.backups.instant.conversion import convert_new_claim
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object, copy_object
@@ -252,6 +253,8 @@ class Writes:
             namespace = self._store.get(NAMESPACES, Key("", obj["metadata"]["namespace"])).decode(NAMESPACES)
             classes = [stored.decode(STORAGE_CLASSES) for stored in self._store.objects(STORAGE_CLASSES)]
             convert_new_claim(obj, namespace, classes)
+        elif resource.qualified == "persistentvolumeclaims" and old is not None:
+            ClaimStrategy(resource).prepare_for_update(obj, old, "")
         elif resource.qualified == "jobs.batch" and old is None:
             self._select_pods(obj)
         elif resource.qualified == NAMESPACES.qualified and old is None:

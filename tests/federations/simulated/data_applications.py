@@ -3,13 +3,13 @@
 import base64
 from collections.abc import Iterable, Mapping, Sequence
 
-from cluster.api.resources import DAEMON_SETS, DEPLOYMENTS, PODS, SECRETS, SERVICES, Resource
+from cluster.api.resources import DAEMON_SETS, DEPLOYMENTS, ENDPOINTS, PODS, SECRETS, SERVICES, Resource
 from cluster.api.storage.local_volumes import HOSTNAME
 from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import Object, copy_object, name_of
 from federation.api.resources import KIND_RULES, OVERRIDE_POLICIES, PROPAGATION_POLICIES
 from tests.fakes.member.controllers import JOBS, STATEFUL_SETS
-from tests.federations.simulated.data_copies import CLASS, DEFAULT_CLASS
+from tests.federations.simulated.data_copies import CLASS, DEFAULT_CLASS, REPLICATED_CLASS
 from tests.federations.simulated.data_history import CREDENTIALS, POLICY, SCHEDULE
 from tests.federations.simulated.data_machines import PRIMARY_SITE
 from tests.federations.simulated.data_network import ZONE
@@ -130,6 +130,19 @@ def shared_claim(name: str, size: str = "1Gi") -> Manifest:
     return CLAIMS, {"metadata": {"name": name}, "spec": {**storage(size), "accessModes": ["ReadWriteMany"]}}
 
 
+def cloned(manifest: Manifest) -> Manifest:
+    """Return the claim with a data source that no longer exists."""
+    (kind, obj), source = manifest, {"kind": CLAIMS.kind, "name": "original"}
+    return kind, {**obj, "spec": {**obj["spec"], "dataSource": source, "dataSourceRef": source}}
+
+
+def outside_service(name: str) -> tuple[Manifest, Manifest]:
+    """Return a Service without a selector, and the Endpoints that a person writes for it."""
+    ports = [{"port": HTTP_PORT}]
+    endpoints = {"metadata": {"name": name}, "subsets": [{"addresses": [{"ip": "192.0.2.7"}], "ports": ports}]}
+    return (SERVICES, {"metadata": {"name": name}, "spec": {"ports": ports}}), (ENDPOINTS, endpoints)
+
+
 def job(name: str, **pod: Sequence[str]) -> Manifest:
     template = _pod(name, **pod)
     template["spec"]["restartPolicy"] = "OnFailure"
@@ -155,11 +168,16 @@ def _replication(name: str) -> tuple[Object, Manifest]:
     return selectors, (OVERRIDE_POLICIES, {"spec": {**selectors, "overrideRules": rules}})
 
 
-def with_instant_copies(manifest: Manifest) -> Manifest:
+def with_replicas(manifest: Manifest) -> Manifest:
+    return with_instant_copies(manifest, REPLICATED_CLASS)
+
+
+def with_instant_copies(manifest: Manifest, storage_class: Object = CLASS) -> Manifest:
     kind, spec = manifest[0], (copy := copy_object(manifest[1])).get("spec", {})
     claims = [template["spec"] for template in spec.get("volumeClaimTemplates", ())]
     for each in {CLAIMS: [spec], DATABASES: [spec.get("storage")]}.get(kind, claims):
-        each["storageClassName"] = name_of(CLASS)
+        if each.get("storageClassName") != name_of(REPLICATED_CLASS):
+            each["storageClassName"] = name_of(storage_class)
     return kind, copy
 
 

@@ -9,6 +9,7 @@ import contextlib
 import datetime as dt
 import pickle
 from collections.abc import AsyncIterable, AsyncIterator, Iterator
+from functools import partial
 from unittest import mock
 
 import msgspec
@@ -20,12 +21,12 @@ from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import Files
 from cluster.backups.instant import streams
 from cluster.backups.instant.batches import Batch, Reply
-from cluster.backups.instant.copies import InstantCopies, Unavailable
+from cluster.backups.instant.copies import Absent, InstantCopies, Unavailable
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.kubelet.volumes.btrfs.store import MAX_COPIES
 from cluster.machinery.status_errors import ServiceUnavailable
-from cluster.machinery.timestamps import format_micro_time
+from cluster.machinery.timestamps import format_micro_time, parse_time
 from tests.federations.simulated.data_restic import Storage, is_among, read_files
 
 CLASS = {
@@ -36,6 +37,11 @@ CLASS = {
     "parameters": {"backing": "btrfs"},
     "volumeBindingMode": "WaitForFirstConsumer",
     "allowVolumeExpansion": True,
+}
+REPLICATED_CLASS = {
+    **CLASS,
+    "metadata": {"name": "replicated"},
+    "parameters": {"backing": "btrfs", "replicated": "true"},
 }
 DEFAULT_CLASS = {
     **CLASS,
@@ -56,17 +62,24 @@ class Kubelets:
         self.has_batches = True
         self.transfers: list[tuple[str, str, int]] = []
         """The receiving node, the base and the bytes of files of each completed one."""
+        self.taken: list[str] = []
+        """The name of each copy for which Pods were frozen."""
 
     async def request(self, client: ApiClient, method: str, path: str, params: dict[str, str]) -> object:
-        match method, (await self._reach(client, path))[1]:
+        return await self._answer(method, *await self._reach(client, path), params)
+
+    async def _answer(self, method: str, node: str, parts: list[str], params: dict[str, str]) -> object:
+        own = partial(self._storage.directory, node=node)
+        match method, parts:
             case "PUT", ["copies", name]:
-                files = {volume: self._take(volume, name) for volume in params["volumes"].split(",")}
+                self.taken.append(name)
+                files = {volume: self._take(own(volume), name) for volume in params["volumes"].split(",")}
                 return {"time": format_micro_time(utc_now()), "files": files}
             case "GET", ["survey"]:
                 self.surveys += 1
                 asked = [entry.split("/") for entry in params["copies"].split(",")]
-                present = [(volume, name) for volume, name in asked if name in self._copies[volume]]
-                same = [each for each in present if self._get(*each)[1] == read_files(self._storage.volume(each[0]))]
+                present = [(volume, name) for volume, name in asked if name in self._copies[own(volume)]]
+                same = [(volume, name) for volume, name in present if self.is_unchanged(own(volume), name)]
                 return {"present": list(map("/".join, present)), "unchanged": list(map("/".join, same))}
             case "GET", ["volumes", volume, "copies"]:
                 return {"copies": self._list(volume), "slowdown": self.slowdown}
@@ -75,13 +88,16 @@ class Kubelets:
                 self._percents[volume, name] = int(params["percent"])
             case "PUT", ["volumes", volume, "copies", name, "keep"]:
                 self._keep(volume, name, int(params["percent"]), int(params["seconds"]))
+            case "PUT", ["volumes", volume, "copies", name, "alias"]:
+                time, _ = self._copies[volume][name] = self._get(volume, params["of"])
+                age = (utc_now() - parse_time(time)).total_seconds()
+                return {"time": time, "age": age, "files": {volume.rpartition("/")[2]: self._take(volume, name)}}
             case "PUT", ["volumes", volume, "copies", name]:
-                self._copies[volume][name] = self._get(params["source"], name)
+                self._copies[volume][name] = self._get(own(params["source"]), name)
             case "DELETE", ["volumes", volume, "copies", name]:
                 self._drop(volume, name)
             case "PUT", ["volumes", volume, "copies", name, "activate"]:
-                self._activate(volume, self._get(volume, name)[1], replace=params["replace"] == "yes")
-                self._percents.pop((volume, name), None)
+                self.activate(volume, name, replace=params["replace"] == "yes")
             case "GET", ["volumes"]:
                 return {"btrfs": False}
             case unknown:
@@ -97,7 +113,9 @@ class Kubelets:
                 own = path.removesuffix("batch") + "/".join(call.parts)
                 replies.append(Reply(200, await self.request(client, call.method, own, call.params)))
             except BackupError as error:
-                replies.append(Reply(500, {"kind": "Status", "message": error.why}))
+                replies.append(
+                    Reply(404 if isinstance(error, Absent) else 500, {"kind": "Status", "message": error.why})
+                )
         return replies
 
     def _list(self, volume: str) -> list[dict]:
@@ -127,7 +145,7 @@ class Kubelets:
 
     def _get(self, volume: str, name: str):
         if name not in self._copies[volume]:
-            raise BackupError(f"volume {volume} has no copy {name}")
+            raise Absent(f"volume {volume} has no copy {name}")
         return self._copies[volume][name]
 
     def _take(self, volume: str, name: str) -> Files:
@@ -138,14 +156,18 @@ class Kubelets:
         sizes = tuple((number, len(data)) for number, data in enumerate(files.values()))
         return Files(len(files), sum(size for _, size in sizes), sizes=sizes)
 
-    def _activate(self, volume: str, files: dict[str, bytes], *, replace: bool) -> None:
-        folder = self._storage.volume(volume)
+    def is_unchanged(self, volume: str, name: str) -> bool:
+        return self._get(volume, name)[1] == read_files(self._storage.volume(volume))
+
+    def activate(self, volume: str, copy: str, *, replace: bool) -> None:
+        folder, files = self._storage.volume(volume), self._get(volume, copy)[1]
         if (present := read_files(folder)) not in ({}, files) and not replace:
             raise BackupError(f"volume {volume} has files", reason=Reason.EXISTING_DATA)
         for name in present:
             (folder / name).unlink()
         for name, data in files.items():
             (folder / name).write_bytes(data)
+        self._percents.pop((volume, copy), None)
 
     async def download(self, client: ApiClient, path: str, base: str, key: bytes, position="") -> AsyncIterator[bytes]:
         _, (_, volume, _, name, _) = await self._reach(client, path)
@@ -175,16 +197,19 @@ class Kubelets:
         self.transfers.append((node, base, sum(len(rest) for _, rest in changes.values())))
 
     async def _reach(self, client: ApiClient, path: str) -> tuple[str, list[str]]:
+        """Return the node, and the parts of the path, in which a volume is replaced by its directory there."""
         node, _, _, *parts = path.split("/")[4:]
         await client.get(NODES, node)
         await self._storage.reach(node)
+        if parts[0] == "volumes" and parts[1:]:
+            if node not in self._storage.roles.get(parts[1], [node]):
+                raise Absent(f"node {node} has no volume {parts[1]}")
+            parts[1] = self._storage.directory(parts[1], node)
         return node, parts
 
 
 @contextlib.contextmanager
-def simulated_kubelets(storage: Storage) -> Iterator[Kubelets]:
-    kubelets = Kubelets(storage)
-
+def simulated_kubelets(kubelets: Kubelets) -> Iterator[Kubelets]:
     async def request(copies: InstantCopies, method: str, path: str, kind: type, body=None, /, **params: str):
         try:
             kubelets.requests += 1

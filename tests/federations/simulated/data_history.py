@@ -39,6 +39,7 @@ from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_copies import CLASS, DEFAULT_CLASS, Kubelets, simulated_kubelets
 from tests.federations.simulated.data_network import ADDRESSES, ZONE, simulated_network
 from tests.federations.simulated.data_nodes import POOL
+from tests.federations.simulated.data_replicas import replicating_kubelets
 from tests.federations.simulated.data_restic import Storage, simulated_restic
 from tests.federations.simulated.data_sites import (
     CLAIM,
@@ -353,6 +354,7 @@ async def starting_application(
     has_names: bool = False,
     pulls: bool = True,
     warm: bool = False,
+    has_replicas: bool = False,
     nodes: Mapping[str, int] = {},
     every_claim: bool = False,
     manifests: Iterable[tuple[Resource, Object]],
@@ -363,6 +365,7 @@ async def starting_application(
     Args:
         is_checked: whether the history checks the writes to CLAIM.
         has_names: whether the federation has a DNS zone, and so probes the Ingresses and LoadBalancers by itself.
+        has_replicas: whether the sites run the controller of replicated volumes. Only `east` has the class.
         nodes: for a site, the number of its nodes SITE-1, SITE-2 and so on. Otherwise its one node has its name, and
             exists from the start in `east`, and in `west` if `warm`.
         every_claim: whether Pods write to all of their claims, and not only to CLAIM.
@@ -378,6 +381,7 @@ async def starting_application(
         stack.exits.enter_context(simulated_network(bucket, history.sites, has_probes=has_probes, has_names=has_names))
         stack.exits.enter_context(history.commands.mortal_controller())
         for site in history.sites.values():
+            site.nodes.has_replicas = has_replicas
             await exits.enter_async_context(site.running())
             site.member.put(STORAGE_CLASSES, copy_object(DEFAULT_CLASS))
             site.writes_every_claim = every_claim
@@ -385,8 +389,10 @@ async def starting_application(
                 site.nodes.add_node(f"{site.name}-{number + 1}")
             if site.name not in nodes and (site.name == "east" or (warm and site.name == "west")):
                 site.nodes.add_node()
-        if warm:
-            history.kubelets = stack.exits.enter_context(simulated_kubelets(bucket))
+        if warm or has_replicas:
+            history.kubelets = stack.exits.enter_context(
+                replicating_kubelets(bucket, history.sites) if has_replicas else simulated_kubelets(Kubelets(bucket))
+            )
             for member in stack.members.values():
                 member.put(STORAGE_CLASSES, copy_object(CLASS))
         if north := history.sites.get("north"):

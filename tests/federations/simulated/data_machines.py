@@ -6,12 +6,13 @@ from pathlib import Path
 
 from cluster.api.quota import is_terminal
 from cluster.api.resources import PODS
+from cluster.api.storage.local_volumes import MOUNT_COPY, Role
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.workloads import mounted_claims
 from cluster.client.rest import ApiClient
 from cluster.fencing.lease_guard import LeaseGuard
 from cluster.fencing.node import NodeFences
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, annotations_of, key_of
 from tests.fakes.fake_member import FakeMember
 from tests.federations.simulated.data_objects import StoreUser, conditions_with, is_deleted
 from tests.federations.simulated.data_restic import Storage
@@ -47,8 +48,8 @@ class Machine(StoreUser):
     def __init__(self, name: str, member: FakeMember, storage: Storage) -> None:
         super().__init__(member)
         self.name, self._storage = name, storage
-        self.has_power = self.is_connected = True
-        """`is_connected` is about the route to its API server."""
+        self.has_power = self.is_connected = self.has_peers = True
+        """`is_connected` is about the route to its API server, and `has_peers` about those to the other nodes."""
         self._has_kubelet = self.has_runtime = True
         """Without a runtime, the processes continue, but none starts, and none ends unless it is killed."""
         self._kubelet_changed = asyncio.Event()
@@ -73,6 +74,19 @@ class Machine(StoreUser):
         self._kubelet_changed.set()
         silent = self._storage.silent_nodes
         (silent.discard if is_running and self.has_power and self.is_connected else silent.add)(self.name)
+
+    @property
+    def fences(self) -> NodeFences | None:
+        """None unless the kubelet runs."""
+        return self._fences if self.has_power and self.has_kubelet else None
+
+    def uses(self, volume: str) -> bool:
+        return any(volume in self._volumes_of(process.pod) for process in self.processes.values())
+
+    def _volumes_of(self, pod: Object) -> list[str]:
+        """Return those whose files the Pod mounts, and not only a copy."""
+        copied = annotations_of(pod).get(MOUNT_COPY, "").partition("/")[0].split(",")
+        return [folder.name for claim, folder in self._folders[pod["metadata"]["uid"]].items() if claim not in copied]
 
     def switch_off(self) -> None:
         self.processes, self._pods, self._listed, self._boots = {}, {}, None, self._boots + 1
@@ -103,7 +117,8 @@ class Machine(StoreUser):
             if uid not in self._folders:
                 names = mounted_claims(pod).values()
                 claims = {name: self._member.get(CLAIMS, name, key_of(pod).namespace) for name in names}
-                self._folders[uid] = {name: self._storage.volume(claims[name]["spec"]["volumeName"]) for name in names}
+                own = {name: self._storage.directory(claims[name]["spec"]["volumeName"], self.name) for name in names}
+                self._folders[uid] = {name: self._storage.volume(directory) for name, directory in own.items()}
 
     def _run_pods(self) -> list[Process]:
         for uid, process in self.processes.items():
@@ -122,6 +137,9 @@ class Machine(StoreUser):
         return list(started.values())
 
     def _refusal(self, pod: Object) -> str:
+        for volume in self._storage.roles.keys() & self._volumes_of(pod):
+            if self._storage.roles[volume].get(self.name) != (Role.ACTIVE, ""):
+                return f"cannot mount volume {volume}"
         return self._fences.refusal(pod) if self._fences and self._fences.synced.is_set() else "the kubelet is starting"
 
     def _report(self, uid: str, pod: Object) -> None:

@@ -1,7 +1,6 @@
 """What a fake member lacks to run an application: scheduling, volumes, garbage collection, and the nodes' lifecycle."""
 
 import random
-import shutil
 from collections import Counter
 from collections.abc import Callable
 
@@ -22,10 +21,11 @@ from cluster.api.resources import (
 )
 from cluster.api.storage.annotations import BIND_COMPLETED, PROVISIONED_BY, SELECTED_NODE
 from cluster.api.storage.classes import LOCAL_PROVISIONER, LOCAL_SUBVOLUME
-from cluster.api.storage.local_volumes import HOSTNAME
+from cluster.api.storage.local_volumes import HOSTNAME, Role, host_of_volume
+from cluster.api.storage.replicas import REPLICATED
 from cluster.backups.claims import VOLUMES
 from cluster.backups.drills import probe
-from cluster.backups.kinds import CLAIMS
+from cluster.backups.kinds import CLAIMS, DRILLS, SCHEDULES
 from cluster.backups.workloads import mounted_claims
 from cluster.clock import unix_time
 from cluster.controller_manager.context import ManagerSettings
@@ -35,7 +35,7 @@ from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.controllers import JOBS
 from tests.fakes.member.store import Change
 from tests.fakes.virtual_time import stamp
-from tests.federations.simulated.data_copies import CLASS
+from tests.federations.simulated.data_copies import CLASS, REPLICATED_CLASS
 from tests.federations.simulated.data_objects import StoreUser, conditions_with, is_deleted
 from tests.federations.simulated.data_restic import Storage
 from tests.federations.simulated.data_routes import INGRESSES
@@ -49,6 +49,8 @@ GRACE_SECONDS = int(ManagerSettings().node_monitor_grace_period)
 """After this long without a heartbeat, a node's Ready condition is Unknown."""
 RUNTIME_SECONDS = 30
 """After this long without its runtime, a kubelet reports that its node is not ready."""
+KUBELET_PORT = 10250
+"""The nodes have no addresses, so each kubelet has another port above this one."""
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE, CORDONED = "node.kubernetes.io/unreachable", "node.kubernetes.io/unschedulable"
 _PROTECTION = "kubernetes.io/pvc-protection"
@@ -64,6 +66,8 @@ class Nodes(StoreUser):
         self.added: Callable[[str], None] = lambda _: None
         self.has_twin = False
         """Whether another site must choose the same nodes, although only one of the two also runs copy Pods."""
+        self.has_replicas = False
+        """Whether a replicated volume has a directory on each of its nodes. See data_replicas.py."""
         self.without_runtime: set[str] = set()
         self._runtime_outages = Counter[str]()
         self._booting, self._is_behind = 0, True
@@ -100,6 +104,9 @@ class Nodes(StoreUser):
         name, resources = name or self._member.name, {"cpu": "32", "memory": "64Gi", "pods": "110"}
         node = self.create(NODES, {"name": name, "labels": {**POOL["labels"], HOSTNAME: name, **labels}}, spec={})
         self.change(NODES, node, "status", allocatable=resources, conditions=conditions_with({}, "Ready", True))
+        if self.has_replicas:
+            port = KUBELET_PORT + len(self._store.objects(NODES))
+            self.change(NODES, node, "status", daemonEndpoints={"kubeletEndpoint": {"Port": port}})
         self.added(name)
 
     def publish_pool(self) -> None:
@@ -177,9 +184,14 @@ class Nodes(StoreUser):
                     kind is PODS and (node := obj["spec"].get("nodeName")) and not self._store.get(NODES, Key("", node))
                 ):
                     self.delete(PODS, obj, force=True)
+        for drill in self._member.objects(DRILLS):
+            owners = [each for each in drill["metadata"].get("ownerReferences", ()) if each["kind"] == SCHEDULES.kind]
+            if owners and not self._exists(owners[0], drill["metadata"]["namespace"]):
+                self.delete(DRILLS, drill)
 
     def _exists(self, owner: Object, namespace: str) -> bool:
-        kind = DATABASES if owner["kind"] == DATABASES.kind else by_kind(owner["apiVersion"], owner["kind"])
+        custom = {kind.kind: kind for kind in (DATABASES, SCHEDULES)}
+        kind = custom.get(owner["kind"]) or by_kind(owner["apiVersion"], owner["kind"])
         obj = kind and self._member.get(kind, owner["name"], namespace if kind.namespaced else "")
         return kind is None or (obj is not None and obj["metadata"]["uid"] == owner["uid"])
 
@@ -212,8 +224,7 @@ class Nodes(StoreUser):
             is_released = volume["spec"].get("claimRef", {}).get("uid") not in (None, *uids)
             if is_released and volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete":
                 self._store.remove(VOLUMES, key_of(volume))
-                shutil.rmtree(self._storage.volume(name))
-                self._storage.instant_copies.pop(name, None)
+                self._storage.remove(name, host_of_volume(volume))
 
     def _complete_binding(self, claim: Object, volume: Object) -> None:
         """This also expands the volume."""
@@ -228,12 +239,17 @@ class Nodes(StoreUser):
             self._is_behind = True
             return False
         holder = {field: claim["metadata"][field] for field in ("name", "namespace", "uid")}
-        folder = LOCAL_SUBVOLUME if claim["spec"].get("storageClassName") == name_of(CLASS) else "data"
+        is_replicated = claim["spec"].get("storageClassName") == name_of(REPLICATED_CLASS)
+        folder = LOCAL_SUBVOLUME if is_replicated or claim["spec"].get("storageClassName") == name_of(CLASS) else "data"
         term = {"matchExpressions": [{"key": HOSTNAME, "operator": "In", "values": [node]}]}
         spec = {"accessModes": claim["spec"]["accessModes"], "capacity": claim["spec"]["resources"]["requests"]}
         spec |= {"persistentVolumeReclaimPolicy": "Delete", "claimRef": holder, "local": {"path": f"/disk/{folder}"}}
         spec |= {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}
         metadata = {"name": f"pvc-{holder['uid']}", "annotations": {PROVISIONED_BY: LOCAL_PROVISIONER}}
+        metadata |= {"labels": {REPLICATED: "true"}} if is_replicated else {}
+        if is_replicated and self.has_replicas:
+            spec["storageClassName"] = name_of(REPLICATED_CLASS)
+            self._storage.roles[metadata["name"]] = {node: (Role.ACTIVE, "")}
         volume = self.create(VOLUMES, metadata, spec=spec)
         self.change(CLAIMS, claim, "spec", volumeName=name_of(volume))
         self._complete_binding(claim, volume)

@@ -22,7 +22,7 @@ from unittest import mock
 from yarl import URL
 
 from cluster.api.resources import PODS
-from cluster.api.storage.local_volumes import MOUNT_COPY
+from cluster.api.storage.local_volumes import MOUNT_COPY, Role
 from cluster.backups import restic, scans
 from cluster.backups.copy_pods import SCRATCH
 from cluster.backups.drills import probe
@@ -107,15 +107,26 @@ class Storage:
         self.failing_schedules: set[str] = set()
         """The nodes on which scheduled backups fail."""
         self.instant_copies: dict[str, dict[str, tuple[str, Files]]] = defaultdict(dict)
-        """The time and the files of each, by volume and name."""
+        """The time and the files of each, by `directory` and name."""
+        self.roles: dict[str, dict[str, tuple[Role, str]]] = {}
+        """For each replicated volume, the nodes that have a directory of it, with its role and its token."""
         self.network = Network(self.reach)
         self.numbers = itertools.count()
         self._mounts: dict[str, dict[str, Path]] = {}
 
     def volume(self, name: str) -> Path:
-        """Return the directory of a PersistentVolume."""
+        """Return the folder of a PersistentVolume, or of one `directory` of a replicated one."""
         (path := self.folder / "volumes" / name).mkdir(parents=True, exist_ok=True)
         return path
+
+    def directory(self, volume: str, node: str) -> str:
+        """Return the name under which the node's files and copies of the volume are stored."""
+        return f"{node}/{volume}" if volume in self.roles else volume
+
+    def remove(self, volume: str, node: str) -> None:
+        shutil.rmtree(self.volume(directory := self.directory(volume, node)))
+        self.instant_copies.pop(directory, None)
+        self.roles.get(volume, {}).pop(node, None)
 
     async def reach(self, node: str) -> None:
         """Fail as a request to a kubelet through its API server does."""
@@ -145,10 +156,13 @@ class Storage:
 
     def _mounted(self, pod: Object, claim: Object) -> Path:
         claims, _, copy = annotations_of(pod).get(MOUNT_COPY, "").partition("/")
+        directory = self.directory(claim["spec"]["volumeName"], pod["spec"].get("nodeName", ""))
         if name_of(claim) not in claims.split(","):
-            return self.volume(claim["spec"]["volumeName"])
-        (folder := self.folder / "copies" / claim["spec"]["volumeName"]).mkdir(parents=True, exist_ok=True)
-        files = self.instant_copies[claim["spec"]["volumeName"]][copy][1]
+            return self.volume(directory)
+        if copy not in self.instant_copies[directory]:
+            raise ServiceUnavailable(f"volume {directory} has no copy {copy}")
+        (folder := self.folder / "copies" / directory).mkdir(parents=True, exist_ok=True)
+        files = self.instant_copies[directory][copy][1]
         for name in read_files(folder).keys() - files.keys():
             (folder / name).unlink()
         for name, data in files.items():
@@ -313,11 +327,16 @@ class Process:
     def _system(self, argv: Sequence[str], data: bytes) -> bytes:
         # An instant copy has the inodes of its volume, so scripts that survey one get the volume.
         copies, volumes = (str(self._storage.folder / name) for name in ("copies", "volumes"))
-        argv = [self._translated(word).replace(copies, volumes) for word in argv]
+        argv = list(map(self._translated, argv))
+        is_replicated = any(word.rpartition("/")[2] in self._storage.roles for word in argv[3:])
+        if not is_replicated:  # otherwise the node may have handed the files over since
+            argv = [word.replace(copies, volumes) for word in argv]
         result = subprocess.run(argv, input=data, capture_output=True, check=False)
         if result.returncode:
             raise Exit(result.returncode, result.stderr.decode())
         output = result.stdout
+        if is_replicated and argv[2].endswith(scans._SURVEY):
+            output = re.sub(rb"\n\d+", b"\n256", output, count=1)  # the inode of each Btrfs subvolume, on any node
         for mount, folder in self._mounts.items():
             output = output.replace(bytes(folder), mount.encode())
         return output

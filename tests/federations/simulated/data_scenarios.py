@@ -99,7 +99,7 @@ class Application:
 
 
 @contextlib.asynccontextmanager
-async def protected_application(home, *objects, nodes=1, warm=True, has_probes=False, **options):
+async def protected_application(home, *objects, nodes=1, warm=True, has_probes=False, has_replicas=False, **options):
     """
     Install the objects in `east`, run the real `federate protect` with these Options, and yield the history.
 
@@ -109,9 +109,15 @@ async def protected_application(home, *objects, nodes=1, warm=True, has_probes=F
         nodes: the number of the nodes east-1, east-2 and so on, and of those of `west`.
         warm: whether the claims have instant copies, so that the command chooses a warm standby.
         has_probes: gives the application one address without such objects. It answers while the database runs.
+        has_replicas: whether the sites replicate the claims of the class `replicated`.
     """
     settings = {"names": NAMES[:2], "nodes": dict.fromkeys(NAMES[:2], nodes), "pulls": False, "is_checked": False}
-    settings |= {"warm": warm, "has_probes": has_probes, "has_names": is_published(objects)}
+    settings |= {
+        "warm": warm,
+        "has_probes": has_probes,
+        "has_names": is_published(objects),
+        "has_replicas": has_replicas,
+    }
     async with starting_application(home, manifests=(), **settings) as history:
         if any(kind == DATABASES for kind, _ in objects):
             await history.install_operator()

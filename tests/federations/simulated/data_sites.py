@@ -16,7 +16,8 @@ from types import SimpleNamespace
 from unittest import mock
 from urllib.parse import unquote
 
-from cluster.api.resources import PODS, SECRETS
+from cluster.api.resources import CONFIG_MAPS, PODS, SECRETS
+from cluster.api.storage import replicas
 from cluster.api.storage.local_volumes import host_of_volume
 from cluster.backups.claims import VOLUMES
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, SESSION, definitions
@@ -25,7 +26,8 @@ from cluster.backups.workloads import mounted_claims
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.backups.controller import BackupController
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
-from cluster.machinery.objects import Object, labels_of, name_of
+from cluster.controller_manager.replicas.controller import ReplicaController
+from cluster.machinery.objects import Key, Object, labels_of, name_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from federation.dns.probes.attempt import Rejection
 from tests.fakes.fake_member import FakeMember
@@ -173,6 +175,7 @@ class Site:
         """Whether the application passes a probe."""
         self.clock_error = 0.0
         self._has_quorum = False
+        self._records: tuple[object, Mapping[str, replicas.Record]] = None, {}
         member.behaves.ready, member.behaves.ends_gracefully = False, self._ends_gracefully
         self._inside = returning_member(member.name, member.behaves)
         self._inside.api = member.api
@@ -237,11 +240,28 @@ class Site:
         return next(filter(None, (self.member.get(CLAIMS, name, namespace) for namespace in self.namespaces)), None)
 
     def folder(self, claim: Object) -> Path:
-        return self._storage.volume(claim["spec"]["volumeName"])
+        return self._storage.volume(self._directory(claim["spec"]["volumeName"]))
+
+    def _directory(self, volume: str) -> str:
+        return self._storage.directory(volume, self._host(volume)) if volume in self._storage.roles else volume
 
     def node_of(self, claim: str = CLAIM) -> str:
-        """Return the node that has the claim's volume."""
-        return host_of_volume(self.member.get(VOLUMES, self.claim(claim)["spec"]["volumeName"]))
+        """Return the node that has the claim's current files."""
+        return self._host(self.claim(claim)["spec"]["volumeName"])
+
+    def _host(self, volume: str) -> str:
+        record, stored = self.records().get(volume), self.member.get(VOLUMES, volume)
+        return record.node if record else host_of_volume(stored) if stored else ""
+
+    def records(self) -> Mapping[str, replicas.Record]:
+        """Return those of the replicated volumes."""
+        stored = self.member.api.store.get(CONFIG_MAPS, Key(replicas.NAMESPACE, replicas.NAME))
+        if stored is not self._records[0]:
+            self._records = stored, replicas.records_in(stored and stored.decode(CONFIG_MAPS))
+        return self._records[1]
+
+    def record(self, claim: str = CLAIM) -> replicas.Record | None:
+        return self.records().get((self.claim(claim) or {"spec": {}})["spec"].get("volumeName"))
 
     def numbers(self, name: str) -> Volume:
         if name == QUORUM:
@@ -257,14 +277,18 @@ class Site:
         return {name_of(claim): numbers_on(self.folder(claim)) for claim in bound}
 
     def volumes(self) -> list[Volume]:
-        return [numbers_on(self._storage.volume(name_of(volume))) for volume in self.member.objects(VOLUMES)]
+        """Return the files of all volumes, also those that a promotion has left on a node."""
+        roles, names = self._storage.roles, map(name_of, self.member.objects(VOLUMES))
+        directories = [self._storage.directory(name, node) for name in names for node in roles.get(name, [""])]
+        return [numbers_on(self._storage.volume(directory)) for directory in directories]
 
     def copies(self, claim: str = CLAIM, schedule: str = NAME) -> list[Volume]:
         """Return the instant copies of the warm standby's claim."""
         record = self.member.get(SECRETS, standby_name(schedule), NAMESPACE)
         encoded = record and record["data"].get("record")
         volume = encoded and decode_copy(base64.b64decode(encoded), "the record").volumes.get(claim)
-        return [numbers_in(files.get(FILE, b"")) for _, files in self._storage.instant_copies[volume].values()]
+        copies = self._storage.instant_copies[self._directory(volume)]
+        return [numbers_in(files.get(FILE, b"")) for _, files in copies.values()]
 
     def tick(self) -> None:
         """Run for a second."""
@@ -383,7 +407,7 @@ class Site:
         if (claim := self.claim(name)) and claim["spec"].get("volumeName"):
             for file in (FILE, JOURNAL):
                 (self.folder(claim) / file).unlink(missing_ok=True)
-            self._storage.instant_copies.pop(claim["spec"]["volumeName"], None)
+            self._storage.instant_copies.pop(self._directory(claim["spec"]["volumeName"]), None)
             self.nodes.delete(CLAIMS, claim)
             for pod in self.member.objects(PODS, claim["metadata"]["namespace"]):
                 if any(mounted.startswith(name) for mounted in mounted_claims(pod).values()):
@@ -392,6 +416,15 @@ class Site:
                     self.nodes.delete(PODS, pod)
 
     # Programs.
+
+    @contextlib.contextmanager
+    def on_node(self, node: str) -> Iterator[None]:
+        """Run the block with the site's clock."""
+        token = _place.set((self, node))
+        try:
+            yield
+        finally:
+            _place.reset(token)
 
     async def run_command(self, command: Callable[[ApiClient], Awaitable[None]], seconds: float) -> None:
         """Run a command against the site's API, and kill it after some seconds."""
@@ -404,12 +437,21 @@ class Site:
     def _start_programs(self) -> None:
         if self.has_power:
             self._start("controller", self._control_backups)
+            if self.nodes.has_replicas:
+                self._start("controller of replicas", self._control_replicas)
             for machine in self.machines.values():
                 if machine.has_power:
                     self._start(f"kubelet {machine.name}", machine.enforce_fences, machine)
 
     async def _control_backups(self, client: ApiClient) -> None:
         await BackupController(Context(client, SharedInformers(client), ManagerSettings())).run()
+
+    async def _control_replicas(self, client: ApiClient) -> None:
+        controller = ReplicaController(context := Context(client, SharedInformers(client), ManagerSettings()))
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(context.informers.run())
+            await context.informers.wait_synced()
+            await controller.run()
 
     def _start(self, name: str, program: Callable[[ApiClient], Awaitable[None]], on: Machine | None = None) -> None:
         if name in self._programs:

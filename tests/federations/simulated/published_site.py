@@ -58,6 +58,8 @@ class PublishedSite:
         self._published: set[str] = set()
         self._private = self._chance.choice(("", *stack.members))
         """The member whose load balancer also reports a private address."""
+        self._publishes_unready = seed % 2 == 1
+        """Whether the endpoints are those of Services with publishNotReadyAddresses."""
 
     async def create(self) -> str:
         api, chance = self._stack.api, self._chance
@@ -124,7 +126,9 @@ class PublishedSite:
                 member.put(SERVICES, _object(SERVICES, name, {}, spec={"ports": ports, **more}))
         for service in (each for each in member.objects(SERVICES, SITE) if name_of(each) != _ALIAS):
             name, how = name_of(service), self._failures.get((member.name, name_of(service)))
-            conditions = {"ready": how in (None, "no port"), "terminating": how == "terminating"}
+            is_serving = how in (None, "no port")
+            conditions = {"ready": is_serving or self._publishes_unready, "serving": is_serving}
+            conditions["terminating"] = how == "terminating"
             content = {
                 "endpoints": [{"addresses": ["10.0.0.7"], "conditions": conditions}] * (how != "no Pods"),
                 "ports": [{**port, "protocol": "TCP"} for port in ports if how != "no port"],

@@ -151,6 +151,7 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     api.did("patch", "dnsrecordset", "web", "--subresource=status", "--type=merge", "-p", patch)
     explanation = f"west is missing from {record['name']}: why.\n"
     assert operator.run("dns", "status", f"{record['name']}.").stdout == message + explanation
+    assert "not in the federation's zone, fed.example.com." in operator.run("dns", "status", "example.org").stdout
     listed = operator.run("dns", "status")
     assert (listed.stdout, listed.stderr) == (message, explanation)
     assert operator.json("dns", "status", "other.fed.example.com") == {"records": [], "clusterProblems": []}

@@ -9,6 +9,8 @@ import pytest
 
 from cluster.api import resources
 from cluster.backups.standby.images import Pull, pull_images
+from cluster.client.kubeconfig import load_kubeconfig
+from cluster.client.rest import ApiClient
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.images.manager import ImageError, ImagePuller
 from cluster.kubelet.images.pull_secrets import Login
@@ -95,15 +97,19 @@ async def test_pods_of_another_namespace_cannot_use_the_image(api, host, registr
 
 
 async def test_a_standby_pulls_images_without_running_them(api, host, registry):
+    """The controller of replicated volumes does this with its own role, which admission checks too."""
     registry.push("team/app", unique_image(), "1")
     await api.namespace("standby")
     async with running_node(api, host, "standby") as node:
         await node.client.create(resources.SECRETS, registry.secret("standby"), namespace="standby")
         schedule, pull = Key("standby", "db"), Pull((f"{registry.host}/team/app:1", SHELL_IMAGE), ("login",), "absent")
 
-        refused = await pull_images(node.client, schedule, "standby", pull._replace(secrets=()))
-        assert refused.startswith(f"cannot pull {registry.host}/team/app:1: ")
-        assert await pull_images(node.client, schedule, "standby", pull) == ""
+        user = ("Impersonate-User", "system:serviceaccount:kube-system:volume-replica-controller")
+        config = dataclasses.replace(load_kubeconfig(host.directory / "kubelet.conf"), impersonate=(user,))
+        async with ApiClient(config) as client:
+            refused = await pull_images(client, schedule, "standby", pull._replace(secrets=()))
+            assert refused.startswith(f"cannot pull {registry.host}/team/app:1: ")
+            assert await pull_images(client, schedule, "standby", pull) == ""
 
     async with CriRuntime(host.endpoint) as runtime:
         assert await runtime.image_status(pull.images[0]) is not None

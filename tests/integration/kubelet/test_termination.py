@@ -10,6 +10,7 @@ import yaml
 
 from cluster.api import resources
 from cluster.kubelet import kubelet as kubelet_module
+from cluster.kubelet.node import registration
 from cluster.kubelet.pods import replacements
 from cluster.kubelet.server.spdy_status import CUT_OFF_MESSAGE
 from cluster.machinery.status_errors import NotFound
@@ -175,7 +176,9 @@ async def test_restarted_kubelet_sees_crashed_pod(api: "Api", host: ContainerdHo
         await nothing_left(node, pod["metadata"]["uid"])
 
 
-async def test_containers_survive_containerd_kill(api: "Api", host: ContainerdHost) -> None:
+async def test_containers_survive_containerd_kill(
+    api: "Api", host: ContainerdHost, monkeypatch: pytest.MonkeyPatch
+) -> None:
     await api.namespace("end-runtime")
     async with running_node(api, host, "end-runtime") as node:
 
@@ -188,9 +191,21 @@ async def test_containers_survive_containerd_kill(api: "Api", host: ContainerdHo
                     await asyncio.sleep(0.1)
 
         await node.create("through", "containers: [{name: main, command: [sleep, '1000']}]")
-        before = await node.until("through", is_running)
+        before = await node.until("through", is_ready)
         await until_ready("True")
 
+        monkeypatch.setattr(registration, "RUNTIME_RESTART_SECONDS", TIMEOUT)
+        host.kill()
+        try:
+            await until(lambda: node.kubelet.registration.runtime_error, "the kubelet to notice")
+        finally:
+            host.start()
+        await until(lambda: not node.kubelet.registration.runtime_error, "the runtime to respond")
+        own = await node.client.get(resources.NODES, node.kubelet.settings.node_name)
+        assert condition(own, "Ready") == "True"
+        assert (await node.get("through"))["status"]["conditions"] == before["status"]["conditions"]
+
+        monkeypatch.setattr(registration, "RUNTIME_RESTART_SECONDS", 0.0)
         host.kill()
         try:
             await until_ready("False")

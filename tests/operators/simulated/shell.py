@@ -285,7 +285,8 @@ async def _read_files(call: Call) -> Output:
 @_handles(_SCRIPTS, "def is_missing")
 async def _missing_volumes(call: Call) -> Output:
     paths = (path for path, _ in json.loads(call.stdin))
-    return json.dumps([[path, True] for path in paths if path.rpartition("/")[2] not in call.host.volumes])
+    present = {*call.host.volumes, *call.host.replicas}
+    return json.dumps([[path, True] for path in paths if path.rpartition("/")[2] not in present])
 
 
 @_handles(_SCRIPTS, "def kill_containers")

@@ -9,17 +9,25 @@ import re
 from collections.abc import AsyncIterable, AsyncIterator, Mapping
 from typing import Any
 
+from msgspec.structs import replace
+
+from cluster.api.storage import replicas
 from cluster.api.storage.annotations import PROVISIONED_BY, SELECTED_NODE
 from cluster.api.storage.classes import LOCAL_PROVISIONER, LOCAL_SUBVOLUME
-from cluster.api.storage.local_volumes import HOSTNAME, host_of_volume
+from cluster.api.storage.local_volumes import HOSTNAME, affinity_for, host_of_volume
+from cluster.api.storage.replicas import Reason, Record
+from cluster.controller_manager.garbage_collection.pod_garbage_collector import OUT_OF_SERVICE
+from cluster.controller_manager.replicas.decision import handed_over
 from cluster.machinery.objects import Object, annotations_of, is_ready, name_of
 from cluster.machinery.patches import merge_patch
+from cluster.maintenance.cordons import LEAVING
 from tests.operators.simulated.world import NODES, Etcd, Host, Volume, World
 
 NAMESPACE = "shop"
 CLAIMS, PODS = (f"/api/v1/namespaces/{NAMESPACE}/{plural}" for plural in ("persistentvolumeclaims", "pods"))
 SETS, VOLUMES = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets", "/api/v1/persistentvolumes"
-CLASSES = ("instant", "other")
+CLASSES = ("instant", "other", "replicated")
+RECORDS = f"/api/v1/namespaces/{replicas.NAMESPACE}/configmaps/{replicas.NAME}"
 _POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
 _TIME = "2027-01-01T00:00:00Z"
 _CLAIM = {
@@ -93,11 +101,12 @@ def reconcile(world: World, etcd: Etcd) -> None:
         _bind(world, etcd, claim)
     for volume in objects(etcd, VOLUMES).values():
         _reclaim(world, etcd, volume)
+    _replicate(world, etcd)
 
 
 def settle(world: World, etcd: Etcd) -> None:
     """Let the controllers finish their work. Otherwise they advance only with each request to the API."""
-    for _ in range(4):  # a new Pod needs a few passes
+    for _ in range(6):  # a new Pod and a new replica need a few passes
         reconcile(world, etcd)
 
 
@@ -157,7 +166,8 @@ def _bind(world: World, etcd: Etcd, claim: Object) -> None:
             "local": {"path": f"/var/lib/hanse/volumes/{name}/{LOCAL_SUBVOLUME}"},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
         }
-        _create(etcd, VOLUMES, name, {"annotations": {PROVISIONED_BY: LOCAL_PROVISIONER}}, spec=spec)
+        labels = {replicas.REPLICATED: "true"} if spec["storageClassName"] == "replicated" else {}
+        _create(etcd, VOLUMES, name, {"annotations": {PROVISIONED_BY: LOCAL_PROVISIONER}, "labels": labels}, spec=spec)
     holder = etcd.objects.get(f"{VOLUMES}/{name}", {}).get("spec", {}).get("claimRef", {})
     if holder.get("uid") == claim["metadata"]["uid"]:
         _change(etcd, CLAIMS, claim, {"spec": {"volumeName": name}, "status": {"phase": "Bound"}})
@@ -174,6 +184,58 @@ def _reclaim(world: World, etcd: Etcd, volume: Object) -> None:
         host.volumes.pop(name_of(volume), None)
     if host or f"{NODES}/{node}" not in etcd.objects:
         del etcd.objects[f"{VOLUMES}/{name_of(volume)}"]
+
+
+def _replicate(world: World, etcd: Etcd) -> None:
+    """A copy takes one pass, and only a node that is out of service is given up."""
+    before, records = replicas.records_in(etcd.objects.get(RECORDS)), {}
+    for name, volume in objects(etcd, VOLUMES).items():
+        claim = etcd.objects.get(f"{CLAIMS}/{volume['spec']['claimRef']['name']}")
+        if replicas.is_replicated(volume) and claim and claim["spec"].get("volumeName") == name:
+            records[name], reason = _next_record(
+                world, etcd, name, before.get(name) or Record(node=host_of_volume(volume))
+            )
+            _change(etcd, VOLUMES, volume, {"spec": {"nodeAffinity": affinity_for(records[name].node)}})
+            _change(
+                etcd, CLAIMS, claim, {"status": {"conditions": [{"type": replicas.CONDITION, "reason": reason.value}]}}
+            )
+    if records != before:
+        data = {name: record.encode() for name, record in records.items()}
+        etcd.put(RECORDS, {"metadata": {"name": replicas.NAME, "namespace": replicas.NAMESPACE}, "data": data})
+
+
+def _next_record(world: World, etcd: Etcd, name: str, record: Record) -> tuple[Record, Reason]:
+    nodes = objects(etcd, NODES)
+    up = {node: world.named(node) for node in nodes if is_ready(nodes[node])}
+    usable = [node for node in up if not nodes[node]["spec"].get("unschedulable")]
+    if record.replica not in nodes:
+        record = replace(record, replica="", others=tuple(node for node in record.others if node in nodes))
+    if record.node not in up:
+        if record.replica in usable and _is_off(nodes.get(record.node, {"spec": {}})):
+            up[record.replica].volumes[name] = Volume(list(up[record.replica].replicas[name]))
+            return Record(node=record.replica), Reason.PROMOTING
+        return record, Reason.WAITING_FOR_NODE
+    for node in up.keys() & set(record.others):
+        up[node].replicas[name] = tuple(up[record.node].volumes[name].numbers)
+    is_used = any(pod["status"].get("volume") == name for pod in objects(etcd, PODS).values())
+    if record.replica in usable:
+        if record.node in usable or is_used:
+            return replace(record, others=(record.replica,)), Reason.REPLICATED
+        up[record.replica].volumes[name] = up[record.node].volumes.pop(name)
+        return handed_over(record, record.replica), Reason.SWITCHING
+    if target := next((node for node in record.others if node in usable), ""):
+        return replace(record, replica=target), Reason.REPLICATED
+    may_return = record.replica and record.node in usable and LEAVING not in annotations_of(nodes[record.replica])
+    free = sorted(
+        (node for node in usable if node != record.node), key=lambda node: bool(nodes[node]["spec"].get("taints"))
+    )
+    targets = [] if may_return else free[:1]
+    reason = Reason.REPLICA_UNAVAILABLE if record.replica else Reason.FIRST_COPY if targets else Reason.NO_OTHER_NODE
+    return replace(record, others=(*record.others, *targets)), reason
+
+
+def _is_off(node: Object) -> bool:
+    return any(taint["key"] == OUT_OF_SERVICE for taint in node["spec"].get("taints") or ())
 
 
 def serve_copies(world: World, host: Host, method: str, parts: list[str], query: Mapping[str, str], body: Any) -> Any:

@@ -86,6 +86,7 @@ class Host:
     """The units that systemd keeps starting."""
     processes: dict[str, Process] = field(default_factory=dict)
     volumes: dict[str, Volume] = field(default_factory=dict)
+    replicas: dict[str, tuple[int, ...]] = field(default_factory=dict)
 
     def below(self, path: str) -> list[str]:
         return [name for name in self.files if name == path or name.startswith(f"{path}/")]

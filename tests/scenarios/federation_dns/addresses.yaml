@@ -100,3 +100,28 @@
   ready: 1
   addresses: [192.0.2.1]
   faults: [no ready endpoint of the Service has the port https]
+- name: a Pod that is published although it is not ready is a fault, but keeps its address
+  spec: {type: NodePort, externalTrafficPolicy: Local}
+  nodes: {a: {InternalIP: [10.0.0.1]}}
+  endpoints: [{endpoints: [{addresses: [10.1.0.1], nodeName: a, conditions: {ready: true, serving: false}}]}]
+  ready: 1
+  addresses: [10.0.0.1]
+  faults: [the Service has no ready endpoints]
+- name: with a Local traffic policy the nodes of such Pods, and of terminating ones, are left out
+  spec: {type: NodePort, externalTrafficPolicy: Local}
+  nodes: {a: {InternalIP: [10.0.0.1]}, b: {InternalIP: [10.0.0.2]}, c: {InternalIP: [10.0.0.3]}}
+  endpoints:
+  - endpoints:
+    - {addresses: [10.1.0.1], nodeName: a, conditions: {ready: true, serving: false}}
+    - {addresses: [10.1.0.2], nodeName: b, conditions: {ready: true, serving: true, terminating: true}}
+    - {addresses: [10.1.0.3], nodeName: c}
+  ready: 3
+  addresses: [10.0.0.3]
+  faults: []
+- name: nodes replace a load balancer without a fault if they have its ports
+  spec: {type: LoadBalancer, ports: [{port: 30080, nodePort: 30080}]}
+  nodes: {a: {InternalIP: [10.0.0.1]}}
+  endpoints: [{ports: [{port: 80}], endpoints: [{addresses: [10.1.0.1]}]}]
+  ready: 1
+  addresses: [10.0.0.1]
+  faults: []

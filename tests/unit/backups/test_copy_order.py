@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from cluster.backups.instant.copies import InstantCopies, Taken, _Volume
+from cluster.backups.instant.copies import InstantCopies, LocatedVolume, Taken
 from cluster.clock import utc_now
 
 
@@ -15,7 +15,7 @@ class RecordedCopies(InstantCopies):
 
     async def _volume(self, name):
         role, node = name.split("@")
-        return _Volume(node, role, is_copied_first=role == "replica")
+        return LocatedVolume(node, role, is_copied_first=role == "replica")
 
     async def _change(self, _method, path, _kind, **_params):
         node = path.split("/")[4]

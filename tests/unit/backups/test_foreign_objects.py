@@ -89,6 +89,7 @@ def test_the_pod_that_restores_files_takes_no_selinux_type_from_the_source():
         named("Secret") | {"metadata": {"name": "a", "labels": {"a": 1}}},
         named("Secret") | {"metadata": {"name": "a", "ownerReferences": [{}]}},
         named("PersistentVolumeClaim"),
+        named("PersistentVolumeClaim", spec={"selector": {"matchLabels": 1}}),
         named("Service"),
         named("ServiceAccount") | {"metadata": {"name": "default"}, "imagePullSecrets": 1},
         named("Deployment", "apps/v1", spec={"template": {"spec": 1}}),

@@ -98,6 +98,13 @@ def test_emptied_volume_is_inferred_from_its_files(before, now, expected):
     assert not was_emptied({"metadata": {"annotations": {MAY_BE_EMPTIED: "true"}}}, before, now)
 
 
+def test_a_log_that_is_truncated_while_the_claim_changes_its_node_does_not_empty_it():
+    replicated = {**CLAIM, "status": {"conditions": [{"type": "SurvivesNodeLoss"}]}}
+    before, renumbered = small((2, 8192), (3, 4000000)), small((9, 16384))
+    assert (was_emptied(CLAIM, before, renumbered), was_emptied(replicated, before, renumbered)) == (True, False)
+    assert was_emptied(replicated, small((2, 90000)), small((3, 100)))
+
+
 def test_backups_of_an_older_release_keep_their_place_whatever_the_clock_says():
     catalog = written(
         released("a", 1), released("b", 20), backup("c", 9), backup("d", 2), released("e", 21), backup("f", 3)

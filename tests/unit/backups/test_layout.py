@@ -111,6 +111,13 @@ def test_running_pods_take_room_unless_they_are_the_same_or_can_be_preempted():
     assert layout(TWO, [db, web], running, db="a").obstacle
 
 
+def test_one_replica_does_not_take_the_place_of_another():
+    moving, other = pod("db-0", "data-0", apart=["db"]), pod("db-1", "data-1", apart=["db"], nodeName="b")
+    site = Site(nodes=TWO, pods=[pod("db-0", "data-0", apart=["db"], nodeName="a"), other], keeps_replicas=True)
+    assert find_layout(site, "shop", [moving], {"data-0": ["a"]}).obstacle == ""
+    assert "anti-affinity" in find_layout(site, "shop", [moving], {"data-0": ["b"]}).obstacle
+
+
 def test_a_search_without_a_result_ends():
     pods = [pod(f"db-{number}", f"d{number}", apart=["db"]) for number in range(31)]
     nodes = [node(f"n{number}") for number in range(30)]

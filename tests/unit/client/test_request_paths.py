@@ -8,7 +8,7 @@ import pytest
 
 from cluster.api.resources import PODS, SECRETS
 from cluster.apiserver import router
-from cluster.backups.instant.copies import InstantCopies, _Volume
+from cluster.backups.instant.copies import InstantCopies, LocatedVolume
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.autoscaling.replicas import MetricError
@@ -31,7 +31,7 @@ async def test_a_name_that_would_leave_its_segment_is_not_sent(server, name, mon
     client, listener = server
 
     async def volume(*_):
-        return _Volume("node", "volume")
+        return LocatedVolume("node", "volume")
 
     monkeypatch.setattr(InstantCopies, "_volume", volume)
     for request in (

@@ -7,6 +7,8 @@ from typing import Any
 import pytest
 from aiohttp import web
 
+from cluster.api.resources import CONFIG_MAPS
+from cluster.api.storage import replicas
 from cluster.apiserver.registry.bootstrap_objects import TABLES
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
@@ -14,6 +16,8 @@ from cluster.controller_manager import credentials
 from cluster.controller_manager.catalogue import CONTROLLERS
 from cluster.controller_manager.credentials import AS_MANAGER, account_of, controller_credentials
 from cluster.machinery.status_errors import ApiError
+from cluster.maintenance.replicas import read_replicated_claims
+from tests.fakes.memory_api import MemoryApi, MemoryClient
 from tests.waiting import TIMEOUT
 
 
@@ -70,3 +74,16 @@ async def test_rejected_token_is_renewed(monkeypatch: pytest.MonkeyPatch) -> Non
                     continue
         renewing.cancel()
     await runner.cleanup()
+
+
+async def test_a_maintenance_window_may_read_the_replicated_claims():
+    """It reads them before each turn, so a refusal would keep every cluster from being patched."""
+    api = MemoryApi()
+    metadata, data = (
+        {"name": replicas.NAME, "namespace": replicas.NAMESPACE},
+        {"pvc-1": replicas.Record(node="n1").encode()},
+    )
+    await api.create(CONFIG_MAPS, {"metadata": metadata, "data": data})
+    client = MemoryClient(api, user=f"system:serviceaccount:kube-system:{account_of('maintenance-window-controller')}")
+    await read_replicated_claims(client)
+    assert client.refused == []

@@ -157,6 +157,28 @@ def test_unknown_kinds_show_what_members_agree_on() -> None:
     assert aggregate(template("Namespace", "v1"), [Reported("eu", {"phase": "Active"})]) is None
 
 
+def test_unknown_kinds_have_the_worst_condition_in_the_generations_of_the_template() -> None:
+    widget = template("Widget", "example.com/v1")
+    widget["metadata"]["generation"] = 5
+
+    def reported(cluster, status, observed=2, **more):
+        condition = {"type": "Ready", "status": status, "observedGeneration": observed, "lastTransitionTime": cluster}
+        return Reported(cluster, {"phase": "Running", "conditions": [condition], **more}, generation=2)
+
+    def conditions(*reports):
+        status = aggregate(widget, reports)
+        return [(each["type"], each["status"], each.get("observedGeneration")) for each in status["conditions"]]
+
+    eu = reported("eu", "True")
+    assert conditions(eu) == conditions(eu, reported("us", "True")) == [("Ready", "True", 5)]
+    assert conditions(eu, reported("us", "False")) == [("Ready", "False", 5)]
+    assert conditions(eu, reported("us", "True", observed=1)) == [("Ready", "True", 4)]
+    assert conditions(eu, Reported("us", None))[0] == ("Ready", "Unknown", 5)
+    with_address = eu, reported("us", "True", address="db.us")
+    assert conditions(*with_address) == [("Ready", "True", 5), ("ClustersAgree", "False", None)]
+    assert aggregate(widget, with_address).keys() == {"phase", "conditions"}
+
+
 def test_pods_of_unreachable_clusters_are_not_counted() -> None:
     def runs(count: int) -> dict[str, Any]:
         counts = dict.fromkeys(("replicas", "updatedReplicas", "readyReplicas", "availableReplicas"), count)

@@ -3,6 +3,7 @@
 import pytest
 
 from cluster.backups.inventory import Claim, Inventory, Owner, Workload
+from cluster.machinery.objects import copy_object
 from federation.dns.probes.targets import Probe
 from federation.failover.choice.start_order import stale_claims_of, with_first_replicas
 from federation.failover.choice.stopping import without_stop
@@ -87,6 +88,13 @@ def test_the_plan_names_single_replicas_while_the_application_might_run_without_
     assert [*single_replica_limits([primary, replica]), *single_replica_limits([primary])] == []
 
 
+def test_the_plan_does_not_name_a_workload_that_continues_from_its_replicated_claims():
+    database, cache = copy_object(stateful_set("db", 1)), stateful_set("cache", 1)
+    database["spec"]["volumeClaimTemplates"][0]["spec"]["storageClassName"] = "replicated"
+    (limit,) = single_replica_limits([database, cache])
+    assert "the node of StatefulSet cache." in limit
+
+
 def test_members_that_are_unready_during_an_election_leave_the_claim_to_its_node():
     (dead,), (missing,) = losses(3, 1, unready=2)
     assert (dead.claims, dead.workloads, missing.claims) == ((), ("StatefulSet db",), ("data-db-0",))
@@ -119,6 +127,10 @@ def test_replicas_start_in_order_unless_a_majority_is_too_few(needed, is_ordered
     template, stale = stateful_set("db", 3), ("data-db-0", "data-db-1")
     template["metadata"]["annotations"] = {NEEDED_REPLICAS: needed}
     assert stale_claims_of(template, DataState(stale_claims=stale)) == stale * is_ordered
+
+
+def test_replicas_start_together_if_only_the_pattern_of_their_claims_is_known_to_be_stale():
+    assert stale_claims_of(stateful_set("db", 3), DataState(stale_claims=("data-db-*", "data-db-0"))) == ()
 
 
 def ingress(*paths, host="shop.test", default=None):

@@ -4,13 +4,14 @@ import pytest
 import yaml
 
 from cluster.machinery.objects import Key, key_of
-from federation.dns.addresses import external_addresses
+from federation.dns.addresses import ServiceFacts, external_addresses
 from federation.dns.cluster_problems import cluster_problems
 from federation.dns.endpoints import FederatedService, MemberFacts, decide
 from federation.dns.faults import ENTRY, Endpoint, Fault
 from federation.dns.policies import read_policy
 from federation.dns.probes.targets import Probe
 from federation.dns.probes.verdicts import failed_for
+from federation.dns.public_addresses import address_rank
 from federation.dns.request_paths import Host, MemberObjects, host_facts
 from federation.dns.routes import ingress_facts, route_facts
 from federation.problems.names import of_names
@@ -85,6 +86,7 @@ def facts(*objects, absent=(), endpoints=None):
         lambda key: known.get(("Service", key)),
         lambda key: (ENDPOINTS | (endpoints or {})).get(str(key), []),
         lambda address: [each for each in objects if each["kind"] == "Service" and address in external_addresses(each)],
+        lambda key: ("Secret", key) in known,
     )
     routes = [each for each in (*absent, *objects) if each["kind"] in ("Ingress", "HTTPRoute")]
     return host_facts(Host(HOST, routes, {Key("shop", "elsewhere")}.__contains__), member)
@@ -208,6 +210,32 @@ def test_proxy_is_the_service_with_the_address_and_a_web_port(spec, endpoints, i
 
 
 SERVICE = FederatedService("shop", "main.ingress", "fed", "example.com", (HOST,))
+
+
+@pytest.mark.parametrize(
+    ("tls", "is_lacking"),
+    [
+        ([{"hosts": [HOST], "secretName": "there"}], False),
+        ([{"hosts": [HOST], "secretName": "gone"}], True),
+        ([{"hosts": ["*.example.com"], "secretName": "gone"}], True),
+        ([{"secretName": "gone"}], True),
+        ([{"secretName": "gone"}, {"secretName": "there"}], False),
+        ([{"hosts": ["other.example.com"], "secretName": "gone"}, {"hosts": [HOST]}], False),
+    ],
+)
+def test_host_needs_one_of_its_tls_secrets(tls, is_lacking):
+    secured = ingress({"/": "web"})
+    secured["spec"]["tls"] = tls
+    found = facts(secured, obj("Secret", "shop/there", {}))
+    assert [fault.part for fault in found.faults] == ["certificate"] * is_lacking
+
+
+def test_addresses_come_from_the_oldest_route_that_has_any():
+    def rank(day, *addresses):
+        listing = ingress({}, creationTimestamp=f"2026-01-0{day}T00:00:00Z")
+        return address_rank(listing, HOST, [None, ServiceFacts(addresses, (), 1)])
+
+    assert rank(2, ADDRESS) < rank(2, "10.0.0.1") < rank(3, ADDRESS) < rank(1)
 
 
 def member(name, *parts, **fields):

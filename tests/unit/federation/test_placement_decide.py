@@ -301,6 +301,9 @@ def test_readiness_comes_from_the_reported_status() -> None:
     assert not are_ready(
         daemons, [Assignment("east")], {"east": Report("Applied", status={"desiredNumberScheduled": 1})}
     )
+    new = Report("Applied", status={"desiredNumberScheduled": 0, "numberReady": 0}, generation=1)
+    assert not are_ready(daemons, [Assignment("east")], {"east": new}), "its controller has not seen it"
+    assert are_ready(daemons, [Assignment("east")], {"east": replace(new, status={"observedGeneration": 1})})
     assert are_ready(SETTINGS, [Assignment("east")], {"east": Report("Applied")})
     assert not are_ready(SETTINGS, [Assignment("east")], {})
 

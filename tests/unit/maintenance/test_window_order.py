@@ -41,3 +41,12 @@ def test_a_window_begins_with_a_worker_and_then_takes_the_hosts_that_the_last_di
         while progress.is_active:
             progress = advance(progress, dataclasses.replace(OPEN, is_open=len(progress.done) < turns), "turn")
         assert " ".join(progress.done) == expected
+
+
+def test_the_next_host_waits_for_a_replica_without_stopping_the_window():
+    seen = dataclasses.replace(OPEN, awaited_replica="claim shop/db has no current replica", seconds_in_phase=3600)
+
+    progress = advance(begin(Progress(), "now"), seen, "turn")
+
+    assert (progress.turn, progress.waiting) == (None, seen.awaited_replica)
+    assert advance(progress, OPEN, "turn").turn.host == "w1"

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cluster.api.storage.classes import LOCAL_PROVISIONER
+from cluster.api.storage.replicas import CONDITION, Reason, Record, Term
 from cluster.controller_manager.volumes.local_capacity import capacity_of
 from cluster.node_autoscaler.history import History
 from cluster.node_autoscaler.local_data import CLOUD_DISK_ZONES
@@ -326,6 +327,50 @@ def test_nodes_that_cannot_be_emptied_do_not_hide_one_that_can(monkeypatch):
 
 
 # --- repairing ---
+
+
+def replicate(cluster, record, reason):
+    fields = add_volume(cluster, HOSTNAME_LABEL, [record.node])
+    cluster.objects["volume_claims"][0]["status"] = {"conditions": [{"type": CONDITION, "reason": reason}]}
+    cluster.objects["replica_records"] = {"data": record}
+    return fields
+
+
+@pytest.mark.parametrize(
+    ("nodes", "reason", "obstacle"),
+    [
+        (3, Reason.REPLICATED, ""),
+        (2, Reason.REPLICATED, "no other node can take its copy"),
+        (3, Reason.REPLICA_OUTDATED, "has no current replica"),
+        (3, Reason.POD_CANNOT_MOVE, "it has the only copy"),
+    ],
+)
+def test_a_replicated_claim_lets_its_node_go_if_it_can_switch_and_get_a_new_replica(nodes, reason, obstacle):
+    cluster = SimulatedCluster(pool())
+    idle, *busy = cluster.add_nodes(nodes)
+    for name in busy:
+        cluster.nodes[name]["metadata"]["annotations"] = {PREFIX + "scale-down-disabled": "true"}
+    cluster.add_pods(nodeName=idle, **replicate(cluster, Record(node=idle, replica=busy[0], others=(busy[0],)), reason))
+
+    assert not cluster.run(600).removals
+    decision = cluster.decide()
+
+    assert removed(decision) == ({} if obstacle else {idle: Cause.UNNEEDED})
+    assert obstacle in explanation(decision)
+
+
+def test_a_failed_node_is_repaired_only_after_its_claim_was_promoted():
+    cluster = SimulatedCluster(pool(minimum=4, maximum=4))
+    failed, other, *_ = cluster.add_nodes(4)
+    cluster.set_ready(failed, ready=False)
+    replicate(cluster, Record(node=failed, replica=other, others=(other,)), Reason.WAITING_FOR_NODE)
+    assert not cluster.run(HOUR).removals
+
+    term = Term(name="t", namespace="default", claim="data", node=failed, witness=other, complete_until="noon")
+    cluster.objects["replica_records"] = {"data": Record(node=other, others=(failed,), terms=(term,))}
+
+    [removal] = cluster.run(700).removals
+    assert (removal.member, "writes to claim default/data after noon" in removal.reason) == (failed, True)
 
 
 def test_repairs_wait_and_are_rate_limited_across_restarts():

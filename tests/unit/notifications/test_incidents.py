@@ -113,6 +113,16 @@ def problems(phase="Ready", placements=(), certificates=()):
     return [problem.reason for problem in found], exit_code([problem.severity for problem in found])
 
 
+def test_a_copy_that_a_ready_member_does_not_delete_is_a_problem():
+    def deleting(since):
+        spec = {"template": {"kind": "ConfigMap", "name": "a"}, "tombstones": [{"cluster": "east", "since": since}]}
+        return [{"spec": spec, "status": {"clusters": [{"name": "east", "state": "Deleting"}]}}]
+
+    assert problems(placements=deleting("2026-12-30T11:59:30Z")) == ([], 0)
+    assert problems(placements=deleting("2026-12-30T11:58:00Z")) == (["DeletionStuck"], 5)
+    assert problems("Unreachable", deleting("2026-12-30T11:58:00Z")) == (["MemberLost"], 1)
+
+
 def test_the_state_of_an_application_decides_its_problem():
     no_standby = schedule(holds=[{"reason": "NoStandby", "message": "no standby is available"}])
     assert problems(placements=[schedule()]) == ([], 0)

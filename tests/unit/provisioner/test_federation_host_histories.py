@@ -7,6 +7,9 @@ import random
 import pytest
 from click.testing import CliRunner
 
+from cluster.fencing.federation_trust import ANNOTATION, Trust
+from cluster.pki.pinning import pins_of
+from federation.agent.discovery import parse_cluster_info
 from federation.cli import federate
 from federation.host import hosts
 from federation.host.home import Home
@@ -56,6 +59,34 @@ def test_status_fails_while_hosts_have_two_stores_and_snapshots_come_from_the_ne
     assert [host["has_outdated_store"] for host in status.events[-1]["hosts"]] == [True, True, False]
     assert team.succeed("etcd", "snapshot", "sim").events[-1]["revision"] > 10**9
     assert "it has the current store" in str(team.run(["etcd", "replace", "sim", "host-3"]))
+
+
+def test_a_rotation_publishes_the_cas_and_waits_for_the_agents(team):
+    [etcd] = team.site._world.etcd_clusters.values()
+    info = "/api/v1/namespaces/kube-public/configmaps/cluster-info"
+    kubeconfig = json.dumps({"clusters": [{"name": "", "cluster": {}}]})
+    etcd.put(info, {"metadata": {"name": "cluster-info"}, "data": {"kubeconfig": kubeconfig}})
+    etcd.put("/apis/federation/v1beta1/clusters/edge", {"metadata": {"name": "edge"}, "spec": {"syncMode": "Pull"}})
+
+    def published():
+        found = parse_cluster_info(json.dumps(etcd.objects[info]).encode())
+        return pins_of(found.authority), found.signer
+
+    def rotate_after_the_agent_has_followed():
+        authorities, signer = published()
+        metadata = {"name": "cluster-edge", "annotations": {ANNOTATION: Trust(authorities, signer).text()}}
+        etcd.put(
+            "/apis/coordination.k8s.io/v1/namespaces/federation-system/leases/cluster-edge", {"metadata": metadata}
+        )
+        return team.run(["certs", "rotate-ca", team.cluster])
+
+    assert "the agent of edge has never reported" in str(team.run(["certs", "rotate-ca", team.cluster]).events)
+    (old, new), signer = published()
+    assert signer == old
+    assert "has no certificate from the new CA" in str(rotate_after_the_agent_has_followed().events)
+    assert published() == ((old, new), new)
+    assert rotate_after_the_agent_has_followed().exit_code == 0
+    assert published() == ((new,), new)
 
 
 def test_timeouts_follow_the_delay_unless_the_inventory_sets_them(team):

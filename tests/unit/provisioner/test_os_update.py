@@ -6,6 +6,7 @@ from unittest import mock
 
 import pytest
 
+from cluster.api.storage.replicas import Record
 from cluster.maintenance.packages import apt_output, dnf
 from cluster.maintenance.packages.kernels import kernels_in, passed_over
 from cluster.maintenance.packages.model import Installed, Package, Updates
@@ -34,10 +35,19 @@ Remv old-thing [1.0]
 NEWER = OsState(Pending(updates=Updates((Package("libc6", "1", "2"),))))
 
 
-def plan_os_update(spec, states, *, reboot, takes_turn=False):
+def plan_os_update(spec, states, *, reboot, takes_turn=False, records=()):
     run, others = planning_run(spec), (None, None, mock.Mock(), Results())
     updates = [HostUpdate(run, *others, host, states.get(host.name, OsState())) for host in spec.hosts]
-    return apply.plan_os_update(run, updates, mock.Mock(), UpdateOptions(reboot, 100, 300, takes_turn)).plan
+    return apply.plan_os_update(run, updates, mock.Mock(), UpdateOptions(reboot, 100, 300, takes_turn), records).plan
+
+
+def test_a_claim_and_its_replica_are_not_in_one_batch():
+    spec, records = local_cluster("dev", 7, "10.89.0.0/24", "/key"), [Record(node="dev-5", others=("dev-6",))]
+    plan = plan_os_update(spec, {host.name: NEWER for host in spec.hosts}, reboot=True, records=records)
+
+    hosts = [action.host for action in plan if action.id.endswith("/reboot")]
+    assert hosts[-3:] == ["dev-5", "dev-7", "dev-6"]
+    assert [action.id for action in plan if action.id.startswith("ready/")][-2:] == ["ready/dev-7", "ready/dev-6"]
 
 
 @pytest.mark.parametrize(("takes_turn", "after"), [(False, "ready/dev-4"), (True, "ready/dev-5")])

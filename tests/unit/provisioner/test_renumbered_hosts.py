@@ -94,6 +94,16 @@ def test_a_master_that_keeps_its_old_peer_address_is_detected(tmp_path):
             follow_advice(team)
 
 
+def test_an_upgrade_warns_of_an_old_peer_address(tmp_path):
+    with cluster(tmp_path) as (site, team):
+        dry_run = [*COMMANDS["upgrade"].prepare(team), "--dry-run"]
+        assert "etcd knows" not in str(team.run(dry_run).events)
+
+        site.set_peer_address("host-3", "127.8.1.3")
+
+        assert re.search(r"warning: etcd knows host-3 .*provision etcd repair sim", str(team.run(dry_run).events))
+
+
 def test_old_peer_addresses_are_reported_and_each_command_corrects_them(tmp_path):
     with cluster(tmp_path) as (site, team):
         for arguments in (["cluster", "sim"], ["etcd", "repair", "sim", "--replace=host-1"], []):

@@ -7,6 +7,8 @@ Source: k8s.io/kubernetes, pkg/apis/core/validation.
 import posixpath
 
 from cluster.api.internal_types import difference, shown
+from cluster.api.storage.local_volumes import host_of_volume, is_local
+from cluster.api.storage.replicas import is_replicated
 from cluster.api.validation.pods.scheduling import validate_node_selector
 from cluster.api.validation.rules import (
     IMMUTABLE,
@@ -178,7 +180,8 @@ def validate_volume_update(new: Object, old: Object) -> Errors:
         detail = f"spec.persistentvolumesource is immutable after creation\n{changes}"
         errors.append(field_errors.forbidden("spec.persistentvolumesource", detail))
     errors += immutable("volumeMode", new_spec.get("volumeMode"), old_spec.get("volumeMode"))
-    if old_spec.get("nodeAffinity") is not None:
+    follows_replica = is_replicated(old) and is_local(old) and host_of_volume(new)
+    if old_spec.get("nodeAffinity") is not None and not follows_replica:
         errors += _check_affinity_update(new_spec.get("nodeAffinity"), old_spec["nodeAffinity"])
     chosen, current = new_spec.get("volumeAttributesClassName"), old_spec.get("volumeAttributesClassName")
     if chosen is None and current is not None:

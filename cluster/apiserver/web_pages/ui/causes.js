@@ -103,3 +103,20 @@ function waitingText(containers) {
   const waiting = containers.find((container) => container.state?.waiting)?.state.waiting;
   return waiting?.message ?? "";
 }
+
+const OVERDUE = 90_000; // ms after which a replica's time shows that no controller checks it, as in survival.py
+
+/** Return whether a replicated claim would survive its node. */
+export function survivalState({ reason, message, copied, since }, now = Date.now()) {
+  const state = (word, tone, said = message) => ({ word, tone, since, cause: { key: `cause.${word}`, given: {}, said } });
+  if (reason === "WaitingForNode" || reason === "Promoting") return state("claimWaits", "bad");
+  if (reason && reason !== "Replicated") return state("atRisk", "warn");
+  if (!(now - Date.parse(copied) <= OVERDUE)) return { ...state("unchecked", "warn", ""), since: copied ?? since };
+  return { word: "replicated", tone: "good", since, cause: null };
+}
+
+/** Return the state of a replicated claim, which also shows that a promotion may have lost writes. */
+export function replicatedState(survival, now = Date.now()) {
+  const state = survivalState(survival, now);
+  return survival.missing && state.tone !== "bad" ? { word: "missingWrites", tone: "warn", since: state.since, cause: { key: "cause.missingWrites", given: {}, said: survival.missing } } : state;
+}

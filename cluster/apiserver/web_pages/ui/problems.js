@@ -1,13 +1,15 @@
 // Find the problems that need attention, worst first. Pure.
 
-import { podState } from "./causes.js";
+import { podState, replicatedState } from "./causes.js";
 import { byKind, kindOf, link } from "./kinds.js";
 import { pathsOf } from "./routes.js";
 
 const NEW = 120_000; // ms during which starting Pods are not reported
+const REBOOT = 900_000; // ms during which a claim without a replica is not reported
 
 /** Return a record's current state. A new object counts as starting during a grace period. */
 export function stateNow(record, now = Date.now()) {
+  if (record.survival) return replicatedState(record.survival, now);
   return record.kind === "pods" && record.object ? podState(record.object, now) : record.state;
 }
 
@@ -82,7 +84,10 @@ export function otherProblems({ claims, scalers, ingresses, events, stateOf }, n
     .map((event) => [`${event.about.namespace}/${event.about.name}`, event.message]));
   const ofClaim = (claim) => {
     const said = claim.state.word === "unbound" && warned.get(`${claim.namespace}/${claim.name}`);
-    return said ? withCause(claim, "warn", "cause.unbound", {}, said) : claim.state.cause && claim;
+    if (said) return withCause(claim, "warn", "cause.unbound", {}, said);
+    const state = stateNow(claim, now);
+    const isBrief = now - Date.parse(state.since) < ({ atRisk: REBOOT, unchecked: NEW }[state.word] ?? -Infinity);
+    return state.cause && !isBrief && { ...claim, state };
   };
   // Pods that exist but are not ready are reported separately.
   const ofIngress = (ingress) => {

@@ -154,6 +154,19 @@ export function eventRecord(event) {
   };
 }
 
+const WITHOUT_REPLICA = ["federation.hanse.io/retained", "backup.hanse.io/standby", "backup.hanse.io/session"];
+
+/** Return what a replicated claim says about its replica, or null for any other claim. */
+function survivalOf({ metadata, spec, status }) {
+  const isTemporary = WITHOUT_REPLICA.some((label) => label in (metadata.labels ?? {})) || metadata.ownerReferences?.some((owner) => owner.kind === "Pod");
+  const condition = status.conditions?.find((entry) => entry.type === "SurvivesNodeLoss");
+  if (isTemporary || !(condition || spec.storageClassName === "replicated")) return null;
+  return {
+    reason: condition?.reason ?? "", message: condition?.message ?? "", copied: condition?.lastProbeTime ?? null,
+    since: condition?.lastTransitionTime ?? metadata.creationTimestamp, missing: metadata.annotations?.["local.hanse.io/missing-writes"] ?? "",
+  };
+}
+
 export function claimRecord(claim) {
   const phase = claim.status?.phase ?? "Pending";
   return {
@@ -162,6 +175,8 @@ export function claimRecord(claim) {
     className: claim.spec?.storageClassName ?? "",
     size: quantity(claim.status?.capacity?.storage ?? claim.spec?.resources?.requests?.storage),
     modes: claim.spec?.accessModes ?? [],
+    isLocal: claim.metadata.annotations?.["volume.kubernetes.io/storage-provisioner"] === "local.hanse.io",
+    survival: phase === "Bound" ? survivalOf(claim) : null,
     state: { word: phase === "Bound" ? "bound" : phase === "Lost" ? "lost" : "unbound", tone: phase === "Bound" ? "good" : phase === "Lost" ? "bad" : "warn", cause: phase === "Lost" ? { key: "cause.lost", given: {}, said: "" } : null, since: claim.metadata.creationTimestamp },
   };
 }

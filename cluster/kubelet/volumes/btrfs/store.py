@@ -3,6 +3,7 @@ The subvolumes of this node's volumes, and their instant copies. Blocking. Metho
 
     volumes/NAME/current/files          what Pods mount
     volumes/NAME/current/fitted         exists once the files have fitted the claim, whose size is then enforced
+    volumes/NAME/current/role           exists while no Pod may mount the files, see roles.py
     volumes/NAME/copies/COPY/files      a read-only copy, with its record beside it
     volumes/NAME/checkpoint/files       what has arrived of a copy, see checkpoints.py
     work/RANDOM                         what is being prepared, or has been deleted
@@ -23,6 +24,7 @@ from typing import Annotated
 
 import msgspec
 
+from cluster.api.storage.local_volumes import Role
 from cluster.kubelet.volumes.btrfs import quotas, sizing, subvolumes
 from cluster.kubelet.volumes.btrfs.pool import DIRECTORY, Pool
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, reserved_bytes
@@ -35,7 +37,7 @@ log = logging.getLogger(__name__)
 COPY_NAME = re.compile(r"[a-z0-9][a-z0-9-]{0,99}")
 FILES = "files"
 MAX_COPIES = 64
-_RECORD, _FITTED = "record.json", "fitted"
+_RECORD, _FITTED, _ROLE = "record.json", "fitted", "role"
 
 
 class Missing(VolumeError):
@@ -89,6 +91,30 @@ class Store:
     def files(self, volume: str) -> Path:
         return self._volume(volume) / "current" / FILES
 
+    def role(self, volume: str) -> tuple[Role, str]:
+        """Return the volume's role, and the token with which a closed one is opened."""
+        try:
+            role, _, token = self.files(volume).with_name(_ROLE).read_text().partition(" ")
+        except FileNotFoundError:
+            return Role.ACTIVE, ""
+        return Role.REPLICA if role == Role.REPLICA else Role.CLOSED, token
+
+    def set_closed(self, volume: str, *, is_closed: bool) -> None:
+        path = self.files(volume).with_name(_ROLE)
+        if is_closed:
+            write_atomically(path, f"{Role.CLOSED} {secrets.token_hex(8)}".encode())
+        else:
+            path.unlink(missing_ok=True)
+            sync_path(path.parent)
+
+    def current_files(self, volume: str, *, for_writing: bool) -> Path:
+        """Like `files`, but raises an error if another node has the current ones, or is about to get them."""
+        if (role := self.role(volume)[0]) is Role.REPLICA:
+            raise VolumeError(f"this node has only a replica of volume {volume}")
+        if role is Role.CLOSED and for_writing:
+            raise VolumeError(f"volume {volume} is being handed over to another node")
+        return self.files(volume)
+
     def has_fitted(self, volume: str) -> bool:
         return self.files(volume).with_name(_FITTED).exists()
 
@@ -126,7 +152,11 @@ class Store:
 
         def is_equal(copy: tuple[str, str]) -> bool:
             with contextlib.suppress(Missing, FileNotFoundError):
-                return subvolumes.equals(self.copy_files(*copy), self.files(copy[0]))
+                (volume, name), records = copy, self.copies(copy[0])
+                # An alias is a snapshot of a copy, so only that copy can be compared with the files.
+                own = {(each.id, each.time) for each in records if each.name == name}
+                names = (each.name for each in records if (each.id, each.time) in own)
+                return any(subvolumes.equals(self.copy_files(volume, each), self.files(volume)) for each in names)
             return False
 
         if equal := list(filter(is_equal, copies)):
@@ -169,16 +199,29 @@ class Store:
         finally:
             self.end(work)
 
-    def create(self, volume: str) -> None:
+    def create(self, volume: str, *, as_replica: bool = False) -> None:
         """Create an empty volume, unless it exists."""
         with self.working() as work:
-            subvolumes.create(work / FILES)
-            (work / FILES).chmod(0o777)
-            if quotas.status(work).is_enabled:
-                (work / _FITTED).touch()
-                size = reserved_bytes(self.pool.path.parent / RESERVATIONS / volume)
-                quotas.limit(work / FILES, sizing.limit_for(size, 0, 0))
+            self._prepare_empty(volume, work, as_replica=as_replica)
             self.add_volume(volume, work)
+
+    def make_replica(self, volume: str) -> None:
+        """Delete the volume's files, and keep its copies."""
+        with self.working() as work:
+            self._prepare_empty(volume, work, as_replica=True)
+            with self._lock:
+                subvolumes.exchange(work, self.files(volume).parent)
+        subvolumes.sync(self.pool.path)
+
+    def _prepare_empty(self, volume: str, work: Path, *, as_replica: bool) -> None:
+        subvolumes.create(work / FILES)
+        (work / FILES).chmod(0o777)
+        if as_replica:
+            write_atomically(work / _ROLE, Role.REPLICA.encode())
+        if quotas.status(work).is_enabled:
+            (work / _FITTED).touch()
+            size = reserved_bytes(self.pool.path.parent / RESERVATIONS / volume)
+            quotas.limit(work / FILES, sizing.limit_for(size, 0, 0))
 
     def add_volume(self, volume: str, work: Path) -> None:
         """The files in `work` must be on disk: Btrfs can commit the rename before it writes their data."""
@@ -234,8 +277,9 @@ class Store:
             self._records.pop(volume, None)
             self._discard(self._volume(volume) / "copies" / name)
 
-    def share(self, source: str, name: str, target: str) -> None:
-        if self.has_copy(target, record := self.record(source, name)):
+    def share(self, source: str, name: str, target: str, new_name: str = "") -> None:
+        record = msgspec.structs.replace(self.record(source, name), name=new_name or name)
+        if self.has_copy(target, record):
             return
         with self.working() as work:
             subvolumes.snapshot(self.copy_files(source, name), work / FILES, read_only=True)

@@ -90,15 +90,18 @@ def sync(path: Path) -> None:
 
 
 def equals(copy: Path, source: Path) -> bool:
-    """Return whether `copy` is a snapshot of `source`, and no later transaction has changed that."""
-
-    def info(path: Path) -> tuple[int, bytes, bytes, int]:
-        with opened_directory(path) as files:
-            fcntl.ioctl(files, _INFO, result := bytearray(_INFO_FIELDS.size))
-        return _INFO_FIELDS.unpack(result)
-
-    (_, _, origin, taken), (changed, identity, _, _) = info(copy), info(source)
+    """Return whether one is a snapshot of the other, and no later transaction has changed `source`."""
+    (_, _, origin, taken), (changed, identity, _, _) = _info(copy), _info(source)
+    if origin == identity:
+        return changed <= taken
+    (_, identity, _, _), (changed, _, origin, taken) = _info(copy), _info(source)
     return origin == identity and changed <= taken
+
+
+def _info(path: Path) -> tuple[int, bytes, bytes, int]:
+    with opened_directory(path) as files:
+        fcntl.ioctl(files, _INFO, result := bytearray(_INFO_FIELDS.size))
+    return _INFO_FIELDS.unpack(result)
 
 
 def commit(path: Path) -> None:

@@ -72,7 +72,7 @@ class Snapshots:
     def _snapshot(
         self, volumes: Sequence[str], stack: contextlib.ExitStack, *, read_only: bool
     ) -> tuple[Taken, list[Path]]:
-        sources = [self._store.files(volume) for volume in volumes]
+        sources = [self._store.current_files(volume, for_writing=False) for volume in volumes]
         for volume, source in zip(volumes, sources, strict=True):
             if subvolumes.has_children(source):
                 raise VolumeError(f"volume {volume} contains Btrfs subvolumes, whose files a copy would lack")

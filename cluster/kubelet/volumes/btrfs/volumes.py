@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterable, Awaitable, Callable
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -76,10 +76,17 @@ class BtrfsVolumes:
         """Blocking. Raises InUse, VolumeError or OSError."""
         if not replace and self.store.began_as(volume, name):
             return
+        with self.unused(volume):
+            self.store.current_files(volume, for_writing=True)
+            self.store.activate(volume, name, replace=replace)
+
+    @contextlib.contextmanager
+    def unused(self, volume: str) -> Iterator[None]:
+        """Keep Pods from mounting the volume during the block. Blocking. Raises InUse if one has mounted it."""
         with locked(self._usage.root / volume, exclusive=True):
             if self._is_used(self.store.files(volume)):
                 raise InUse(f"a pod of this node uses volume {volume}")
-            self.store.activate(volume, name, replace=replace)
+            yield
         self._usage.forget(volume)
 
     async def receive(self, transfer: transfers.Transfer, chunks: AsyncIterable[bytes]) -> None:

@@ -120,7 +120,7 @@ export function dataNow(stored, now, source) {
     down: outage?.message ?? "",
     deadNodes: (data.deadNodes ?? []).map((node) => ({ claims: [], ...node })),
     backupTime: backupTimeOf(data),
-    standby: [standby?.time && `copied to ${standby.cluster} ${ago(standby.time, now)}`, standby?.obstacle, standby?.message].filter(Boolean).join("; "),
+    standby: [standby?.time && `copied to ${standby.cluster} ${ago(standby.time, now)}`, ...Object.entries(standby?.earlier ?? {}).map(([claim, time]) => `claim ${claim} ${ago(time, now)}`), standby?.obstacle, standby?.message].filter(Boolean).join("; "),
     points: [...(data.points ?? []), ...(standby?.time && standby.until ? [{ ...standby, source: "Copy" }] : [])].reverse(),
     prediction: choice ? prospect(choice, now) : "",
     why: main ? `${main.message}${main.until ? ` (until ${clock(main.until)})` : ""}` : "",

@@ -1,19 +1,18 @@
 """Rejects a move to hosts that would lose a member, interrupt an operation on data or pause an application."""
 
-from cluster.api.resources import LEASES
 from cluster.backups.selection import list_all
-from cluster.client.rest import ApiClient, get_or_none
+from cluster.client.rest import ApiClient
 from cluster.earlier_releases import for_releases_until
-from cluster.machinery.objects import labels_of, name_of
-from federation.api.kinds import SYSTEM_NAMESPACE
+from cluster.machinery.objects import name_of
 from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
 from federation.errors import WrongInputError
 from federation.failover.applications.reading import read_states
 from federation.failover.records.reasons import Reason
 from federation.host.fleet import fleet
 from federation.host.home import Home
+from federation.host.lifecycle.guard_checks import has_outdated_agent
 from federation.host.member_kubeconfig import reachable_from_hosts
-from federation.membership.agents import FOLLOWS_SERVERS, is_pull, lease_name
+from federation.membership.agents import is_pull
 from federation.placement.members import member_of
 
 _NEEDS_FEDERATION = (Reason.FENCING_AT_RISK, Reason.CANNOT_FENCE)
@@ -41,8 +40,7 @@ async def require_movable(home: Home) -> None:
 
 @for_releases_until("0.4.0")
 async def _require_current_agent(home: Home, api: ApiClient, name: str) -> None:
-    heartbeat = await get_or_none(api, LEASES, lease_name(name), SYSTEM_NAMESPACE)
-    if heartbeat is not None and FOLLOWS_SERVERS not in labels_of(heartbeat):
+    if await has_outdated_agent(api, name):
         why = f"the agent of {name} is of Hanse 0.4.0 or earlier, and would stop applying changes"
         raise rejected(home, why, "Upgrade that agent, and run the same command again.")
 

@@ -4,11 +4,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 
+from cluster import bucket_trials
 from cluster.backups.errors import BackupError
 from cluster.backups.repository import CA, SESSION_TOKEN, Bucket, parse_location
 from cluster.fencing.bucket import BucketError
 from federation.errors import FederateError
-from federation.host.protection.keys import minio, trials
+from federation.host.protection.keys import minio
 from federation.host.protection.keys.holders import Holder, key_id_of
 from federation.host.protection.keys.reach import Reach, reach_of
 from federation.host.protection.keys.servers import UNKNOWN, Server, identify
@@ -60,8 +61,8 @@ class KeyChoice:
             return secret_values(self.bucket)
         try:
             issued = await minio.issue(self.bucket, self.namespace)
-            await trials.try_key(issued, self.namespace)
-            if not await trials.is_limited_to_prefix(issued, self.namespace):
+            await bucket_trials.try_key(issued, self.namespace)
+            if not await bucket_trials.is_limited_to_prefix(issued, self.namespace):
                 raise BucketError(f"the server ignores the policy of the key {key_id_of(issued.variables)}")
         except BucketError as error:
             what, again = f"namespace {self.namespace} got no key", "Fix the cause, and run the same command again."
@@ -87,7 +88,7 @@ async def choose_key(bucket: Bucket, namespace: str, holders: Sequence[Holder]) 
     """
     try:
         if not (choice := await _examine_key(bucket, namespace, holders)).untested:
-            await trials.try_listing(bucket, namespace)
+            await bucket_trials.try_listing(bucket, namespace)
             choice = replace(choice, server=await identify(bucket))
         is_narrowable = choice.server.issues_keys and not choice.reach.is_limited_to_prefix
         if is_narrowable and await minio.can_issue(bucket, namespace):

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
+from cluster import bucket_trials
 from cluster.backups.repository import REGION, Bucket
 from cluster.backups.waiting import for_each
 from cluster.fencing.bucket import BucketError
 from cluster.machinery.objects import Key, Object
 from cluster.net.buckets import provider_of
-from federation.host.protection.keys import trials
 from federation.host.protection.keys.holders import Holder, is_federations, is_same_key, namespaces_with
 from federation.host.protection.keys.servers import identify
 from federation.migration.exposure import Exposed
@@ -47,7 +47,7 @@ class Reach:
 
 async def reach_of(bucket: Bucket, namespace: str, holders: Iterable[Holder]) -> Reach:
     """Try the key on each repository of another namespace. Only reads. Raises BucketError for its own."""
-    is_limited_to_prefix = await trials.is_limited_to_prefix(bucket, namespace)
+    is_limited_to_prefix = await bucket_trials.is_limited_to_prefix(bucket, namespace)
     others = [each for each in holders if each.has_repository and each.secret.namespace != namespace]
     reached, doubts = set(), {}
 
@@ -80,20 +80,20 @@ async def _reaches(own: Bucket, other: Bucket, namespace: str) -> bool:
     """
     (endpoint, *_), (other_endpoint, name, prefix) = own.parts, other.parts
     if endpoint == other_endpoint:
-        return await trials.reaches(replace(own, url=other.url), namespace)
+        return await bucket_trials.reaches(replace(own, url=other.url), namespace)
     if provider_of(endpoint) and provider_of(other_endpoint):
         if provider_of(endpoint) != provider_of(other_endpoint):
             return False
         url = f"https://{urlsplit(other_endpoint).hostname}/{name}/{prefix}".rstrip("/")
-        return await trials.reaches(replace(own, url=url, variables={**own.variables, REGION: ""}), namespace)
+        return await bucket_trials.reaches(replace(own, url=url, variables={**own.variables, REGION: ""}), namespace)
     try:
-        if await trials.has_repository(replace(own, url=f"{endpoint}/{name}/{prefix}".rstrip("/")), namespace):
+        if await bucket_trials.has_repository(replace(own, url=f"{endpoint}/{name}/{prefix}".rstrip("/")), namespace):
             return True
     except BucketError as error:
-        if not trials.is_out_of_reach(error):
+        if not bucket_trials.is_out_of_reach(error):
             raise
         return False
-    if not await trials.has_repository(other, namespace):
+    if not await bucket_trials.has_repository(other, namespace):
         raise BucketError("the repository does not exist yet, so its endpoint may be that of the same server")
     return False
 
@@ -163,7 +163,7 @@ async def reached_by(exposed: Sequence[Exposed], holders: Sequence[Holder]) -> l
         thief, holder = pairs[index]
         with contextlib.suppress(BucketError):  # it stays "not-checked"
             for own in thief.buckets():
-                await trials.has_repository(own, thief.secret.namespace)
+                await bucket_trials.has_repository(own, thief.secret.namespace)
                 if await _reaches_any(own, holder):
                     sources[index] = "wide-key"
                     return

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from cluster import bucket_trials
 from cluster.api.resources import SECRETS
 from cluster.backups.repository import CA, REGION, SESSION_TOKEN, Bucket
 from cluster.backups.selection import list_all
@@ -15,7 +16,7 @@ from cluster.waiting import Wait
 from federation.api.resources import CLUSTERS
 from federation.errors import FederateError
 from federation.failover.definition.objects import own_object
-from federation.host.protection.keys import plan, trials
+from federation.host.protection.keys import plan
 from federation.host.protection.keys.choice import secret_values
 from federation.host.protection.keys.handover import Handover
 from federation.host.protection.keys.holders import (
@@ -194,7 +195,7 @@ async def _try_keys(changes: Sequence[Change], default: Bucket | None) -> None:
 
     async def attempt(target: tuple[Bucket, str]) -> None:
         try:
-            await trials.try_key(*target)
+            await bucket_trials.try_key(*target)
         except BucketError as error:
             advice = "Correct the key or its policy." if error.status else "To skip this test, add --no-verify."
             raise rejected(f"the new key failed a test in {target[0]}/{target[1]}: {error}", advice) from error
@@ -205,7 +206,7 @@ async def _try_keys(changes: Sequence[Change], default: Bucket | None) -> None:
         if (choice := change.choice)
         for url in change.holder.urls
     ]
-    await for_each([*targets, *([(default, trials.NO_NAMESPACE)] if default else [])], attempt)
+    await for_each([*targets, *([(default, bucket_trials.NO_NAMESPACE)] if default else [])], attempt)
 
 
 def _result(key_id: str, holders: Sequence[Holder]) -> Object:

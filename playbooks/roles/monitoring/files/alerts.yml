@@ -131,6 +131,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} reports {{ $labels.reason }}: run provision status"}
+      - alert: ReplicatedClaimAtRisk
+        # Without the reason, so that the wait continues when that changes.
+        expr: |
+          max by (cluster, namespace, persistentvolumeclaim) (
+            hanse_replicated_claim_survives{job="kube-state-metrics"}) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} would not survive its node: run provision status"}
       - alert: LocalStorageFailing
         expr: hanse_volume_problem{job="kubelet",level="critical",persistentvolumeclaim=""} > 0
         for: 1m

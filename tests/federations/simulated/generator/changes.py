@@ -8,8 +8,9 @@ from cluster.api.resources import NAMESPACES, PODS, SECRETS
 from cluster.backups.kinds import CLAIMS, RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
 from cluster.backups.repository import KEY_ID, SECRET_KEY
 from cluster.backups.standby.series import LOCAL_TIME
+from cluster.backups.workloads import mounted_claims
 from cluster.clock import utc_now
-from cluster.machinery.objects import Key, name_of
+from cluster.machinery.objects import Key, annotations_of, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time
 from federation.api.resources import PROPAGATION_POLICIES, PROTECTED_APPLICATIONS
@@ -19,7 +20,7 @@ from federation.host.protection.keys.holders import encoded, read_holders
 from federation.host.protection.keys.replacement import KeyReplacer
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import in_namespace
-from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE, QUORUM
+from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE, QUORUM, workload_of
 from tests.federations.simulated.generator.shapes import MAX_REPLICAS
 from tests.federations.simulated.generator.world import World
 
@@ -31,7 +32,9 @@ KEEP_SECONDS = 40
 async def _apply(world: World, title: str) -> None:
     world.predictions.changes()
     world.history.manifests = world.shape.manifests()
-    await world.run(f"helm upgrade: {title}", world.history.apply_manifests())
+    must_succeed = world.is_quiet and not world.story.has_faults
+    is_applied = await world.run(f"helm upgrade: {title}", world.history.apply_manifests())
+    world.expect(is_applied or not must_succeed, "without a fault, an upgrade is refused")
     world.needs_notice(10)
 
 
@@ -94,10 +97,23 @@ async def expand(world: World) -> None:
         await world.run(f"kubectl delete statefulset {NAME} --cascade=orphan", deletion)
         await asyncio.sleep(1)
         await _apply(world, f"expand the volumes of {NAME} to {shape.size}")
+        world.is_database_replaced = True
         await asyncio.sleep(10)
     elif claim := world.owner.claim():
         world.tell(f"$ kubectl patch pvc: expand {CLAIM}")
         world.owner.nodes.change(CLAIMS, claim, "spec", resources={"requests": {"storage": "5Gi"}})
+
+
+async def remove_annotations(world: World) -> None:
+    """An operator removes the annotations that it does not know from the claims that the database uses."""
+    site, name = world.owner, world.owner.name
+    pods = [each.pod for each in site.processes() if workload_of(each.pod) == NAME and name in world.reachable()]
+    for claim in filter(None, (site.claim(claim) for pod in pods for claim in mounted_claims(pod).values())):
+        if unknown := [key for key in annotations_of(claim) if "kubernetes.io/" not in key]:
+            patch = {"metadata": {"annotations": dict.fromkeys(unknown)}}
+            patching = world.clients[name].patch(CLAIMS, name_of(claim), patch, namespace=NAMESPACE)
+            await world.run(f"kubectl annotate pvc {name_of(claim)}: remove {', '.join(unknown)}", patching)
+    world.needs_notice(20)
 
 
 async def publish(world: World, way: str) -> None:
@@ -229,7 +245,10 @@ async def undo_deletion(world: World, what: str, seconds: str) -> None:
     await asyncio.wait([command], timeout=RESTORE_SECONDS)
     world.expect(command.done(), "the restore has not ended")
     story.check()
-    world.expect(not command.result(), f"the restore has notes: {command.result()}")
+    is_left = world.is_database_replaced and what == "policy"
+    notes = set(command.result()) - {f"StatefulSet {NAME} was created again, and is left as it is" * is_left}
+    world.expect(not notes, f"the restore has notes: {notes}")
+    world.is_database_replaced = False
     world.expect(not await list_deletions(api), "the deletion is still kept")
     await asyncio.sleep(3)
     story.is_deleted = False

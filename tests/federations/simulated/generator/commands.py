@@ -12,7 +12,7 @@ from cluster.backups.kinds import SCHEDULES
 from cluster.backups.repository import declared_repository
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import name_of
-from federation.api.resources import CLUSTERS
+from federation.api.resources import CLUSTERS, KIND_RULES
 from federation.failover.records.operation import Safeguard
 from federation.failover.records.requests import DATA_IN, RESTORE_IN
 from federation.host.fleet import Fleet
@@ -22,10 +22,12 @@ from federation.membership.leave import leave
 from federation.membership.ownership.claim import Claim
 from federation.migration.recovery.run import Contradiction, adopt, overwrite
 from federation.migration.recovery.survey import survey
+from tests.federations.simulated.data_applications import DATABASE_RULE
 from tests.federations.simulated.data_nodes import POOL
 from tests.federations.simulated.data_sites import NAME, NAMESPACE, Site
 from tests.federations.simulated.generator.changes import patch_schedule, start_operation
 from tests.federations.simulated.generator.world import REFUSALS, World
+from tests.federations.simulated.staged_application import put
 
 OPERATOR_SECONDS = 20
 """How often an operator who repairs something looks at the status."""
@@ -202,6 +204,12 @@ def follow_advice(world: World) -> None:
     """An operator who has to name a cluster knows where the application last ran."""
     holds = [(namespace, hold) for namespace, part in world.story.parts.items() for hold in part["holds"]]
     for namespace, hold in holds:
+        is_asked = hold["reason"] == "CannotStop" or "create a KindRule" in world.story.parts[namespace]["message"]
+        if is_asked and world.shape.has_operator and not world.shape.has_kind_rule:
+            world.shape.has_kind_rule = True
+            world.history.manifests = world.shape.manifests()
+            world.run("kubectl apply: a KindRule", put(world.stack.api, KIND_RULES, "", NAME, **DATABASE_RULE[1]))
+            return
         if hold["command"].startswith("federate data") and hold["reason"] != "RepositoryNotRead":
             words, owner = (command := hold["command"].replace("CLUSTER", world.story.owner)).split(), world.owner
             options = dict(zip(words, [*words[1:], ""], strict=True))

@@ -5,11 +5,14 @@ import contextlib
 import copy
 from collections.abc import AsyncIterator
 
+from cluster.api.storage.replicas import Reason, survival_of
 from cluster.backups.drills.isolation import namespace_name
-from cluster.backups.kinds import CLAIMS, DRILLS, RESTORES, SCHEDULES
+from cluster.backups.kinds import CLAIMS, DRILLS, RESTORES, RETAINED_REASON, SCHEDULES
 from cluster.clock import utc_now
+from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.timestamps import format_time
 from federation.membership.turns import turn_of
+from tests.federations.simulated.data_copies import REPLICATED_CLASS
 from tests.federations.simulated.data_nodes import EVICTION_SECONDS, GRACE_SECONDS
 from tests.federations.simulated.data_sites import NAMESPACE, workload_of
 from tests.federations.simulated.generator import commands
@@ -107,6 +110,8 @@ async def lose_node(world: World, name: str) -> None:
         pods = [each.pod for each in site.processes() if each.pod["spec"]["nodeName"] == name and not each.is_job]
         world.outcome["lost Pods"] = sorted(map(workload_of, pods))
         await world.node_fault(name, "power", LASTING)
+        # A replica takes over before the site calls the node not ready, and a failover could still follow.
+        await world.until(lambda: False, GRACE_SECONDS * bool(world.shape.replicated_claims))
 
 
 async def lose_bucket_and_site(world: World, seconds: str) -> None:
@@ -192,8 +197,32 @@ def _unfinished(world: World) -> str:
         return "a former cluster was not seen to stop"
     if world.shape.copy_seconds and status["standby"]["message"]:
         return f"the standby is not warm: {status['standby']['message']}"
+    if claims := _without_replicas(world):
+        return f"claims have no current replica: {claims}"
+    if volumes := _unsettled(world):
+        return f"the status does not name what a promotion has left behind: {volumes}"
     is_held = _reasons(world) - _HOLDS_AFTER_REPAIR or status["operation"]
     return "; ".join(part["message"] for part in world.story.parts.values()) if is_held else ""
+
+
+def _without_replicas(world: World) -> dict[str, object]:
+    """Return the condition of each. Pods that need different nodes may be unable to use theirs."""
+    site, fine = world.owner, (Reason.REPLICATED, Reason.POD_CANNOT_MOVE)
+    used = (site.claim(each["name"]) for part in world.story.parts.values() for each in part["claims"])
+    own = (claim for claim in used if claim and claim["spec"].get("storageClassName") == name_of(REPLICATED_CLASS))
+    conditions = {name_of(claim): survival_of(claim) for claim in own if len(site.machines) > 1}
+    return {name: each for name, each in conditions.items() if not (each and each.reason in fine)}
+
+
+def _unsettled(world: World) -> list[str]:
+    """Return the claims whose former node has not been compared, and those that have its files and are not listed."""
+    unmerged = (kept for part in world.story.parts.values() for kept in part["unmergedWrites"])
+    named, found = {(kept["cluster"], claim) for kept in unmerged for claim in kept["claims"]}, []
+    for site in world.sites.values() if world.shape.replicated_claims else ():
+        found += [term.claim for record in site.records().values() for term in record.terms if term.is_revoked]
+        reasons = {name: annotations_of(site.claim(name)).get(RETAINED_REASON, "") for name in site.claims()}
+        found += [name for name, why in reasons.items() if "from node" in why and (site.name, name) not in named]
+    return found
 
 
 async def _end_drills(world: World) -> None:

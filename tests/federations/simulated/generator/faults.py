@@ -96,7 +96,7 @@ async def slow_member_without_bucket(world: World, seconds: str, latency: str) -
 
 
 async def wrong_clock(world: World, name: str, error: str, seconds: str) -> None:
-    site = world.site(name)
+    site, world.story.has_wrong_clocks = world.site(name), True
     world.set_for_a_while(f"{WRONG_CLOCK} of {error} s in {site.name}", seconds, site, "clock_error", int(error))
 
 

@@ -5,14 +5,14 @@ import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from cluster.api.resources import CONFIG_MAPS, NAMESPACES, SERVICE_ACCOUNTS
+from cluster.api.resources import CONFIG_MAPS, ENDPOINTS, NAMESPACES, SERVICE_ACCOUNTS
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.kinds import DEFINITIONS
-from cluster.machinery.objects import copy_object
+from cluster.machinery.objects import copy_object, name_of
 from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
 from federation.host.protection.options import Options
 from tests.federations.simulated.data_applications import in_namespace
-from tests.federations.simulated.data_copies import CLASS, DEFAULT_CLASS
+from tests.federations.simulated.data_copies import CLASS, DEFAULT_CLASS, REPLICATED_CLASS
 from tests.federations.simulated.data_groups import FRONT, install_in
 from tests.federations.simulated.data_history import NAMES, DataHistory, starting_application
 from tests.federations.simulated.data_protection import (
@@ -26,7 +26,7 @@ from tests.federations.simulated.data_protection import (
 from tests.federations.simulated.data_restic import Storage
 from tests.federations.simulated.data_sites import NAMESPACE, Site, returning_member
 from tests.federations.simulated.data_workloads import DATABASE_DEFINITION
-from tests.federations.simulated.generator.shapes import Shape
+from tests.federations.simulated.generator.shapes import OUTSIDE_ENDPOINTS, Shape
 from tests.federations.simulated.properties import BINDINGS
 from tests.federations.simulated.stack import TENANT
 from tests.federations.simulated.staged_application import put
@@ -44,6 +44,7 @@ async def installed(
     settings = {"names": NAMES[: 2 + shape.has_north], "pulls": shape.pulls, "warm": bool(shape.copy_seconds)}
     settings |= {"nodes": dict.fromkeys(NAMES[: 2 - shape.has_idle_standby], shape.nodes), "has_names": has_names}
     settings |= {"has_probes": shape.has_probes, "manifests": shape.rules() if shape.deployed else shape.manifests()}
+    settings["has_replicas"] = bool(shape.replicated_claims)
     async with (
         starting_application(home, seed, is_checked=False, every_claim=True, **settings) as history,
         _running_twin(history, shape) if has_twin else contextlib.nullcontext(),
@@ -51,6 +52,8 @@ async def installed(
         east, has_state = history.sites["east"], shape.deployed == "in a member" and not has_twin
         for site in filter(None, (*history.sites.values(), east.twin)):
             site.namespaces, site.has_journal = (NAMESPACE, FRONT), shape.has_journal
+            if shape.replicated_claims and shape.deployed != "in a member":  # otherwise `federate protect` creates it
+                site.member.put(STORAGE_CLASSES, copy_object(REPLICATED_CLASS))
             if shape.has_dead_api:
                 site.lose_apis("solver.test/v1alpha1")
         east.nodes.has_twin = has_twin or bool(shape.front)
@@ -82,7 +85,7 @@ async def _deploy(history: DataHistory, shape: Shape) -> None:
     if shape.deployed == "in a member":
         if shape.is_group:
             await install_in(history, FRONT, shape.objects(FRONT))
-        await install(history, shape.objects())
+        await install(history, [*shape.objects(), *[OUTSIDE_ENDPOINTS] * shape.has_outside_service])
     elif shape.deployed == "before" and not shape.has_operator:  # without a policy, every member gets its resource
         await api.patch(CLUSTERS, "west", {"spec": {"unschedulable": True}})
         await history.apply_manifests()
@@ -101,6 +104,11 @@ async def _protect(history: DataHistory, shape: Shape) -> None:
     options = {"loss_seconds": shape.accepted_loss, "drills": False if shape.front or has_only_operator else None}
     lines = await protect(history, privileged=shape.tunes_kernel, **options)
     assert lines[-1] == f"Namespace {NAMESPACE} is Protected.", lines
+    if shape.has_outside_service:
+        name, subsets = name_of(OUTSIDE_ENDPOINTS[1]), OUTSIDE_ENDPOINTS[1]["subsets"]
+        assert any(f"Endpoints {name} does not fail over" in line for line in lines), "WRONG: the plan omits Endpoints"
+        kept = history.sites["east"].member.get(ENDPOINTS, name, NAMESPACE)
+        assert kept["subsets"][0]["addresses"] == subsets[0]["addresses"], "WRONG: east has lost its Endpoints"
     if shape.is_group:
         await (await protector(history, [])).protect(
             Options(namespace=FRONT, group=[NAMESPACE], bucket=BUCKET, **options), 600

@@ -1,12 +1,20 @@
-"""Checks that one site writes, that a failover has a cause, and that each write of the database is kept or reported."""
+"""
+Checks that one site writes, that a failover has a cause, and that each write of the database is kept or reported.
+
+With replicated claims, one node writes to each, and the loss of a node promotes either its replicas or another site.
+"""
 
 import math
 from collections import defaultdict
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from cluster.api.resources import NODES
+from cluster.api.storage.replicas import Reason, survival_of
 from cluster.clock import unix_time
 from cluster.machinery.objects import Object
+from tests.federations.simulated.data_protection import HOME
 from tests.federations.simulated.data_restic import Snapshot
 from tests.federations.simulated.data_sites import CLAIM, FILE, QUORUM, Site, Write, numbers_in
 from tests.federations.simulated.generator.story import Story, ranges, seconds_of
@@ -32,6 +40,24 @@ class Loss(NamedTuple):
         return self.site in ("", write.site) and self.since <= write.time < self.until + 1
 
 
+@dataclass
+class Death:
+    """A node without power or network, in a site in which nothing else has gone wrong since shortly before."""
+
+    node: str
+    claims: set[str]
+    """Those that the application needs."""
+    would_survive: bool
+    """Whether the condition of each of its claims has said so."""
+    promoted: set[str] = field(default_factory=set)
+    has_failed_over: bool = False
+
+
+def _would_survive(claim: Object) -> bool:
+    survival = survival_of(claim)
+    return survival is not None and survival.reason == Reason.REPLICATED and "waits" not in survival.message
+
+
 def numbers_of(snapshot: Snapshot) -> set[int]:
     return {number for path, data in snapshot.files.items() if path.endswith(FILE) for number in numbers_in(data)}
 
@@ -53,6 +79,8 @@ class Ledger:
         self._destroyed: set[int] = set()
         self._excused: set[int] = set()
         """The writes whose disk was destroyed when no backup had them."""
+        self._accepted: set[int] = set()
+        """The writes of a lost volume whose replacement the operator has accepted. Their copies must stay."""
         self._given_up: set[int] = set()
         """The writes that the owner has deleted, or has undone by going back in time."""
         self._emptied: dict[str, float] = defaultdict(lambda: -math.inf)
@@ -61,11 +89,15 @@ class Ledger:
         """When each site last lost any volume."""
         self._requested = self._moved = self._origin_began = -math.inf
         """When a restore on request and a move last ran, and when the current data began."""
+        self._promotions: list[Loss] = []
+        self._deaths: dict[str, Death] = {}
+        """By site."""
 
     # What the events tell.
 
     def trouble(self, *names: str) -> None:
         self._troubled |= dict.fromkeys(names, unix_time())
+        self._deaths = {name: death for name, death in self._deaths.items() if name not in names}
 
     def was_troubled(self, name: str) -> bool:
         return self._troubled[name] > unix_time() - NOTICE_SECONDS
@@ -77,6 +109,8 @@ class Ledger:
 
     def accepts_claims(self) -> None:
         """The operator has chosen to continue on the replacement of a lost volume."""
+        if self.has_lost_volume:
+            self._accepted |= self._destroyed
         self._origin_began = unix_time()
 
     def destroys(self, site: Site, claim: str) -> None:
@@ -102,14 +136,56 @@ class Ledger:
             has_nodes = not story.bucket.silent_nodes & site.machines.keys() and not site.nodes.without_runtime
             is_known = story.has_federation and (story.has_credential or site.name != "east")
             is_reachable = site.has_power and site.has_api and site.is_connected and not site.member.behaves.latency
+            death = self._only_death(site) if story.shape.replicated_claims and is_known and is_reachable else None
             if not (has_nodes and is_known and is_reachable):
                 self.trouble(site.name)
+            self._deaths |= {site.name: death} if death else {}
             if not (site.answers() and site.is_connected):
                 self._silent[site.name] = unix_time()
         self._read(story.status)
         self._check_standby(story.status.get("standby"))
         for write in sorted(story.new_writes, key=lambda write: write.site != story.owner):
             self._check_writer(write)
+        if story.shape.replicated_claims:
+            self._check_replicas()
+
+    def _only_death(self, site: Site) -> Death | None:
+        """Return the one that continues or has just happened, unless another node has a fault too."""
+        cordoned = {name for name in site.machines if site.member.get(NODES, name)["spec"].get("unschedulable")}
+        faulty = (self._story.bucket.silent_nodes & site.machines.keys()) | site.nodes.without_runtime | cordoned
+        if len(faulty) != 1 or ((machine := site.machines[node := min(faulty)]).has_power and machine.has_peers):
+            self._deaths.pop(site.name, None)
+            return None
+        if self.was_troubled(site.name) or site.name != self._story.owner or self._story.status["operation"]:
+            return death if (death := self._deaths.get(site.name)) and death.node == node else None
+        used = {each["name"] for part in self._story.parts.values() for each in part["claims"]}
+        claims = {name for name in used & site.claims().keys() if site.node_of(name) == node and self._is_needed(name)}
+        return Death(node, claims, all(_would_survive(site.claim(name)) for name in claims))
+
+    def _is_needed(self, claim: str) -> bool:
+        """Return whether the application is down without the claim."""
+        shape = self._story.shape
+        is_spare = (shape.is_quorum and claim.startswith(QUORUM)) or (shape.is_cache_optional and "cache" in claim)
+        return not is_spare and claim != HOME
+
+    def _check_replicas(self) -> None:
+        story = self._story
+        for site in self._sites.values():
+            for process in (each for each in site.processes() if not each.is_frozen):
+                for claim, folder in process.folders.items():
+                    node, record = process.pod["spec"]["nodeName"], site.records().get(folder.name)
+                    self._expect(not record or record.node == node, f"{node} writes to {claim}, which has left it")
+        for promotion in story.new_promotions:
+            since = -math.inf if story.has_wrong_clocks else promotion.complete_until
+            self._promotions += [Loss(since, unix_time(), promotion.site)] * (promotion.claim == CLAIM)
+            if death := self._deaths.get(promotion.site):
+                death.promoted.add(promotion.claim)
+        for name, death in self._deaths.items():
+            if death.has_failed_over and death.claims:
+                self._expect(not death.claims <= death.promoted, f"both the replicas in {name} and a copy are promoted")
+                self._expect(
+                    not death.would_survive, f"the application has left {name}, whose replicas could take over"
+                )
 
     def _read(self, status: Object) -> None:
         story, restore = self._story, status.get("lastRestore")
@@ -144,18 +220,13 @@ class Ledger:
     def _check_standby(self, standby: Object | None) -> None:
         """When the status shows a new copy, the standby has one with all earlier writes of the current data."""
         story = self._story
-        if (
-            not standby
-            or not standby["time"]
-            or standby["time"] == self._copy_time
-            or story.shape.is_quorum
-            or story.is_deleted
-        ):
+        if not standby or not standby["time"] or standby["time"] == self._copy_time:
             return
         self._copy_time, time = standby["time"], seconds_of(standby["time"])
-        nodes = {claim["name"]: claim["node"] for claim in story.status["claims"]}
-        not_ready = story.bucket.silent_nodes | self._sites[story.owner].nodes.without_runtime
-        if len(nodes) > 1 and (self.has_lost_volume or nodes.get(CLAIM) in not_ready):
+        if story.shape.is_quorum or story.is_deleted:
+            return
+        is_older = any(claim["name"] == CLAIM for claim in standby["olderClaims"])
+        if len(story.status["claims"]) > 1 and (self.has_lost_volume or is_older):
             return  # the standby keeps its last good copy of this claim, and updates the others
         if time > unix_time() - COPY_SECONDS and not story.status["operation"] and self._emptied[story.owner] < time:
             current = self._volume
@@ -170,6 +241,8 @@ class Ledger:
             self._expect(self._troubled[source] >= since, f"healthy {source} has lost writes")
             if self._damaged[source] >= since or self._requested > unix_time() - NOTICE_SECONDS:
                 return
+            if death := self._deaths.get(source):
+                death.has_failed_over = True
             self._expect(source not in self.has_maintenance, f"{source} has lost writes during announced maintenance")
             is_answering = self._story.shape.has_probes and self._silent[source] < unix_time() - NOTICE_SECONDS
             self._expect(not is_answering, f"{source} has lost writes while the application answered")
@@ -224,6 +297,7 @@ class Ledger:
         ]
         unnamed = self._without(application, *named, by_hand, passed_over, self._excused)
         self._expect(not unnamed, f"the status names no protected copy of the writes: {ranges(unnamed)}")
-        losses = [*self._restores.values(), *self._unmerged.values()]
-        unreported = [write for write in self._without(application) if not any(loss.covers(write) for loss in losses)]
+        losses = [*self._restores.values(), *self._unmerged.values(), *self._promotions]
+        missing = self._without(application, self._accepted)
+        unreported = [write for write in missing if not any(loss.covers(write) for loss in losses)]
         self._expect(not unreported, f"the reported loss does not cover the writes: {ranges(unreported)}")

@@ -13,7 +13,7 @@ from tests.federations.simulated.data_nodes import GRACE_SECONDS
 from tests.federations.simulated.data_protection import HOME
 from tests.federations.simulated.data_restic import is_among
 from tests.federations.simulated.data_sites import NAME, NAMESPACE, Site, Write, workload_of
-from tests.federations.simulated.generator.story import Story, ranges, seconds_of
+from tests.federations.simulated.generator.story import Promotion, Story, ranges, seconds_of
 
 NOTICE_SECONDS = 75
 """The status knows of a fault after this long, and of one of a node GRACE_SECONDS later."""
@@ -123,6 +123,9 @@ class Predictions:
         for write in () if story.is_recovering else story.new_writes:
             if write.site == story.previous_owner and write.claim not in self.given_up:
                 self._current[write.claim].add(write.number)
+        for promotion in story.new_promotions:
+            if promotion.site == story.owner == story.previous_owner:
+                self._check_promotion(promotion)
         for namespace, status in parts.items():
             restore, is_there = status["lastRestore"], status["cluster"] == story.owner
             if restore and is_there and restore["switchTime"] > self._switches[namespace]:
@@ -146,6 +149,14 @@ class Predictions:
         is_wrong = (is_apart or len(operations) > 1) and not self._story.is_recovering
         self._seconds_apart = self._seconds_apart + 1 if is_wrong else 0
         self._expect(self._seconds_apart <= REPORT_SECONDS, "the group is in two sites, or has several operations")
+
+    def _check_promotion(self, promotion: Promotion) -> None:
+        """The loss is within what the claim's annotation says. `Protected` promises nothing about it."""
+        lost = [] if (claim := promotion.claim) in self._destroyed else self._lost(claim)
+        unstated = [write for write in lost if write.time < promotion.complete_until]
+        self._expect(not unstated or self._story.has_wrong_clocks, f"the replica of {claim} lacks {ranges(unstated)}")
+        for numbers in (self._current[claim], (self._promised or {}).get(claim, set())):
+            numbers.difference_update(write.number for write in lost)
 
     def _check_stated_loss(self, namespace: str, restore: Object) -> None:
         story, named = self._story, restore["lostClaims"]

@@ -1,10 +1,10 @@
 """The applications of the histories, and sites in which they fit."""
 
 import random
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 
 from cluster.api.resources import CONFIG_MAPS, Resource
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 from federation.failover.inventory.patterns import NEEDED_REPLICAS
 from federation.failover.records.requests import DATA_IN
 from tests.fakes.member.controllers import STATEFUL_SETS
@@ -18,6 +18,7 @@ SCHEDULES = ("@every 15s", "@every 15s", "@every 1m", "@every 1m", "@every 5m", 
 MAX_REPLICAS = 2
 DATABASE_PORT = 5432
 UPLOADS = "uploads"
+OUTSIDE_SERVICE, OUTSIDE_ENDPOINTS = manifests.outside_service("outside")
 
 
 @dataclass
@@ -55,12 +56,16 @@ class Shape:
     """The size of a claim of the Deployment."""
     shares_files: bool = False
     """Whether that claim is ReadWriteMany, and the Deployment has two replicas."""
+    has_cloned_files: bool = False
+    """Whether that claim has a data source. A copy of it has none, and none can be added."""
     added: list[str] = field(default_factory=list)
     """Further StatefulSets."""
     has_job: bool = False
     has_cron_job: bool = False
     has_notebook: bool = False
     """Whether a program creates a claim and a Pod without an owner after `federate protect`."""
+    has_outside_service: bool = False
+    """Whether a Service has no selector, and a person has written its Endpoints in the member."""
     front: str = ""
     """What the front end has, if there is one: a `pod`, a Pod `with a claim`, `no pods` or only a `cron job`."""
     is_group: bool = False
@@ -71,6 +76,8 @@ class Shape:
     """Whether the Pods that need no labels have none."""
     cpus: int = 0
     """What each Pod requests."""
+    replicated_claims: str = ""
+    """Whether `all` claims have the class `replicated`, or only those of the `database`."""
     has_journal: bool = False
     """Whether each claim has a small file that shrinks from time to time, and at each start."""
     has_pull_secret: bool = False
@@ -132,7 +139,8 @@ class Shape:
     @property
     def can_have_twin(self) -> bool:
         """Whether the same steps install it in a site without a federation."""
-        return self.deployed == "in a member" and not (self.has_notebook or self.has_probes or self.max_age)
+        is_special = self.has_notebook or self.has_probes or self.max_age or self.replicated_claims
+        return self.deployed == "in a member" and not is_special
 
     @property
     def fits_one_node(self) -> bool:
@@ -149,12 +157,13 @@ class Shape:
             ),
             (self.is_cache_optional or self.web in ("near", "apart"), self.cache),
             (self.files, self.web),
-            (self.shares_files, self.files),
+            (self.shares_files or self.has_cloned_files, self.files),
             (self.is_group, self.front),
             (self.front, self.deployed == "in a member"),
             (self.published or self.has_notebook or self.accepted_loss or self.is_quorum, self.deployed),
-            (self.has_pull_secret, self.deployed == "in a member"),
+            (self.has_pull_secret or self.has_outside_service, self.deployed == "in a member"),
             (self.cache == self.web == "apart" or (self.is_spread and self.cache == "apart"), self.nodes == 3),
+            (self.replicated_claims, self.nodes > 1 and (self.copy_seconds or not self.deployed)),
             (self.bandwidth, self.copy_seconds),
             (self.pulls, self.has_north),
         )
@@ -199,7 +208,8 @@ class Shape:
         """Return the objects of one namespace for `federate protect`."""
         settings = CONFIG_MAPS, {"metadata": {"name": "settings"}, "data": {"a": "b"}}
         objects = [*self._workloads(), settings, *self.routes()] if namespace == NAMESPACE else []
-        objects += self._front_end() if namespace == self.namespace_of(UPLOADS) else []
+        objects += [OUTSIDE_SERVICE] * (self.has_outside_service and namespace == NAMESPACE)
+        objects += map(self._with_class, self._front_end()) if namespace == self.namespace_of(UPLOADS) else []
         return list(map(manifests.with_instant_copies, objects)) if self.copy_seconds else objects
 
     def _with_policy(self) -> list[Manifest]:
@@ -244,14 +254,20 @@ class Shape:
                 workloads[-1][1]["metadata"]["annotations"] = {NEEDED_REPLICAS: "0"}
         claims, rule = ["files"] * bool(self.files), {self.web: ["cache"]} if self.web in ("near", "apart") else {}
         claim = manifests.shared_claim if self.shares_files else manifests.claim
-        workloads += [claim(name, self.files) for name in claims]
+        files = [claim(name, self.files) for name in claims]
+        workloads += map(manifests.cloned, files) if self.has_cloned_files else files
         if self.web:
             workloads.append(manifests.deployment("web", self.pods()["web"], claims=claims, **rule))
         if self.has_job:
             workloads.append(manifests.job("setup"))
         if self.has_cron_job:
             workloads.append(manifests.cron_job("report", 2, claims=claims, near=["web"] * bool(claims)))
-        return list(map(self._varied, [*workloads, *map(manifests.stateful_set, self.added)]))
+        workloads += map(manifests.stateful_set, self.added)
+        return [self._with_class(self._varied(each)) for each in workloads]
+
+    def _with_class(self, manifest: Manifest) -> Manifest:
+        is_chosen = self.replicated_claims == "all" or (self.replicated_claims and name_of(manifest[1]) == NAME)
+        return manifests.with_replicas(manifest) if is_chosen else manifest
 
     def _varied(self, manifest: Manifest) -> Manifest:
         """Apply `cpus` and `lacks_labels` to a workload."""
@@ -319,4 +335,8 @@ def draw_shape(chance: random.Random, *, has_twin: bool = False) -> Shape:
     later = random.Random(str(chance.getstate()))  # it takes nothing from `chance`, so each seed keeps its events
     shape.has_pull_secret = later.random() < 0.4 and shape.deployed == "in a member"
     shape.has_dead_api = later.random() < 0.15
+    shape.has_cloned_files = later.random() < 0.4 and bool(shape.files)
+    shape.has_outside_service = later.random() < 0.3 and shape.deployed == "in a member"
+    if not has_twin and later.random() < 0.5 and replace(shape, replicated_claims="all").is_valid:
+        shape.replicated_claims = later.choice(("all", "all", "database"))
     return shape

@@ -1,6 +1,7 @@
 """What has happened in a history, what its status last showed, and which properties it has broken."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
 
 from cluster.clock import unix_time
 from cluster.machinery.objects import Object
@@ -8,6 +9,17 @@ from cluster.machinery.timestamps import parse_time
 from tests.federations.simulated.data_history import DataHistory
 from tests.federations.simulated.data_sites import NAMESPACE, Write
 from tests.federations.simulated.generator.shapes import Shape
+
+
+class Promotion(NamedTuple):
+    """A claim has continued from its replica."""
+
+    site: str
+    claim: str
+    node: str
+    """The one that it has left."""
+    complete_until: float
+    """What the site says about its writes, on the site's clock."""
 
 
 class Story:
@@ -23,7 +35,11 @@ class Story:
         self.new_writes: list[Write] = []
         """Those of the last second."""
         self._seen = len(self.writes)
-        self.has_faults = False
+        self.new_promotions: list[Promotion] = []
+        """Those of the last second."""
+        self._nodes: dict[str, str] = {}
+        """The node of each replicated volume."""
+        self.has_faults = self.has_wrong_clocks = False
         self.is_calm = True
         """Whether all faults have ended that will end."""
         self.has_federation = True
@@ -48,6 +64,17 @@ class Story:
         self.parts |= parts
         self.previous_owner, self.owner = self.owner, self.status.get("cluster") or self.owner
         self.new_writes, self._seen = self.writes[self._seen :], len(self.writes)
+        self.new_promotions = list(self._read_records())
+
+    def _read_records(self) -> Iterator[Promotion]:
+        for site in self.sites.values():
+            for volume, record in site.records().items():
+                former, self._nodes[volume] = self._nodes.get(volume, record.node), record.node
+                if term := next((each for each in record.terms if each.node == former != record.node), None):
+                    self.tell(f"  {term.claim} continues on {record.node}, with the writes until {term.complete_until}")
+                    yield Promotion(site.name, term.claim, former, seconds_of(term.complete_until))
+                elif former != record.node:
+                    self.tell(f"  a volume has moved from {former} to {record.node}")
 
     def tell(self, text: str) -> None:
         self.lines.append(f"{_clock(unix_time())} {text}")

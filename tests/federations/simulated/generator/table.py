@@ -52,6 +52,10 @@ def _is_copied(shape: Shape) -> bool:
     return not shape.is_replicated
 
 
+def _has_replicated_claims(shape: Shape) -> bool:
+    return bool(shape.replicated_claims)
+
+
 def _can_drill(shape: Shape) -> bool:
     """A drill runs without the operator's custom resource, so it needs another workload."""
     has_workload = not shape.has_operator or shape.cache or shape.web
@@ -73,6 +77,7 @@ EVENTS = {
     "add_workload": _change(3, changes.add_workload),
     "remove_workload": _change(1, changes.remove_workload),
     "expand": _change(2, changes.expand),
+    "remove_annotations": _change(3, changes.remove_annotations),
     "publish": _change(
         5,
         changes.publish,
@@ -128,6 +133,13 @@ EVENTS = {
     "dead_node": _fault(3, _of_node("power"), "any", _MAYBE_LASTING),
     "cordon": _fault(3, _of_node("new Pods"), "any", _MAYBE_LASTING),
     "drain": _fault(2, faults.drain, "any", _MAYBE_LASTING),
+    "drain_claim": _fault(16, faults.drain, f"{CLAIM} {CLAIM} web", _MAYBE_LASTING, applies=_has_replicated_claims),
+    "kill_claim_node": _fault(
+        16, _of_node("power"), f"{CLAIM} {CLAIM} {CLAIM} replica", _MAYBE_LASTING, applies=_has_replicated_claims
+    ),
+    "isolate_claim_node": _fault(
+        8, _of_node("network"), f"{CLAIM} {CLAIM} {CLAIM} replica", _SECONDS, applies=_has_replicated_claims
+    ),
     "full_disk": _fault(2, faults.full_disk, _SECONDS),
     "crowd_standby": _fault(5, faults.crowd_standby, "1 3 5", applies=lambda s: s.cpus),
     "take_name": _fault(0, faults.take_name),

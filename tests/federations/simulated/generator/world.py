@@ -58,6 +58,8 @@ class World:
         self.has_api = True
         """Whether the federation's API server runs."""
         self.is_secret_missing = self.has_snapshot = self.has_drills = False
+        self.is_database_replaced = False
+        """Whether the owner has orphaned its StatefulSet and applied another. That joins the next deletion."""
         self.outcome: dict[str, object] = {}
         """That of the disaster."""
 
@@ -138,7 +140,8 @@ class World:
         Return a node by its name, by a claim or a workload of the application, or by a role.
 
         `copy` has the standby's copy. `home` is in `east`, and often has the database. `spare` has the fewest Pods
-        there. `any` is in the site with the data or in its standby. The default is in the site with the data.
+        there. `any` is in the site with the data or in its standby. `replica` has that of the database's claim. The
+        default is in the site with the data.
         """
         if (site := self.sites.get(name.partition("-")[0])) and name in site.machines:
             return site, name
@@ -148,6 +151,8 @@ class World:
         busy = sorted((workload_of(each.pod), each.pod["spec"]["nodeName"]) for each in site.processes())
         if (claim := next(iter(site.claims()), "") if name == "copy" else name) in site.claims():
             return site, site.node_of(claim)
+        if name == "replica" and (record := site.record()) and record.replica:
+            return site, record.replica
         if name == "spare":
             nodes = [node for _, node in busy]
             return site, min(site.machines, key=lambda node: (not site.machines[node].has_power, nodes.count(node)))
@@ -157,14 +162,16 @@ class World:
     # Commands and faults.
 
     def run(self, title: str, command: Coroutine) -> asyncio.Task:
-        """Run a command in another terminal."""
+        """Run a command in another terminal. The task's result is whether it has succeeded."""
 
-        async def run() -> None:
+        async def run() -> bool:
             self.tell(f"$ {title}")
             try:
                 await command
             except REFUSALS as error:
                 self.tell(f"  `{title}` failed: {getattr(error, 'why', '') or repr(error)}")
+                return False
+            return True
 
         self.commands.append(task := asyncio.create_task(run()))
         return task
@@ -212,12 +219,14 @@ class World:
     async def node_fault(self, name: str, part: str, seconds: str) -> None:
         """The only node of a site also runs its API server."""
         site, name = self.node(name)
-        if len(site.machines) == 1 and part in ("power", "bucket"):
-            await self.outage(site, seconds, part)
+        if len(site.machines) == 1 and part in ("power", "bucket", "network"):
+            await self.outage(site, seconds, *(("link", "bucket") if part == "network" else (part,)))
             return
 
         async def apply() -> None:
             failed = {part for node, part in self._node_faults if node == name}
+            failed |= {"API server", "bucket"} if "network" in failed else set()
+            site.machines[name].has_peers = "network" not in failed
             if name != site.name:
                 (self.bucket.cut_off_nodes.add if "bucket" in failed else self.bucket.cut_off_nodes.discard)(name)
             site.nodes.cordon(name, on="new Pods" in failed)

@@ -7,6 +7,7 @@ from unittest import mock
 import pytest
 
 from cluster.api import resources
+from cluster.api.resources import CONFIG_MAPS
 from cluster.api.storage import annotations
 from cluster.api.storage.classes import LOCAL_PROVISIONER, STORAGE_CLASSES, local_class
 from cluster.backups.history.contents import lost_patch
@@ -362,11 +363,29 @@ def test_user_changes_to_the_class_are_not_reverted() -> None:
         assert (instant["parameters"], "annotations" in instant["metadata"]) == ({"backing": "btrfs"}, False)
         await api.delete(STORAGE_CLASSES, "", "local")
         await api.delete(STORAGE_CLASSES, "", "instant")
+        await api.delete(STORAGE_CLASSES, "", "replicated")
         await api.delete(DRIVERS, "", LOCAL_PROVISIONER)
         async with managed(api, CONTROLLERS):
             await asyncio.sleep(10)
         assert [c["metadata"]["name"] for c in api.list(STORAGE_CLASSES)] == ["own"]
         assert api.list(DRIVERS) == []
+
+    virtual_time.run(play())
+
+
+def test_an_upgraded_cluster_gets_only_the_class_replicated_and_only_once() -> None:
+    async def play() -> None:
+        api = MemoryApi()
+        mark = {"metadata": {"name": "hanse-local-volumes", "namespace": "kube-system"}, "data": {"made": "earlier"}}
+        await api.create(CONFIG_MAPS, mark)
+        async with managed(api, CONTROLLERS):
+            await asyncio.sleep(10)
+        classes = {each["metadata"]["name"]: each["parameters"] for each in api.list(STORAGE_CLASSES)}
+        assert classes == {"replicated": {"backing": "btrfs", "replicated": "true"}}
+        await api.delete(STORAGE_CLASSES, "", "replicated")
+        async with managed(api, CONTROLLERS):
+            await asyncio.sleep(10)
+        assert api.list(STORAGE_CLASSES) == []
 
     virtual_time.run(play())
 

@@ -12,15 +12,19 @@ import pytest_asyncio
 import yaml
 
 from cluster.api import resources
+from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups import kinds, restore
 from cluster.backups.catalog import Backup, Consistency, Record
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.claims import set_contents
+from cluster.backups.copy_memory import read_memory
+from cluster.backups.copy_pods import CopyPod
 from cluster.backups.creation import create_objects
 from cluster.backups.drills.namespace import create_namespace
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import Contents, contents_of
 from cluster.backups.privileges import CannotLimit, find_privileged
+from cluster.backups.provided_volumes import require_new_volumes
 from cluster.backups.repository import ClaimDirectory, Repository
 from cluster.backups.saved_objects import SavedObjects, restore_objects
 from cluster.backups.selection import list_all, read_application
@@ -302,6 +306,102 @@ async def test_a_restore_binds_a_provided_volume_only_if_the_user_names_its_clas
 
     assert await find_privileged(client, [claim, pod], "shop") == [claim, pod]
     assert await find_privileged(client, [claim, pod], "shop", {"host": "host"}) == [pod]
+
+
+async def test_a_claim_whose_selector_matches_no_volume_is_rejected_unless_it_exists(client):
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    claim = saved("PersistentVolumeClaim", "chosen", "v1", spec={**spec, "selector": {"matchLabels": {"disk": "a"}}})
+    await new_namespace(client, "selecting")
+    await client.create(STORAGE_CLASSES, {"metadata": {"name": "unused"}, "provisioner": "disks.test"})
+
+    with pytest.raises(BackupError, match="claim chosen has a selector that matches no free volume"):
+        await require_new_volumes(client, [claim], "selecting", may_bind=True)
+
+    await client.create(kinds.CLAIMS, {"metadata": {"name": "chosen"}, "spec": spec}, namespace="selecting")
+    await require_new_volumes(client, [claim], "selecting")
+
+
+NEEDY = yaml.safe_load("""
+paused: true
+selector: {matchLabels: {app: web}}
+template:
+  metadata: {labels: {app: web}}
+  spec:
+    priorityClassName: important
+    containers:
+    - name: main
+      image: web
+      envFrom: [{configMapRef: {name: settings}}, {secretRef: {name: login}}, {secretRef: {name: a, optional: true}}]
+    volumes:
+    - {name: cache, persistentVolumeClaim: {claimName: cache}}
+    - name: scratch
+      ephemeral:
+        volumeClaimTemplate:
+          spec: {storageClassName: fast, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+""")
+
+
+async def test_a_restore_names_what_a_copy_lacks_and_what_it_uses_of_the_original(client, monkeypatch):
+    accounts = {"User": "system:serviceaccount:{}:default", "Group": "system:serviceaccounts:{}"}
+    subjects = [
+        {"kind": kind, "name": name.format(each)} for each in ("shop", "shop-2") for kind, name in accounts.items()
+    ]
+    objects = [
+        saved("Deployment", "web", "apps/v1", spec=NEEDY),
+        saved("ConfigMap", "settings", "v1", data={"db": "db.shop.svc", "own": "db", "file": "index.shop"}),
+        saved("Service", "db", "v1", spec={"ports": [{"port": 5432}]}),
+        binding("ClusterRole", "view") | {"subjects": subjects},
+    ]
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}
+    record = Record(namespace=namespace, objects=objects, groups=[ClaimGroup()], snapshots={}, as_root=True)
+    backup = Backup(name="a", time=utc_now(), consistency=Consistency.LIVE, origin="a")
+    monkeypatch.setattr(restore, "find_backup", AsyncMock(return_value=restore.Found(backup, record)))
+    request, lines = replace(restore_request("needy"), source_namespace="shop", storage_classes={"fast": "slow"}), []
+
+    await restore.restore_application(client, request, lines.append, privileged=True)
+
+    assert [line.removeprefix("warning: Deployment web ").partition(",")[0] for line in lines[1:]] == [
+        "is paused",
+        "needs PersistentVolumeClaim cache",
+        "needs Secret login",
+        "needs PriorityClass important",
+        "needs StorageClass slow",
+        "uses Service shop/db (named in ConfigMap settings)",
+    ]
+    bound = [each["name"] for each in (await client.get(BINDINGS, "view", namespace="needy"))["subjects"]]
+    assert bound == [name.format(each) for each in ("needy", "shop-2") for name in accounts.values()]
+
+
+@pytest.mark.parametrize(
+    ("name", "limit", "quota", "expected"),
+    [
+        ("small", {}, "", "512Mi"),
+        ("large", {"default": {"memory": "1Gi"}}, "9Gi", "1Gi"),
+        ("maximum", {"max": {"memory": "200Mi"}}, "9Gi", "200Mi"),
+        ("ratio", {"maxLimitRequestRatio": {"memory": "2500m"}}, "9Gi", "80Mi"),
+        ("quota", {}, "1Gi", "256Mi"),
+        ("tight", {}, "128Mi", "64Mi"),
+    ],
+)
+async def test_copy_pods_get_the_memory_that_the_namespace_allows(client, name, limit, quota, expected):
+    await new_namespace(client, namespace := f"memory-{name}")
+    defaults = {"type": "Container", "default": {"memory": "64Mi"}, "defaultRequest": {"memory": "32Mi"}}
+    for kind, spec in (
+        ("limitranges", {"limits": [defaults | limit]}),
+        ("resourcequotas", {"hard": {"limits.memory": quota} if quota else {"pods": "9"}}),
+    ):
+        await client.create(resources.named(kind), {"metadata": {"name": "a"}, "spec": spec}, namespace=namespace)
+
+    async def is_counted():
+        return (await client.get(resources.named("resourcequotas"), "a", namespace=namespace))["status"].get("used")
+
+    await until(is_counted)
+    plan = CopyPod(
+        group=ClaimGroup(), image="a", hostname="a", writable=False, memory=await read_memory(client, namespace, 2)
+    )
+    pod = await client.create(resources.PODS, plan.manifest({"name": "a", "namespace": namespace, "labels": {}}))
+
+    assert pod["spec"]["containers"][0]["resources"] == {"requests": {"memory": "32Mi"}, "limits": {"memory": expected}}
 
 
 @pytest.mark.parametrize("level", [None, "privileged", "baseline"])

@@ -5,10 +5,10 @@ import contextlib
 
 import pytest
 
-from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NODES, PODS, named
+from cluster.api.resources import CONFIG_MAPS, NODES, PODS
 from cluster.backups.kinds import SESSION
 from cluster.clock import monotonic
-from cluster.machinery.objects import annotations_of, name_of
+from cluster.machinery.objects import annotations_of
 from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.maintenance import cordons
 from cluster.maintenance.drain_rules import Losses
@@ -18,66 +18,9 @@ from inventory.pools.model import POOL_LABEL
 from provisioner.actions.os_update.checks import SETTLE_SECONDS, ClusterChecks
 from provisioner.errors import ProvisionError
 from provisioner.operations import drain
-from tests.federations.simulated.stack import real_member
+from tests.federations.simulated.drained_nodes import BUDGETS, JOBS, two_nodes
 
-JOBS, BUDGETS = named("jobs.batch"), named("poddisruptionbudgets.policy")
 HOSTNAME = "kubernetes.io/hostname"
-
-
-class Site:
-    """The second node is cordoned until the drain, so that all Pods begin on the first."""
-
-    def __init__(self, api, names):
-        self.api, (self.first, self.second), self.lines = api, names, []
-
-    async def create(self, resource, name, spec):
-        await self.api.create(resource, {"metadata": {"name": name}, "spec": spec}, namespace="default")
-
-    async def deploy(self, name, replicas=1, *, budget=None, **pod):
-        selector, pod = {"matchLabels": {"app": name}}, {"containers": [{"name": name, "image": name}], **pod}
-        template = {"metadata": {"labels": {"app": name}}, "spec": pod}
-        await self.create(DEPLOYMENTS, name, {"replicas": replicas, "selector": selector, "template": template})
-        if budget:
-            await self.create(BUDGETS, name, {"selector": selector, **budget})
-
-    async def run_job(self, name, seconds):
-        pod = {"restartPolicy": "Never", "containers": [{"name": name, "image": name}]}
-        template = {"metadata": {"annotations": {RUN_SECONDS: str(seconds)}}, "spec": pod}
-        await self.create(JOBS, name, {"backoffLimit": 0, "template": template})
-
-    async def run_pod(self, name, metadata=None, **pod):
-        spec = {"nodeName": self.first, "containers": [{"name": name, "image": name}], **pod}
-        metadata = {"name": name, "labels": {"app": name}, **(metadata or {})}
-        await self.api.create(PODS, {"metadata": metadata, "spec": spec}, namespace="default")
-
-    async def claim(self, name, **source):
-        """Create a bound claim, and return the `volumes` of a Pod that uses it."""
-        shared = {"accessModes": ["ReadWriteMany"], "storageClassName": "manual"}
-        volume = {"metadata": {"name": name}, "spec": {"capacity": {"storage": "1Gi"}, **shared, **source}}
-        await self.api.create(named("persistentvolumes"), volume)
-        claim = {"resources": {"requests": {"storage": "1Gi"}}, "volumeName": name, **shared}
-        await self.create(named("persistentvolumeclaims"), name, claim)
-        return [{"name": name, "persistentVolumeClaim": {"claimName": name}}]
-
-    async def pods(self, app):
-        pods = (await self.api.list(PODS, label_selector=f"app={app}"))["items"]
-        return {name_of(pod): pod["spec"].get("nodeName") for pod in pods}
-
-    async def drain(self, seconds=20, **options):
-        await drain.cordon(self.api, self.second, unschedulable=False)
-        await drain.cordon(self.api, self.first)
-        return await drain.drain(self.api, self.first, seconds, self.lines.append, **options)
-
-
-@contextlib.asynccontextmanager
-async def two_nodes():
-    async with real_member(hollow_nodes=2) as api:
-        await asyncio.sleep(5)
-        site = Site(api, [name_of(node) for node in (await api.list(NODES))["items"]])
-        await drain.cordon(api, site.second)
-        await site.deploy("bystander")
-        await asyncio.sleep(3)
-        yield site
 
 
 async def test_a_successor_that_tolerates_the_cordon_stays_and_budgeted_pods_go_in_turns(stack):

@@ -59,6 +59,17 @@ def claim(name, **spec):
     return manifest("v1", "PersistentVolumeClaim", name, spec=STORAGE | spec)
 
 
+def volume(**spec):
+    spec |= {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/srv/files"}}
+    metadata = {"name": "NAMESPACE", "labels": {"disk": "NAMESPACE"}}
+    return {
+        "apiVersion": "v1",
+        "kind": "PersistentVolume",
+        "metadata": metadata,
+        "spec": spec | {"storageClassName": "NAMESPACE"},
+    }
+
+
 def copied_class(provisioner):
     obj = manifest("storage.k8s.io/v1", "StorageClass", "NAMESPACE", provisioner=provisioner)
     return merge_patch.apply(obj, {"metadata": {"annotations": {"federation.hanse.io/copy-of": "standard"}}})
@@ -110,6 +121,9 @@ HIGH = manifest("scheduling.k8s.io/v1", "PriorityClass", "high", value=9)
 RESTRICTED = {"name": "NAMESPACE", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}
 SHARED = {"metadata": {"annotations": {"federation.hanse.io/quota-scope": "Federation"}}}
 SHARED_CLAIM = claim("files", storageClassName="NAMESPACE", accessModes=["ReadWriteMany"])
+PAUSED = {"spec": {"paused": True}}
+DISKS = copied_class("disks.test")
+SELECTING = {"storageClassName": "NAMESPACE", "selector": {"matchLabels": {"disk": "NAMESPACE"}}}
 CASES = {
     # What the cluster has, what it would get, and a part of each refusal.
     "nothing is in the way": ([], [workload(), workload("StatefulSet", "db"), cron_job(), service(), SETTINGS], []),
@@ -186,6 +200,23 @@ CASES = {
         [copied_class("rancher.io/local-path")],
         [SHARED_CLAIM, claim("own", storageClassName="NAMESPACE")],
         ["PersistentVolumeClaim files", "copy of standard, which has no ReadWriteMany"],
+    ),
+    "paused rollout": ([], [merge_patch.apply(workload(), PAUSED)], ["no Pods of Deployment web, which is paused"]),
+    "claim selects no volume": ([DISKS], [claim("files", **SELECTING)], ["claim files has a selector that matches no"]),
+    "volume is not reserved": (
+        [DISKS, volume()],
+        [claim("files", **SELECTING)],
+        ["claim files would bind", "spec.claimRef"],
+    ),
+    "no volume without a class": (
+        [DISKS],
+        [claim("files", storageClassName="")],
+        ["no volume for the data: claim files"],
+    ),
+    "volume is reserved": (
+        [DISKS, volume(claimRef={"namespace": "NAMESPACE", "name": "files"})],
+        [claim("files", **SELECTING)],
+        [],
     ),
     "copied class that shares": ([copied_class("driver.longhorn.io")], [SHARED_CLAIM], []),
 }

@@ -124,6 +124,20 @@ async def test_a_job_without_data_is_shown_where_a_workload_reads_jobs(two_membe
     assert len(await east.items(PODS)) == 1
 
 
+async def test_a_finished_job_that_is_cleaned_up_in_its_member_does_not_run_again(two_members):
+    api, _, east, _ = await two_members.new_namespace("cleaned")
+    await api.put(policy("jobs", (JOBS,), "east"), job("migrate"))
+    result = result_of(await finished(api, "migrate"))
+
+    await east.delete(JOBS, "migrate", propagationPolicy="Background")
+    assert result_of(await finished(east, "migrate")) == result
+    await api.patch(JOBS, "migrate", {"metadata": {"labels": {"seen": "yes"}}})
+    await asyncio.sleep(5)
+
+    assert await east.names(JOBS, "seen=yes") == ["migrate"]
+    assert await started_pods(east) == 1
+
+
 async def test_a_restore_or_a_move_of_a_namespace_keeps_the_results(two_members):
     east = two_members.east.within("own")
     await east.put({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "own"}}, *ENDINGS)

@@ -28,7 +28,7 @@ from federation.membership.member_clients import member_config
 from federation.membership.tokens import kubeconfig_with
 from federation.membership.trust import bundle_in
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.certs.federation_gate import pending, pull_members
+from provisioner.actions.certs.federation_gate import pending
 from provisioner.operation_record import Stage
 from provisioner.phases import ca_generations
 from provisioner.phases.issue_certificates import issue_certificates
@@ -241,7 +241,6 @@ async def test_open_connections_hide_no_certificate_error(installed, joined):
 
 async def test_a_pull_mode_member_follows_its_rotation_and_reports_a_certificate_error(installed, member):
     async with pulling(installed, member):
-        assert await pull_members(installed.api) == ["east"], "a rotation of the federation's own CAs would stop"
         async with always_ready(installed, member):
             for stage in (Stage.TRUST, Stage.SIGN, Stage.DROP):
                 await member.advance(stage)

@@ -7,14 +7,16 @@ import pytest
 import pytest_asyncio
 
 from cluster.api.gateway_api.kinds import GATEWAYS, HTTP_ROUTES
-from cluster.api.resources import ENDPOINT_SLICES, NAMESPACES, NODES, SERVICES
+from cluster.api.resources import ENDPOINT_SLICES, NAMESPACES, NODES, SECRETS, SERVICES
 from cluster.clock import utc_now
 from federation.api.cluster_profiles import CLUSTER_PROFILES
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS, DNS_RECORD_SETS, PLACEMENTS
 from federation.controllers.dns.member_view import INGRESSES
 from federation.dns.cluster_problems import problems_in
+from federation.dns.recordsets import from_spec
 from federation.dns_server.service import DnsServerSettings, serve
+from federation.membership.remedies import restarts_only_services
 from federation.multicluster.kinds import EXPORTS, SERVICE_LABEL
 from federation.placement.rendering.node_ports import NODE_PORTS, PER_MEMBER
 from federation.problems.find import Observed, find_problems
@@ -51,16 +53,21 @@ class Shop:
         status = {"status": {"loadBalancer": {"ingress": [{"ip": address}]}}}
         await self.members[member].patch(SERVICES, name, status, subresource="status")
 
+    async def set_node_address(self, member, address, node="node-1"):
+        """The API server prefers InternalDNS, so it never connects to the address."""
+        addresses = [{"type": "InternalIP", "address": address}, {"type": "InternalDNS", "address": "localhost"}]
+        await self.members[member].patch(NODES, node, {"status": {"addresses": addresses}}, subresource="status")
+
     async def resolves(self, name, *expected):
         await until_equal(lambda: self.names.ask(f"{name}.shop.world.svc.{ZONE}"), list(expected))
 
     async def leads_to(self, host, *expected):
         await until_equal(lambda: self.names.ask(f"{host}.{ZONE}"), list(expected))
 
-    async def create_ingress(self, name, hosts):
+    async def create_ingress(self, name, hosts, addresses=ADDRESSES, **spec):
         """`hosts` has the Service for each path of each host."""
-        await self.api.put(obj(INGRESSES.api_version, "Ingress", name, spec=ingress_spec(hosts, ZONE)))
-        for member, address in ADDRESSES.items():
+        await self.api.put(obj(INGRESSES.api_version, "Ingress", name, spec=ingress_spec(hosts, ZONE) | spec))
+        for member, address in addresses.items():
             await until(lambda member=member: self.members[member].get(INGRESSES, name), f"the copy of {name}")
             status = {"status": {"loadBalancer": {"ingress": [{"ip": address}]}}}
             await self.members[member].patch(INGRESSES, name, status, subresource="status")
@@ -116,17 +123,51 @@ async def test_service_resolves_to_both_clusters_and_keeps_its_last_address(shop
 
 async def test_node_addresses_are_used_without_a_load_balancer(shop):
     for member, address in (("one", "198.51.100.1"), ("two", "198.51.100.2")):
-        status = {"status": {"addresses": [{"type": "InternalIP", "address": address}]}}
-        await shop.members[member].patch(NODES, "node-1", status, subresource="status")
+        await shop.set_node_address(member, address)
     for service_type in ("NodePort", "LoadBalancer"):
         name = f"by-{service_type.lower()}"
         await shop.create_service(name, service_type)
         for member in shop.members:
             await shop.serve(member, name)
         await shop.resolves(name, "198.51.100.1", "198.51.100.2")
-    # A load balancer that appears later takes precedence over the nodes.
+    host = "by-loadbalancer.shop.world.svc"
+    await shop.reports(host)
+    # A load balancer that appears later has other ports than the nodes, so they are only the fallback.
     await shop.balance("one", "by-loadbalancer", "192.0.2.7")
-    await shop.resolves("by-loadbalancer", "192.0.2.7", "198.51.100.2")
+    await shop.resolves("by-loadbalancer", "192.0.2.7")
+    why = "the load balancer is pending, so only the node ports are open."
+    await shop.reports(host, f"warning: Member cluster two is missing from {host}: {why}")
+    await shop.serve("one", "by-loadbalancer", ready=False)
+    await shop.resolves("by-loadbalancer", "198.51.100.2")
+
+
+async def test_last_node_stays_although_it_is_not_ready_while_a_command_restarts_its_services(shop):
+    member, both = shop.members["two"], ("198.51.100.1", "198.51.100.2")
+    await shop.create_service("upgraded", "NodePort")
+    for name, address in zip(shop.members, both, strict=True):
+        await shop.set_node_address(name, address)
+        await shop.serve(name, "upgraded")
+    await shop.resolves("upgraded", *both)
+
+    async def announce(*entries):
+        await shop.api.client.patch(CLUSTERS, "two", {"status": {"maintenance": entries}}, subresource="status")
+
+    async def is_announced():
+        return restarts_only_services(await shop.api.client.get(CLUSTERS, "two"))
+
+    async def set_ready(status):
+        change = {"status": {"conditions": [{"type": "Ready", "status": status}]}}
+        await member.patch(NODES, "node-1", change, subresource="status")
+
+    await announce({"id": "1", "reason": "provision upgrade", "seconds": 900})
+    await until(is_announced, "the announcement")
+    await set_ready("False")
+    await asyncio.sleep(3)
+    assert await shop.names.ask(f"upgraded.shop.world.svc.{ZONE}") == list(both)
+    await announce()
+    await shop.resolves("upgraded", both[0])
+    await set_ready("True")
+    await shop.resolves("upgraded", *both)
 
 
 async def test_private_address_beside_a_public_one_is_left_out(shop):
@@ -145,8 +186,8 @@ async def test_cordoned_node_is_left_out_unless_it_is_the_last(shop):
     await shop.create_ingress("nodes", {"nodes": {"/": "nodes"}})
     await member.client.create(NODES, obj("v1", "Node", "extra"))
     for name, address in addresses.items():
-        status = {"addresses": [{"type": "InternalIP", "address": address}]}
-        status["conditions"] = [{"type": "Ready", "status": "True"}]
+        await shop.set_node_address("one", address, name)
+        status = {"conditions": [{"type": "Ready", "status": "True"}]}
         await member.patch(NODES, name, {"status": status}, subresource="status")
     status = {"status": {"loadBalancer": {"ingress": [{"ip": address} for address in addresses.values()]}}}
     await member.patch(INGRESSES, "nodes", status, subresource="status")
@@ -186,6 +227,42 @@ async def test_each_host_leads_to_the_clusters_that_serve_all_of_its_paths(shop)
     await shop.api.delete(INGRESSES, "b-api")
     await shop.leads_to("shared", ONE, TWO)
     await shop.reports("shared")
+
+
+async def test_later_ingress_of_another_class_gets_a_host_only_when_the_first_is_deleted(shop):
+    internal = {"one": "192.0.2.111", "two": "192.0.2.112"}
+    await shop.create_backends("twice")
+    await shop.create_ingress("public", {"twice": {"/": "twice"}})
+    await shop.leads_to("twice", ONE, TWO)
+    await asyncio.sleep(2)
+    await shop.create_ingress("internal", {"twice": {"/": "twice"}}, internal)
+    await asyncio.sleep(3)
+    records = from_spec((await shop.api.get(DNS_RECORD_SETS, "internal.ingress"))["spec"])
+    assert [target.value for record in records for target in record.targets] == [ONE, TWO]
+    await shop.api.delete(INGRESSES, "public")
+    await shop.leads_to("twice", *internal.values())
+
+
+async def test_cluster_without_the_certificate_is_left_out_if_another_has_it(shop):
+    await shop.create_backends("secure")
+    await shop.create_ingress("secure", {"secure": {"/": "secure"}}, tls=[{"secretName": "issued"}])
+    await shop.leads_to("secure", ONE, TWO)
+    await shop.reports("secure")
+    await shop.members["two"].put(obj("v1", "Secret", "issued"))
+    await shop.leads_to("secure", TWO)
+    why = "the TLS Secret shop/issued is not in the cluster."
+    await shop.reports("secure", f"warning: Member cluster one is missing from secure: {why}")
+    await shop.members["two"].delete(SECRETS, "issued")
+    await shop.leads_to("secure", ONE, TWO)
+
+
+async def test_host_that_dns_cannot_have_is_reported_instead_of_published(shop):
+    host = "x" * 64
+    await shop.create_backends("review")
+    await shop.create_ingress("review", {host: {"/": "review"}})
+    why = f"is missing from {host}: the name is invalid: each label must have 1 to 63 characters."
+    await shop.reports(host, *(f"warning: Member cluster {name} {why}" for name in ADDRESSES))
+    assert not from_spec((await shop.api.get(DNS_RECORD_SETS, "review.ingress"))["spec"])
 
 
 @long_run

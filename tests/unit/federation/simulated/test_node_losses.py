@@ -6,6 +6,7 @@ from unittest import mock
 from cluster.backups.kinds import CLAIMS, COPY_FIRST
 from cluster.clock import unix_time
 from federation.failover.inventory.patterns import NEEDED_REPLICAS
+from federation.failover.status.text import detailed_status
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import database, deployment, ingress, quorum, stateful_set
 from tests.federations.simulated.data_copies import Kubelets
@@ -35,6 +36,7 @@ async def test_a_quorum_runs_without_one_node_and_keeps_the_writes_of_the_third_
     status = await app.status()
     assert node in next(each["message"] for each in status["warnings"] if each["reason"] == "NodeMissing")
     assert (await app.results(), status["standby"]["ageSeconds"] < 15) == ([], True)
+    assert any("but its claim data-db-0 is from" in line for line in detailed_status(status))
 
     await switch_off(app.east, "data-db-1")
     third, began = app.east.numbers("data-db-2"), unix_time()

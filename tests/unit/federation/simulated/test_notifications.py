@@ -8,10 +8,15 @@ import logging
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, NODES, SECRETS
+from cluster.api.storage import annotations, replicas
+from cluster.api.storage.classes import LOCAL_PROVISIONER
+from cluster.backups.claims import VOLUMES
+from cluster.backups.kinds import CLAIMS
 from cluster.cli_support.notification_test import request_test
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
 from cluster.controller_manager.notify_alerts import AlertNotifier
+from cluster.controller_manager.object_series import ObjectSeries
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from cluster.maintenance import permission
 from cluster.maintenance.records import PROGRESS, Progress, encode
@@ -156,6 +161,42 @@ async def test_a_worker_that_has_stopped_the_window_causes_no_other_message(stac
             await asyncio.sleep(30)
     told = {(kind, subject) for _, kind, subject in listener.told()}
     assert told == {("MaintenanceStopped", ""), ("KubeNodeNotReady", "node=b"), ("TargetDown", "job=etcd")}
+
+
+async def test_replicated_claims_report_lost_writes_and_long_waits_without_monitoring(stack):
+    def put_claim(name, reason, notes):
+        metadata = {"name": name, "namespace": "default", "annotations": notes}
+        size, modes = {"storage": "1Gi"}, {"accessModes": ["ReadWriteOnce"]}
+        site.put(CLAIMS, {"metadata": metadata, "spec": {"volumeName": name, "resources": {"requests": size}, **modes}})
+        claim, condition = site.get(CLAIMS, name, "default"), {"type": replicas.CONDITION, "status": "False"}
+        site.put_status(CLAIMS, {**claim, "status": {"conditions": [{**condition, "reason": reason}]}})
+        marks = {
+            "labels": {replicas.REPLICATED: "true"},
+            "annotations": {annotations.PROVISIONED_BY: LOCAL_PROVISIONER},
+        }
+        holder = {key: claim["metadata"][key] for key in ("name", "namespace", "uid")}
+        spec = {"claimRef": holder, "capacity": size, "hostPath": {"path": "/srv"}, **modes}
+        site.put(VOLUMES, {"metadata": {"name": name, **marks}, "spec": spec})
+
+    async with serving() as listener, FakeMember("site") as site, WithPrometheus(site.config) as client:
+        put_claim("waiting", "WaitingForNode", {})
+        put_claim("promoted", "ReplicaUnavailable", {replicas.MISSING_WRITES: "Writes may be missing."})
+        receivers = {"webhook": base64.b64encode(f"{listener.url}/hook".encode()).decode()}
+        site.put(SECRETS, {"metadata": {"name": NAME, "namespace": "kube-system"}, "data": receivers})
+        context, series = Context(client, SharedInformers(client), ManagerSettings()), ObjectSeries()
+        notifier = AlertNotifier(context)
+        series.follow(context.informers)
+        async with background(context.informers.run()), background(notifier.run()):
+            await asyncio.sleep(240)
+            assert listener.told() == [("firing", "ClaimMayLackWrites", "default/promoted")]
+            claim = 'namespace="default",persistentvolumeclaim="promoted"'
+            assert f'hanse_replicated_claim_survives{{{claim},reason="ReplicaUnavailable"}} 0' in series.text()
+            assert f"hanse_replicated_claim_missing_writes{{{claim}}} 1" in series.text()
+            await asyncio.sleep(100)
+            assert ("firing", "ClaimWaitsForNode", "default/waiting") in listener.told()
+            site.remove(CLAIMS, "waiting", "default")
+            await asyncio.sleep(60)
+    assert listener.told()[-1] == ("resolved", "ClaimWaitsForNode", "default/waiting")
 
 
 async def test_a_cluster_without_monitoring_says_so_with_the_rights_of_its_controller(stack):

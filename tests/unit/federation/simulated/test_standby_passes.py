@@ -7,9 +7,9 @@ from unittest import mock
 import pytest
 
 from cluster.backups.kinds import CLAIMS
+from cluster.backups.standby.passes import stretched
 from cluster.clock import monotonic
 from cluster.machinery.status_errors import ServiceUnavailable
-from federation.failover.standby.passes import stretched
 from federation.host.protection.options import Options
 from tests.federations.simulated.data_applications import quorum, stateful_set, with_instant_copies
 from tests.federations.simulated.data_copies import Kubelets

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from cluster.api.resources import SERVICES, Resource
+from cluster.api.resources import DEPLOYMENTS, SERVICES, Resource
 from cluster.backups.kinds import DEFINITIONS
 from cluster.machinery.objects import copy_object
 from federation.errors import FederateError
@@ -99,6 +99,15 @@ async def check_failover_waits(app, first, refused):
     assert (status["cluster"], status["holds"][0]["reason"]) == ("east", "StandbyCannotStart")
     app.west.member.behaves.refused = {}
     await app.runs_in(app.west, first)
+
+
+@protected_scenario(DATABASE, manifests.deployment("web"), warm=False, drills=False)
+async def test_application_is_at_risk_while_a_rollout_is_paused(app, first):
+    await app.api.patch(DEPLOYMENTS, "web", {"spec": {"paused": True}}, namespace=NAMESPACE)
+    assert "no Pods of Deployment web, which is paused" in (await hold_with(app, "StandbyCannotStart"))["message"]
+
+    await app.api.patch(DEPLOYMENTS, "web", {"spec": {"paused": None}}, namespace=NAMESPACE)
+    await app.protected()
 
 
 @scenario()

@@ -140,6 +140,31 @@ async def test_a_certified_host_is_reserved_until_the_certificate_expires(stack)
     assert not await api.within(SYSTEM_NAMESPACE).items(resources.CONFIG_MAPS, "federation.hanse.io/certified-for")
 
 
+async def test_the_upgrade_names_roles_that_read_placements_but_not_protected_applications(tmp_path):
+    def role(kind, name, *plurals, group="federation.hanse.io"):
+        return {
+            "apiVersion": "rbac.authorization.k8s.io/v1",
+            "kind": kind,
+            "metadata": {"name": name} | ({"namespace": "shop"} if kind == "Role" else {}),
+            "rules": [{"apiGroups": [group], "resources": [plural], "verbs": ["get", "list"]} for plural in plurals],
+        }
+
+    async with running_stack(tmp_path, NAMES[:1]) as stack:
+        await Objects(stack.api, "shop").put(
+            namespace("shop"),
+            role("Role", "status", "placements"),
+            role("ClusterRole", "monitor", "placements", group="*"),
+            role("ClusterRole", "corrected", "placements", "protectedapplications"),
+            role("ClusterRole", "everything", "*"),
+            role("ClusterRole", "other-group", "placements", group="example.com"),
+            role("ClusterRole", "system:earlier-default", "placements"),
+        )
+
+        warnings = await guard_warnings(Fleet(stack.api, {}, {}), "example.com")
+
+    assert [warning.split()[1] for warning in warnings] == ["shop/status", "monitor"]
+
+
 async def test_the_upgrade_names_what_an_earlier_release_allowed(tmp_path):
     async with running_stack(tmp_path, NAMES[::2]) as stack, contextlib.AsyncExitStack() as exits:
         api = Objects(stack.api, "shop")

@@ -1,16 +1,20 @@
 """
-Decides when the routine updates of warm standbys run. See federation/decisions/0056-copies-in-passes.md.
+Decides when the routine updates of standbys run, in this cluster or in another one.
 
 Updates that are due begin at the same moment, as one pass, so that they share their requests to each node.
+See federation/decisions/0056-copies-in-passes.md.
 """
 
 import contextlib
 import math
 import statistics
-from collections import deque
-from collections.abc import AsyncIterator, Iterable
+from collections import defaultdict, deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
+from typing import NamedTuple
 
+from cluster.backups.instant.exchanges import Exchanges
 from cluster.clock import monotonic
+from cluster.machinery.objects import Key
 from cluster.shares.limits import ROUTINE_COPIES
 from cluster.shares.turns import Slots
 
@@ -46,7 +50,7 @@ def until_next_pass(began: float, interval: int) -> float:
 
 
 class Lane:
-    """Limits concurrent updates of one cluster, so that probes and leases do not wait, and measures their queue."""
+    """Limits concurrent updates of one target, so that probes and leases do not wait, and measures their queue."""
 
     def __init__(self, slots: int, longest: float) -> None:
         self._slots = Slots(ROUTINE_COPIES, slots, longest=longest)
@@ -65,3 +69,50 @@ class Lane:
         earlier = [(ended, seconds) for ended, seconds in self._waits if began - 2 * _LONGEST_INTERVAL < ended < began]
         recent = [seconds for ended, seconds in earlier if ended > earlier[-1][0] - _REMEMBERED_SECONDS]
         return statistics.median(recent) if recent else 0.0
+
+
+class Turn(NamedTuple):
+    """An update's place in its pass."""
+
+    lane: Lane | None = None
+    """Where the new copy waits before it is sent."""
+    waited: float = 0.0
+    """The seconds for which the update has already waited."""
+
+
+class Passes:
+    """The routine updates of one process. A target is a cluster or a node that receives copies."""
+
+    def __init__(self) -> None:
+        self.exchanges = Exchanges()
+        self._small: dict[str, Lane] = defaultdict(lambda: Lane(6, longest=2.0))
+        self._large: dict[str, Lane] = defaultdict(lambda: Lane(3, longest=10.0))
+        self._begun: dict[str, Slots] = defaultdict(lambda: Slots(ROUTINE_COPIES, 24, longest=10.0))
+        """Limits the small updates that run together, because their copies age while they wait to be sent."""
+        self._sent: dict[Key, int] = {}
+        """The bytes of the last update, if that has succeeded."""
+
+    async def run(self, key: Key, target: str, update: Callable[[Turn], Awaitable[object]]) -> Lane:
+        """
+        Run a routine update, and return its lane.
+
+        Small updates take their copies together, and then wait to send them. Any other one waits before it begins,
+        because its queue can be long, and its copy would age there.
+        """
+        began = monotonic()
+        if self._sent.pop(key, LARGE_BYTES) < LARGE_BYTES:
+            async with self._begun[target].slot(key.namespace):
+                await update(Turn(self._small[target], monotonic() - began))
+            return self._small[target]
+        async with self._large[target].slot(key.namespace, began):
+            await update(Turn())
+        return self._large[target]
+
+    def record_sent(self, key: Key, size: int) -> None:
+        self._sent[key] = size
+
+    def forget(self, key: Key) -> None:
+        self._sent.pop(key, None)
+
+    def keep_only(self, keys: Collection[Key]) -> None:
+        self._sent = {key: size for key, size in self._sent.items() if key in keys}

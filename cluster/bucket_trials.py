@@ -16,6 +16,10 @@ NO_NAMESPACE = "hanse.absent"
 """The name of a namespace has no dot, so no policy for one names this prefix."""
 
 
+class BucketInHost(BucketError):
+    """The URL's host name selects the bucket."""
+
+
 async def has_repository(bucket: Bucket, namespace: str) -> bool:
     return await _request(bucket, "GET", f"{namespace}/config") is not None
 
@@ -52,7 +56,16 @@ async def try_listing(bucket: Bucket, namespace: str) -> None:
     listing = {"list-type": "2", "max-keys": "1", "prefix": f"{prefix}{namespace}/keys/"}
     if not await _request(replace(bucket, url=f"{endpoint}/{name}"), "GET", "", arguments=listing):
         why = f"the server does not list {name} as a bucket; name the bucket in the URL's path, and not in its host"
-        raise BucketError(why, HTTPStatus.NOT_FOUND)
+        raise BucketInHost(why, HTTPStatus.NOT_FOUND)
+
+
+async def reject_bucket_in_host(bucket: Bucket, namespace: str) -> None:
+    """Raise only BucketInHost, before a trial in a Pod. That may reach a bucket that this machine cannot list."""
+    try:
+        await try_listing(bucket, namespace)
+    except BucketError as error:
+        if isinstance(error, BucketInHost):
+            raise
 
 
 async def try_key(bucket: Bucket, namespace: str) -> None:

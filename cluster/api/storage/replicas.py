@@ -1,0 +1,169 @@
+"""
+What the API says about replicated volumes: their records, and the condition of their claims. Pure.
+
+A replicated volume has one PersistentVolume, and a directory of that name on two nodes. Its record says which of the
+nodes has the current files. See cluster/decisions/0094-replicated-volumes.md.
+"""
+
+import datetime as dt
+from enum import StrEnum
+from typing import NamedTuple
+
+import msgspec
+
+from cluster import stored_formats
+from cluster.api.storage.classes import LOCAL_PROVISIONER
+from cluster.machinery.objects import Object, annotations_of, labels_of
+from cluster.machinery.timestamps import parse_time
+
+NAMESPACE, NAME = "kube-system", "hanse-replicas"
+"""The ConfigMap with a record for each volume. One write changes the records of all claims that share a Pod."""
+PARAMETER = "replicated"
+"""The StorageClass parameter that, set to "true", gives each volume a replica."""
+REPLICATED = f"{LOCAL_PROVISIONER}/replicated"
+"""Label, set to "true", of a PersistentVolume that has a replica, and whose node affinity can therefore change."""
+GIVE_UP_NODE = f"{LOCAL_PROVISIONER}/give-up-node"
+"""Annotation of a claim, with the name of its node: a person's request to continue from the replica."""
+LACKED_BY_REPLICA = " that the replica lacked"
+"""Ends the reason for which the files of a former node are retained. A federation recognizes such a claim by it."""
+MISSING_WRITES = f"{LOCAL_PROVISIONER}/missing-writes"
+"""Annotation of a claim: sentences about what its promotions may have lost."""
+RENEWAL = f"{LOCAL_PROVISIONER}/lease-renewal"
+"""Annotation of a Node: a random text, which it changes to renew a lease without the replica's node."""
+SHUTDOWN = "hanse.io/shutdown"
+"""Annotation of a Node: the boot ID with which its kubelet has announced a shutdown."""
+CONDITION = "SurvivesNodeLoss"
+"""The type of the claim's condition. Its `lastProbeTime` is the time until which the replica has all writes."""
+OUTDATED = dt.timedelta(seconds=60)
+"""The age at which a replica no longer counts as current."""
+
+
+class Reason(StrEnum):
+    """The reasons of the condition. Only the first has the status True."""
+
+    REPLICATED = "Replicated"
+    FIRST_COPY = "FirstCopy"
+    NO_OTHER_NODE = "NoOtherNode"
+    REPLICA_UNAVAILABLE = "ReplicaUnavailable"
+    REPLICA_OUTDATED = "ReplicaOutdated"
+    POD_CANNOT_MOVE = "PodCannotMove"
+    IMAGE_MISSING = "ImageMissing"
+    ON_ONLY_MASTER = "OnOnlyMaster"
+    REPLICA_ON_ONLY_MASTER = "ReplicaOnOnlyMaster"
+    NOT_FENCED = "NotFenced"
+    SWITCHING = "Switching"
+    PROMOTING = "Promoting"
+    WAITING_FOR_NODE = "WaitingForNode"
+
+
+CAN_SWITCH = frozenset({Reason.REPLICATED, Reason.ON_ONLY_MASTER, Reason.REPLICA_ON_ONLY_MASTER, Reason.NOT_FENCED})
+"""With these reasons, the replica is current, and a drain moves the claim to it."""
+
+
+class Term(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename="camel"):
+    """The time in which the Pods of a claim need a lease on one node, because the replica could be promoted."""
+
+    name: str
+    namespace: str
+    claim: str
+    node: str
+    witness: str
+    """The replica's node, which confirms the lease."""
+    address: str = ""
+    """HOST:PORT of the witness's kubelet."""
+    is_enforced: bool = False
+    """The kubelet and the lease guard of `node` have reported that they enforce the lease."""
+    is_revoked: bool = False
+    """A revoked term stays until its node has stopped using the volume, so that no paused Pod continues there."""
+    complete_until: str = ""
+    """After a promotion: only the files on `node` have the writes after this time."""
+
+
+class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename="camel"):
+    node: str
+    """It has the current files. The PersistentVolume's node affinity follows this field."""
+    replica: str = ""
+    """The node that has a complete copy."""
+    others: tuple[str, ...] = ()
+    """All other nodes that may have a directory of the volume, including `replica`, oldest first."""
+    partners: tuple[str, ...] = ()
+    """The volumes that were last used by the same Pods."""
+    terms: tuple[Term, ...] = ()
+    is_held: bool = False
+    """A federation is about to start the application in another cluster, so the replica must not be promoted."""
+    revision: int = 0
+    """Increasing it makes a switch fail that has begun with the earlier record."""
+
+    @property
+    def term(self) -> Term | None:
+        """That of the node with the current files."""
+        return next((term for term in self.terms if term.node == self.node), None)
+
+    def with_term(self, term: Term | None) -> "Record":
+        earlier = tuple(each for each in self.terms if each.node != self.node)
+        return msgspec.structs.replace(self, terms=(*earlier, term) if term else earlier)
+
+    def encode(self) -> str:
+        content = stored_formats.with_version_header(stored_formats.REPLICATED_VOLUME, msgspec.to_builtins(self))
+        return msgspec.json.encode(content).decode()
+
+
+class _Terms(msgspec.Struct):
+    terms: tuple[Term, ...] = ()
+
+
+def decode_record(volume: str, text: str) -> Record:
+    """Raises ValueError."""
+    location = f"the record of {volume} in ConfigMap {NAMESPACE}/{NAME}"
+    try:
+        content = msgspec.json.decode(text)
+        return msgspec.convert(
+            stored_formats.migrate_to_current(stored_formats.REPLICATED_VOLUME, content, location), Record
+        )
+    except (stored_formats.NewerFormatError, msgspec.DecodeError, TypeError) as error:
+        raise ValueError(f"cannot read {location}: {error}") from error
+
+
+def records_in(config_map: Object | None) -> dict[str, Record]:
+    """Return the records by the names of their volumes. Raises ValueError."""
+    return {name: decode_record(name, text) for name, text in ((config_map or {}).get("data") or {}).items()}
+
+
+def terms_in(config_map: Object | None) -> list[Term]:
+    """Return the terms of records in any format, because nodes are upgraded after masters. Raises ValueError."""
+    try:
+        texts = ((config_map or {}).get("data") or {}).values()
+        return [term for text in texts for term in msgspec.json.decode(text, type=_Terms).terms]
+    except msgspec.DecodeError as error:
+        raise ValueError(f"ConfigMap {NAMESPACE}/{NAME} is invalid: {error}") from error
+
+
+def wants_replica(storage_class: Object) -> bool:
+    return (storage_class.get("parameters") or {}).get(PARAMETER) == "true"
+
+
+def is_replicated(volume: Object) -> bool:
+    return labels_of(volume).get(REPLICATED) == "true"
+
+
+def is_shutting_down(node: Object) -> bool:
+    """Return whether the node has announced a shutdown, and has not started again since."""
+    boot_id = ((node.get("status") or {}).get("nodeInfo") or {}).get("bootID")
+    return bool(boot_id) and annotations_of(node).get(SHUTDOWN) == boot_id
+
+
+class Survival(NamedTuple):
+    """The condition of a claim."""
+
+    reason: str
+    message: str
+    complete_until: dt.datetime | None = None
+    """On the controller manager's clock. None without a complete replica."""
+
+
+def survival_of(claim: Object) -> Survival | None:
+    for entry in (claim.get("status") or {}).get("conditions") or ():
+        if entry.get("type") == CONDITION:
+            time = parse_time(entry["lastProbeTime"]) if entry.get("lastProbeTime") else None
+            return Survival(entry.get("reason") or "", entry.get("message") or "", time)
+    return None

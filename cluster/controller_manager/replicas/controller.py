@@ -1,0 +1,256 @@
+"""The controller of replicated volumes: it reads the cluster, decides for each group, and runs the groups' jobs."""
+
+import asyncio
+import datetime as dt
+import logging
+import secrets
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+
+from cluster.api import resources
+from cluster.api.quota import is_terminal
+from cluster.api.storage.claims import capacity_bytes, is_bound_to
+from cluster.api.storage.classes import LOCAL_PROVISIONER
+from cluster.api.storage.local_volumes import host_of_volume, is_local
+from cluster.api.storage.replicas import MISSING_WRITES, Record, is_replicated, survival_of
+from cluster.backups.drills.isolation import is_drill_namespace
+from cluster.backups.errors import BackupError
+from cluster.backups.kinds import SESSION, STANDBY
+from cluster.backups.standby.passes import Passes
+from cluster.backups.standby.replica_records import RecordWriter
+from cluster.backups.standby.survival import needs_replica
+from cluster.client.controller import Controller, Requeue
+from cluster.clock import monotonic, utc_now
+from cluster.controller_manager.context import Context
+from cluster.controller_manager.replicas import directories, objects, promotion, takeover
+from cluster.controller_manager.replicas.condition import COPY, FOLLOW, IMAGES, TIDY
+from cluster.controller_manager.replicas.copying import Copying
+from cluster.controller_manager.replicas.decision import Action, Decision, decide
+from cluster.controller_manager.replicas.facts import Facts, Progress
+from cluster.controller_manager.replicas.fit import Fit
+from cluster.controller_manager.replicas.groups import Group, Member, groups_of
+from cluster.controller_manager.replicas.jobs import Job, JobKey, Jobs
+from cluster.controller_manager.replicas.lookout import Lookout
+from cluster.controller_manager.replicas.loss_notes import is_stated
+from cluster.controller_manager.replicas.work import Work
+from cluster.controller_manager.volumes.local_volumes import has_kubelet, hostname_of
+from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
+from cluster.controller_manager.volumes.replica_records import readable_records, records_informer
+from cluster.fencing.timers import SHORT_MARK
+from cluster.machinery.objects import Key, Object, annotations_of, is_ready, labels_of, name_of
+from cluster.machinery.pod_claims import claim_keys
+from cluster.machinery.status_errors import ApiError
+
+log = logging.getLogger(__name__)
+
+_ROUND_SECONDS, _JOIN_SECONDS, _WRITE_SECONDS = 1.0, 0.02, 10.0
+_ALL = Key("", "all")
+_REPLICATED, _BY_CLAIM = "replicated", "replicas-by-claim"
+_REPORT = "report"
+
+
+class ReplicaController:
+    def __init__(self, context: Context) -> None:
+        self._client, self._events, of = context.client, context.events(LOCAL_PROVISIONER), context.informers.of
+        self._nodes, self._pods, self._namespaces = of(resources.NODES), of(resources.PODS), of(resources.NAMESPACES)
+        self._claims, self._volumes = of(CLAIMS), of(VOLUMES)
+        self._volumes.add_index(_REPLICATED, lambda each: ["true"] if is_replicated(each) and is_local(each) else [])
+        self._pods.add_index(_BY_CLAIM, lambda pod: list(map(str, claim_keys(pod, ephemeral=False))))
+        self._controller = Controller("volume-replicas", self._reconcile, workers=1)
+        self._writer, self._passes = RecordWriter(context.client, self._take_records), Passes()
+        self._lookout, self._jobs = Lookout(context.client, self._nodes, self._wake), Jobs(self._wake)
+        self._fit = Fit(context, self._lookout)
+        self._stored: Object = {}
+        """The newest known version of the ConfigMap."""
+        self._records: dict[str, Record] = {}
+        self._progress: dict[str, Progress] = {}
+        self._tasks: asyncio.TaskGroup
+        take = self._take_records
+        records_informer(context).add_handler(take, lambda _, new: take(new), lambda old: take({**old, "data": {}}))
+        for informer, changed in ((self._volumes, self._volume_changed), (self._pods, self._pod_changed)):
+            informer.add_handler(changed, partial(_with_new, changed), changed)
+        self._claims.add_handler(None, lambda _, claim: self._claim_changed(claim))
+
+    async def run(self) -> None:
+        async with asyncio.TaskGroup() as self._tasks:
+            await self._controller.run()
+
+    def _wake(self) -> None:
+        self._controller.queue.add_after(_ALL, _JOIN_SECONDS)
+
+    def _take_records(self, stored: Object) -> None:
+        if _version(stored) >= _version(self._stored) and stored != self._stored:
+            self._stored, self._records = stored, readable_records(stored)
+            self._wake()
+
+    def _volume_changed(self, volume: Object) -> None:
+        if is_replicated(volume):
+            self._wake()
+
+    def _claim_changed(self, claim: Object) -> None:
+        if (name := claim["spec"].get("volumeName") or "") not in self._records:
+            self._volume_changed(self._volumes.get(Key("", name)) or {"metadata": {}})
+
+    def _pod_changed(self, pod: Object) -> None:
+        claims = map(self._claims.get, claim_keys(pod, ephemeral=False)) if self._records else ()
+        if any(claim and claim["spec"].get("volumeName") in self._records for claim in claims):
+            self._wake()
+
+    async def _reconcile(self, _: Key) -> Requeue | None:
+        records, wanted = self._records, dict[JobKey, Job]()
+        groups = list(groups_of({name: self._member(name, record) for name, record in records.items()}))
+        self._keep_progress(groups)
+        sources = {group.node for group in groups if group.claims}
+        self._lookout.look(self._tasks, sources, {node for group in groups for node in (group.node, *group.others)})
+        self._fit.forget_old()
+        load = Counter(node for record in records.values() for node in (record.node, *record.others))
+        changes: list[Mapping[str, Record | None]] = [{name: record} for name, record in self._new_records()]
+        undecided = set[str]()
+        for group in groups:
+            decision = decide(group, facts := self._facts(group, load))
+            if decision.records != group.records:
+                changes.append(decision.records)
+                undecided.update(group.names)
+                load.update({decision.target} - {"", *group.others})
+            elif group.members[0].volume is None and not group.others:
+                changes.append(dict.fromkeys(group.names))
+            else:
+                wanted |= {(kind, group.names): job for kind, job in self._jobs_for(group, facts, decision)}
+        self._jobs.update(self._tasks, wanted, undecided)
+        if changes:
+            await self._store(records, changes)
+        return Requeue(_ROUND_SECONDS) if groups or changes else None
+
+    async def _store(self, before: Mapping[str, Record], changes: list[Mapping[str, Record | None]]) -> None:
+        """Store each group's change in one write, unless that group's records have changed since the decision."""
+
+        def valid(stored: dict[str, Record]) -> dict[str, Record | None]:
+            current = (each for each in changes if all(stored.get(name) == before.get(name) for name in each))
+            return {name: record for each in current for name, record in each.items()}
+
+        try:
+            async with asyncio.timeout(_WRITE_SECONDS):
+                await self._writer.change([name for each in changes for name in each], valid)
+        except (ApiError, BackupError, TimeoutError) as error:
+            log.warning("cannot store the records of replicated volumes, retrying: %s", str(error) or "timed out")
+
+    def _claim_of(self, volume: Object | None) -> Object | None:
+        holder = (volume["spec"].get("claimRef") if volume else None) or {}
+        claim = self._claims.get(Key(holder.get("namespace") or "", holder.get("name") or ""))
+        return claim if volume and claim and is_bound_to(volume, claim) and claim["spec"].get("volumeName") else None
+
+    def _member(self, name: str, record: Record) -> Member:
+        volume = self._volumes.get(Key("", name))
+        if (claim := self._claim_of(volume)) is None:
+            return Member(name, record, volume, None)
+        if STANDBY in labels_of(claim):  # a canceled failover has given the volume back, and it holds only copies again
+            return Member(name, record, None, None)
+        pods = self._pods.by_index(_BY_CLAIM, str(Key(claim["metadata"]["namespace"], name_of(claim))))
+        pods = sorted((pod for pod in pods if not is_terminal(pod) and SESSION not in labels_of(pod)), key=name_of)
+        return Member(name, record, volume, claim, pods)
+
+    def _new_records(self) -> Iterator[tuple[str, Record]]:
+        for volume in self._volumes.by_index(_REPLICATED, "true"):
+            if name_of(volume) in (self._stored.get("data") or {}) or (claim := self._claim_of(volume)) is None:
+                continue
+            namespace = self._namespaces.get(Key("", claim["metadata"]["namespace"]))
+            if namespace is not None and not is_drill_namespace(namespace) and needs_replica(claim):
+                nodes = [node for node in self._nodes.list() if hostname_of(node) == host_of_volume(volume)]
+                yield from ((name_of(volume), Record(node=name_of(node))) for node in nodes[:1] if has_kubelet(node))
+
+    def _keep_progress(self, groups: list[Group]) -> None:
+        """Begin with the time that the last leader has written, and forget what has ended."""
+        known, now, self._progress = self._progress, monotonic(), {}
+        for member in (member for group in groups for member in group.members):
+            if (progress := known.get(member.name)) is None:
+                survival = survival_of(member.claim or {})
+                progress = Progress(survival.complete_until if survival else None)
+            progress.refusals = {node: entry for node, entry in progress.refusals.items() if now < entry[0]}
+            if member.claim is not None and (note := annotations_of(member.claim).get(MISSING_WRITES)):
+                progress.stated.update(term.name for term in member.record.terms if is_stated(term, note))
+            self._progress[member.name] = progress
+        self._passes.keep_only({group.key for group in groups})
+
+    def _facts(self, group: Group, load: Mapping[str, int]) -> Facts:
+        own = [self._progress[name] for name in group.names]
+        times = [each.complete_until for each in own if each.complete_until is not None]
+        return Facts(
+            now=utc_now(),
+            node=self._lookout.node,
+            nodes=self._lookout.nodes,
+            obstacle=partial(self._fit.obstacle, group),
+            peers=partial(self._fit.peers, group),
+            load=load,
+            are_most_nodes_silent=self._lookout.are_most_nodes_silent,
+            complete_until=min(times) if group.replica and len(times) == len(own) else None,
+            errors={kind: text for each in own for kind, text in each.errors.items()},
+            refusals={node: why for each in own for node, (_, why) in each.refusals.items()},
+            stated={term for each in own for term in each.stated},
+            new_term=f"replica-{SHORT_MARK}{secrets.token_hex(6)}",
+        )
+
+    def _jobs_for(self, group: Group, facts: Facts, decision: Decision) -> Iterator[tuple[str, Job]]:
+        work = Work(
+            client=self._client,
+            records=self._writer,
+            passes=self._passes,
+            events=self._events,
+            group=group,
+            progress={name: self._progress[name] for name in group.names},
+            ready_nodes=lambda: [name_of(node) for node in self._nodes.list() if is_ready(node) and has_kubelet(node)],
+        )
+        jobs = {COPY: _main_job(work, facts, decision), **dict.fromkeys((TIDY, FOLLOW, IMAGES, _REPORT))}
+        if decision.to_settle:
+            nodes = decision.to_settle, decision.to_clear
+            jobs[TIDY] = Job((group.node, nodes), work, partial(directories.tidy, work, *nodes), retry_seconds=5.0)
+        corrections = objects.corrections_for(group, facts, rejects_request=decision.rejects_request)
+        if corrections.are_needed:
+            jobs[FOLLOW] = Job(corrections.host, work, partial(objects.correct, work, corrections))
+        replica = self._nodes.get(Key("", group.replica)) if facts.node(group.replica).is_usable else None
+        if replica is not None and (images := objects.images_to_pull(group, replica)):
+            jobs[IMAGES] = Job((group.replica, images), work, partial(objects.pull, work, images), retry_seconds=60.0)
+        if conditions := _conditions(group, decision, facts.complete_until, facts.now):
+            jobs[_REPORT] = Job(None, work, partial(objects.write_conditions, work, conditions))
+        for kind, job in jobs.items():
+            if job is not None:
+                yield kind, job
+            elif kind != COPY:
+                for progress in work.progress.values():
+                    progress.errors.pop(kind, None)
+
+
+def _main_job(work: Work, facts: Facts, decision: Decision) -> Job | None:
+    """A node that has restarted gets a new job, because a request to it may hang."""
+    group, target = work.group, decision.target
+    nodes = tuple((name, facts.node(name).boot_id) for name in (group.node, target))
+    sizes = tuple(capacity_bytes(member.volume) for member in group.members if member.volume)
+    match decision.action:
+        case Action.COPY:
+            return Job((decision.action, nodes, sizes, group.key), work, lambda: Copying(work, target).run())
+        case Action.SWITCH:
+            return Job((decision.action, nodes), work, lambda: Copying(work, target).switch())
+        case Action.PROMOTE:
+            is_off = promotion.is_known_off(group, facts) and not promotion.is_fenced(group)
+            return Job(
+                (decision.action, nodes, is_off), work, partial(takeover.promote, work, facts.new_term, is_off=is_off)
+            )
+        case Action.WAIT:
+            return None
+
+
+def _conditions(group: Group, decision: Decision, time: dt.datetime | None, now: dt.datetime) -> dict[str, Object]:
+    if decision.condition is None:
+        return {}
+    entries = {
+        name: objects.next_condition(claim, *decision.condition, time, now) for name, claim in group.claims.items()
+    }
+    return {name: entry for name, entry in entries.items() if entry is not None}
+
+
+def _with_new(handler: Callable[[Object], None], _old: Object, new: Object) -> None:
+    handler(new)
+
+
+def _version(stored: Object) -> int:
+    return int((stored.get("metadata") or {}).get("resourceVersion") or 0)

@@ -1,0 +1,171 @@
+"""Finds out which nodes live, sooner than their heartbeats show it."""
+
+import asyncio
+import logging
+import math
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field, replace
+
+from cluster.api.resources import NODES
+from cluster.api.storage.replicas import RENEWAL, is_shutting_down
+from cluster.backups.errors import BackupError
+from cluster.backups.instant.copies import Unavailable
+from cluster.backups.instant.node_copies import NodeCopies
+from cluster.client.informer import Informer
+from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
+from cluster.controller_manager.garbage_collection.pod_garbage_collector import OUT_OF_SERVICE
+from cluster.controller_manager.replicas.facts import LEASE_WAIT, SILENT_SECONDS, NodeFacts
+from cluster.controller_manager.volumes.local_volumes import has_kubelet, hostname_of
+from cluster.fencing.fences import enforced_by, is_guarded
+from cluster.machinery.objects import Key, Object, annotations_of, is_ready, labels_of, name_of
+from cluster.machinery.status_errors import ApiError
+from cluster.maintenance.cordons import CORDONED_FOR, LEAVING
+from cluster.net.node_addresses import node_ips
+from cluster.settings import CONTROL_PLANE_LABEL, ZONE_LABEL
+
+log = logging.getLogger(__name__)
+
+_ASK_SECONDS, _URGENT_SECONDS, _ANSWER_SECONDS = 2.0, 0.25, 4.0
+_RECENT_SECONDS = _ASK_SECONDS + _ANSWER_SECONDS
+_SAMPLE = 21
+"""So many nodes show whether most of a cluster is silent."""
+_CALM_SECONDS = 30.0
+"""After most nodes were silent, the last ones get this long to return too."""
+
+
+@dataclass(slots=True)
+class _Contact:
+    task: asyncio.Task[None]
+    since: float
+    """The last answer, or else the first request."""
+    has_answered: bool = False
+    silences: dict[str, float] = field(default_factory=dict)
+
+
+class Lookout:
+    """Call `look` before each round of decisions."""
+
+    def __init__(self, client: ApiClient, nodes: Informer, on_news: Callable[[], None]) -> None:
+        self._client, self._nodes, self._on_news = client, nodes, on_news
+        self._contacts: dict[str, _Contact] = {}
+        self._marks: dict[str, tuple[str, float]] = {}
+        """The last mark of each node, and when it was first seen."""
+        self._boots: dict[str, tuple[str, float]] = {}
+        """The boot ID of each node, and when that was seen to change."""
+        self._unusable: dict[str, float] = {}
+        self._known: dict[str, NodeFacts] = {}
+        """Those of this round."""
+        self._masters, self._outage = 0, -math.inf
+        self.are_most_nodes_silent = False
+
+    def look(self, tasks: asyncio.TaskGroup, sources: Collection[str], others: Collection[str]) -> None:
+        """Keep asking the nodes that have volumes, and a sample of all while one of the `sources` is silent."""
+        now, self._known = monotonic(), {}
+        nodes = {name_of(node): node for node in self._nodes.list() if has_kubelet(node)}
+        self._masters = sum(CONTROL_PLANE_LABEL in labels_of(node) for node in self._nodes.list())
+        has_doubt = not all(self._has_answered(name, now) for name in sources)
+        sample = sorted(nodes)[:: math.ceil(len(nodes) / _SAMPLE) or 1] if has_doubt else []
+        involved = {*sources, *others}
+        wanted = nodes.keys() & {*involved, *sample}
+        for name in self._contacts.keys() - wanted:
+            self._contacts.pop(name).task.cancel()
+        for name in wanted - self._contacts.keys():
+            self._contacts[name] = _Contact(tasks.create_task(self._keep_asking(name)), now)
+        if 2 * sum(now - self._contacts[name].since >= SILENT_SECONDS for name in sample) > len(sample):
+            self._outage = now
+        is_unproven = 2 * sum(self._has_answered(name, now) for name in sample) < len(sample)
+        self.are_most_nodes_silent = is_unproven or now < self._outage + _CALM_SECONDS
+        self._marks = {name: mark for name, mark in self._marks.items() if name in involved}
+        self._boots = {name: boot for name, boot in self._boots.items() if name in involved}
+        self._unusable = {name: self._unusable.get(name, now) for name in involved if not self.node(name).is_usable}
+        self._known = {}
+
+    def _has_answered(self, name: str, now: float) -> bool:
+        contact = self._contacts.get(name)
+        return contact is not None and contact.has_answered and now - contact.since < _RECENT_SECONDS
+
+    def nodes(self) -> list[NodeFacts]:
+        return [self.node(name_of(node)) for node in self._nodes.list() if has_kubelet(node)]
+
+    def node(self, name: str) -> NodeFacts:
+        if name not in self._known:
+            now, node = monotonic(), self._nodes.get(Key("", name))
+            unusable = now - self._unusable.get(name, now)
+            if node is None:  # it may have had a mark
+                facts = NodeFacts(name=name, exists=False, has_answered=False, unanswered=unusable, mark_age=unusable)
+            else:
+                facts = self._facts_of(node, now)
+            self._known[name] = replace(facts, unusable=unusable)
+        return self._known[name]
+
+    def _facts_of(self, node: Object, now: float) -> NodeFacts:
+        name, status, spec = name_of(node), node.get("status") or {}, node.get("spec") or {}
+        contact, ip = self._contacts.get(name), next(iter(node_ips(node)), "")
+        port = ((status.get("daemonEndpoints") or {}).get("kubeletEndpoint") or {}).get("Port")
+        has_answered, is_cordoned = self._has_answered(name, now), bool(spec.get("unschedulable"))
+        unanswered = now - contact.since if contact else 0.0
+        boot_id = (status.get("nodeInfo") or {}).get("bootID", "")
+        if self._boots.setdefault(name, (boot_id, -math.inf))[0] != boot_id:
+            self._boots[name] = boot_id, now
+        return NodeFacts(
+            name=name,
+            host=hostname_of(node),
+            address=f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}",
+            zone=labels_of(node).get(ZONE_LABEL, ""),
+            boot_id=boot_id,
+            is_ready=is_ready(node),
+            is_cordoned=is_cordoned,
+            is_shutting_down=is_shutting_down(node),
+            is_in_maintenance=is_cordoned and CORDONED_FOR in annotations_of(node),
+            is_leaving=is_cordoned and LEAVING in annotations_of(node),
+            is_out_of_service=any(taint["key"] == OUT_OF_SERVICE for taint in spec.get("taints") or ()),
+            is_needed_by_api=CONTROL_PLANE_LABEL in labels_of(node) and self._masters < 3,
+            has_answered=has_answered,
+            unanswered=unanswered,
+            mark_age=now - max(self._note_mark(node)[1], self._boots[name][1]),
+            silences=contact.silences if contact and unanswered < SILENT_SECONDS else {},
+            enforced=enforced_by(node) if is_guarded(node) else {},
+        )
+
+    def _note_mark(self, node: Object) -> tuple[str, float]:
+        name, mark = name_of(node), annotations_of(node).get(RENEWAL)
+        if mark is not None and mark != self._marks.get(name, ("",))[0]:
+            self._marks[name] = mark, monotonic()
+        return self._marks.get(name, ("", -math.inf))
+
+    async def _keep_asking(self, name: str) -> None:
+        kubelet, contact = NodeCopies(self._client, name), self._contacts[name]
+        while True:
+            began, was_silent = monotonic(), not self._has_answered(name, monotonic())
+            try:
+                await self._remove_old_mark(name)
+                async with asyncio.timeout(_ANSWER_SECONDS):
+                    contact.silences = await _silences(kubelet)
+                contact.since, contact.has_answered = monotonic(), True
+            except (BackupError, ApiError, TimeoutError) as error:
+                log.debug("node %s does not respond: %s", name, error)
+                was_silent = False
+            if was_silent or any(LEASE_WAIT <= each < LEASE_WAIT + 1 for each in contact.silences.values()):
+                self._on_news()
+            due = [LEASE_WAIT - each for each in contact.silences.values() if each < LEASE_WAIT]
+            await asyncio.sleep(max(min([began + _ASK_SECONDS - monotonic(), *due]), _URGENT_SECONDS))
+
+    async def _remove_old_mark(self, name: str) -> None:
+        """Remove a mark that no longer gives a lease, so that the next leader need not wait for that again."""
+        if (node := self._nodes.get(Key("", name))) is None or RENEWAL not in annotations_of(node):
+            return
+        if monotonic() - self._note_mark(node)[1] >= LEASE_WAIT:
+            metadata = {"resourceVersion": node["metadata"]["resourceVersion"], "annotations": {RENEWAL: None}}
+            try:
+                async with asyncio.timeout(_ANSWER_SECONDS):
+                    await self._client.patch(NODES, name, {"metadata": metadata})
+            except (ApiError, TimeoutError) as error:
+                log.debug("cannot remove the mark of node %s yet: %s", name, error)
+
+
+async def _silences(kubelet: NodeCopies) -> dict[str, float]:
+    try:
+        return await kubelet.silences()
+    except Unavailable:  # it lives, but is too old to have a replica
+        return {}

@@ -1,0 +1,156 @@
+"""Make the PersistentVolumes, Pods and claims of a group follow its records. Requests raise BackupError or ApiError."""
+
+import asyncio
+import contextlib
+import datetime as dt
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from cluster.api.resources import PODS
+from cluster.api.storage.local_volumes import affinity_for, host_of_volume
+from cluster.api.storage.replicas import CONDITION, GIVE_UP_NODE, MISSING_WRITES, REPLICATED, Reason, survival_of
+from cluster.backups.claims import VOLUMES
+from cluster.backups.errors import BackupError
+from cluster.backups.kinds import CLAIMS
+from cluster.backups.standby.images import missing_images, pull_for, pull_images
+from cluster.controller_manager.pods import condition
+from cluster.controller_manager.replicas.condition import IMAGES
+from cluster.controller_manager.replicas.facts import Facts
+from cluster.controller_manager.replicas.groups import Group
+from cluster.controller_manager.replicas.loss_notes import with_losses
+from cluster.controller_manager.replicas.work import Work
+from cluster.machinery.objects import Key, Object, annotations_of, controller_of, is_being_deleted, key_of, name_of
+from cluster.machinery.status_errors import ApiError, Conflict, NotFound
+from cluster.machinery.timestamps import format_time
+from cluster.wording import printable
+
+_REPORT_INTERVAL = dt.timedelta(seconds=15)
+"""How often the time of a replica is written. A new leader knows nothing more recent."""
+_MAX_MESSAGE = 1024
+_AGE = " At the last check, the replica"
+_PULLED_SECONDS = 600.0
+"""A Node lists only its largest images, and lists a new one late."""
+
+
+class Corrections(NamedTuple):
+    host: str
+    volumes: tuple[str, ...]
+    """Those whose node affinity must become `host`."""
+    pods: tuple[tuple[Key, str, bool], ...]
+    """The Pods on other nodes, each with its UID and whether its node is known to have stopped it."""
+    annotations: tuple[tuple[Key, str, str | None], ...]
+
+    @property
+    def are_needed(self) -> bool:
+        return bool(self.volumes or self.pods or self.annotations)
+
+
+def corrections_for(group: Group, facts: Facts, *, rejects_request: bool) -> Corrections:
+    """Return how the group's volumes, Pods and claims differ from its records. Pure."""
+    host = facts.node(group.node)
+    volumes = [each.name for each in group.members if each.volume and host_of_volume(each.volume) != host.host]
+    pods = []
+    for pod in group.pods:
+        node = pod["spec"].get("nodeName") or group.node
+        if node in group.given_up or (node != group.node and controller_of(pod) and not is_being_deleted(pod)):
+            pods.append((key_of(pod), pod["metadata"]["uid"], node in group.given_up))
+    annotations = tuple(_annotations(group, facts, rejects_request=rejects_request))
+    return Corrections(host.host, tuple(volumes) if host.exists else (), tuple(pods), annotations)
+
+
+def _annotations(group: Group, facts: Facts, *, rejects_request: bool) -> Iterator[tuple[Key, str, str | None]]:
+    """A person can remove the note about missing writes once their node has left the cluster."""
+    for name, claim in group.claims.items():
+        present = annotations_of(claim)
+        if GIVE_UP_NODE in present and (rejects_request or present[GIVE_UP_NODE] != group.node):
+            yield key_of(claim), GIVE_UP_NODE, None
+        terms = (
+            term for term in group.records[name].terms if facts.node(term.node).exists or term.name not in facts.stated
+        )
+        if (note := with_losses(before := present.get(MISSING_WRITES, ""), terms)) != before.strip():
+            yield key_of(claim), MISSING_WRITES, note
+
+
+async def correct(work: Work, corrections: Corrections) -> None:
+    """The volumes move first, so that the successors of the Pods are scheduled beside them."""
+    client, group = work.client, work.group
+    for name in corrections.volumes:
+        # The version rules out that a request which is late undoes a later switch.
+        volume = next(member.volume for member in group.members if member.name == name) or {}
+        metadata = {"resourceVersion": volume["metadata"]["resourceVersion"], "labels": {REPLICATED: "true"}}
+        await client.patch(
+            VOLUMES, name, {"metadata": metadata, "spec": {"nodeAffinity": affinity_for(corrections.host)}}
+        )
+    for key, uid, has_stopped in corrections.pods:
+        options: Object = {"preconditions": {"uid": uid}} | ({"gracePeriodSeconds": 0} if has_stopped else {})
+        with contextlib.suppress(NotFound, Conflict):
+            await client.delete(PODS, key.name, namespace=key.namespace, options=options)
+    for key, name, value in corrections.annotations:
+        seen = next(each for each in group.claims.values() if key_of(each) == key)
+        before, metadata = annotations_of(seen), {"annotations": {name: value}}
+        if name == MISSING_WRITES:  # the text continues the one that was read
+            metadata["resourceVersion"] = seen["metadata"]["resourceVersion"]
+        claim = await client.patch(CLAIMS, key.name, {"metadata": metadata}, namespace=key.namespace)
+        if name == GIVE_UP_NODE and before[name] not in group.given_up:
+            why = f"its files are on node {group.node}, which responds. To move them without a loss, drain that node"
+            why = why if group.replica else "no other node has a complete copy"
+            work.events.record(claim, "Warning", "RequestRejected", f"The claim ignores {GIVE_UP_NODE}, because {why}.")
+
+
+def next_condition(
+    claim: Object, reason: Reason, message: str, complete_until: dt.datetime | None, now: dt.datetime
+) -> Object | None:
+    """Return the claim's new condition, unless the present one is close enough. Pure."""
+    message, known = printable(message)[:_MAX_MESSAGE], survival_of(claim)
+    if known is not None and (known.reason, known.message.partition(_AGE)[0]) == (reason, message):
+        if known.complete_until is None or complete_until is None:
+            if known.complete_until == complete_until:
+                return None
+        elif abs(complete_until - known.complete_until) < _REPORT_INTERVAL:
+            return None
+    status, before = "True" if reason is Reason.REPLICATED else "False", condition(claim, CONDITION) or {}
+    if complete_until is not None:
+        # Any other condition may stay for hours without a new copy, and its age would then be wrong.
+        age = f" was {max(0, round((now - complete_until).total_seconds()))} s old, and" * (status == "True")
+        message += f"{_AGE}{age} had all writes until {format_time(complete_until)}."
+    return {
+        "type": CONDITION,
+        "status": status,
+        "reason": reason,
+        "message": message,
+        "lastProbeTime": complete_until and format_time(complete_until),
+        "lastTransitionTime": before["lastTransitionTime"] if before.get("status") == status else format_time(now),
+    }
+
+
+async def write_conditions(work: Work, conditions: dict[str, Object]) -> None:
+    for volume, entry in conditions.items():
+        namespace, name = key_of(claim := work.group.claims[volume])
+        change = {"metadata": {"uid": claim["metadata"]["uid"]}, "status": {"conditions": [entry]}}
+        await work.client.patch(CLAIMS, name, change, namespace=namespace, patch_type="strategic", subresource="status")
+
+
+def images_to_pull(group: Group, node: Object) -> tuple[str, ...]:
+    """Return the images of the group's Pods that the replica's node lacks. Pure."""
+    return tuple(
+        sorted({image for pod in group.wanted_pods for image in missing_images(node, pull_for(pod["spec"]).images)})
+    )
+
+
+async def pull(work: Work, images: tuple[str, ...]) -> None:
+    """Let the replica's node pull images, so that a promotion does not wait for a registry."""
+    group, pulls = work.group, set()
+    for pod in group.wanted_pods:  # the cache lacks their pull policies
+        whole = await work.client.get(PODS, name_of(pod), namespace=group.key.namespace)
+        own = pull_for(whole["spec"])
+        pulls.add(own._replace(images=tuple(image for image in own.images if image in images)))
+    for each in pulls:
+        try:
+            why = await pull_images(work.client, group.key, group.replica, each) if each.images else ""
+        except ApiError as error:
+            why = f"cannot run the Pod that pulls images: {error}"
+        if why:
+            raise BackupError(f"it {why}")
+    for progress in work.progress.values():
+        progress.errors.pop(IMAGES, None)
+    await asyncio.sleep(_PULLED_SECONDS)

@@ -1,0 +1,72 @@
+"""Whether the local claims would survive their nodes."""
+
+import datetime as dt
+from collections.abc import Iterable, Iterator
+
+from cluster.api import resources
+from cluster.api.storage.classes import REPLICATED_CLASS
+from cluster.api.storage.local_volumes import host_of_volume
+from cluster.api.storage.replicas import is_replicated
+from cluster.backups.claims import VOLUMES
+from cluster.backups.kinds import CLAIMS
+from cluster.backups.selection import list_all
+from cluster.backups.standby.survival import NOT_CHECKED, local_claims, verdicts
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object, key_of
+from cluster.machinery.timestamps import format_time
+from cluster.wording import pluralize, printable
+from provisioner.actions.status.model import ClusterStatus, ReplicatedClaim
+
+_GRACE = dt.timedelta(minutes=15)
+"""A reboot or a first copy usually takes less. The alert ReplicatedClaimAtRisk waits as long."""
+_SHOWN = 10
+
+
+async def read_local_claims(client: ApiClient, now: dt.datetime) -> tuple[list[ReplicatedClaim], list[str]]:
+    """Return the replicated claims, and the names of the other local ones. Raises ApiError."""
+    if not (claims := await list_all(client, CLAIMS)):
+        return [], []
+    volumes, namespaces = await list_all(client, VOLUMES), await list_all(client, resources.NAMESPACES)
+    return judge_claims(local_claims(claims, volumes, namespaces), now)
+
+
+def judge_claims(pairs: Iterable[tuple[Object, Object]], now: dt.datetime) -> tuple[list[ReplicatedClaim], list[str]]:
+    """Pure."""
+    by_key = {key_of(claim): (claim, volume) for claim, volume in pairs}
+    replicated = [
+        ReplicatedClaim(
+            name=str(verdict.key),
+            node=printable(host_of_volume(by_key[verdict.key][1])),
+            survives=verdict.survives,
+            reason=verdict.reason,
+            message=verdict.message,
+            complete_until=format_time(time) if (time := verdict.complete_until) else "",
+            copy_age_seconds=max(0, round((now - time).total_seconds())) if time else None,
+            is_critical=verdict.is_down or verdict.reason == NOT_CHECKED,
+            needs_attention=not verdict.survives and now - verdict.since >= _GRACE,
+            missing_writes=verdict.missing_writes,
+        )
+        for verdict in verdicts(by_key.values(), now)
+    ]
+    return replicated, sorted(str(key) for key, (_, volume) in by_key.items() if not is_replicated(volume))
+
+
+def claim_lines(status: ClusterStatus) -> Iterator[str]:
+    """Pure. The advice has the messages of the critical claims."""
+    surviving = [claim for claim in status.replicated_claims if claim.survives]
+    surviving.sort(key=lambda claim: -(claim.copy_age_seconds or 0))
+    for claim in surviving[:_SHOWN]:
+        yield f"Claim {claim.name} would survive node {claim.node}. Its copy is at most {claim.copy_age_seconds} s old."
+    if more := len(surviving[_SHOWN:]):
+        yield f"{pluralize(more, 'more claim')} would survive too, with copies that are no older."
+    for claim in status.replicated_claims:
+        if claim.reason == NOT_CHECKED:
+            yield f"Claim {claim.name} may not survive node {claim.node}. {claim.message}"
+        elif claim.is_critical:
+            yield f"Claim {claim.name} is unavailable on node {claim.node}."
+        elif not claim.survives:
+            yield f"Claim {claim.name} would not survive node {claim.node}. {claim.message}"
+    if names := status.unreplicated_claims:
+        subject = f"Claim {names[0]}" if len(names) == 1 else f"{len(names)} local claims"
+        nodes = "its node" if len(names) == 1 else "their nodes"
+        yield f"{subject} would not survive {nodes}. The StorageClass {REPLICATED_CLASS} keeps a copy on another node."

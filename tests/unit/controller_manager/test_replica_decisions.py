@@ -1,0 +1,188 @@
+"""Where a replica goes, what the claim's condition says, and how long a promotion waits."""
+
+import datetime as dt
+
+import pytest
+
+from cluster.api.storage.replicas import GIVE_UP_NODE, MISSING_WRITES, Reason, Record, Term
+from cluster.controller_manager.replicas.condition import FILES, IMAGES
+from cluster.controller_manager.replicas.decision import Action, Decision, decide
+from cluster.controller_manager.replicas.facts import Facts, NodeFacts, Peers
+from cluster.controller_manager.replicas.groups import Group, Member
+from cluster.controller_manager.replicas.loss_notes import is_stated, with_losses, with_outcome
+from cluster.controller_manager.replicas.objects import corrections_for, next_condition
+
+NOW = dt.datetime(2027, 1, 2, tzinfo=dt.UTC)
+TERM = Term(name="t", namespace="shop", claim="data", node="a", witness="b", is_enforced=True)
+REPLICATED, NEW = Record(node="a", replica="b", others=("b",), terms=(TERM,)), Record(node="a")
+POD = {"metadata": {"name": "db-0", "uid": "1", "ownerReferences": [{"controller": True}]}, "spec": {"nodeName": "a"}}
+BARE_POD = {**POD, "metadata": {"name": "db", "uid": "1"}}
+DOWN = {"has_answered": False, "unanswered": 60.0}
+
+
+def decided(record=REPLICATED, *, pods=(POD,), age=5, is_requested=False, nodes=None, **changes) -> Decision:
+    """Return the decision once the record no longer changes. `nodes` has what is special about each one."""
+    special = {"a": {}, "b": {}, "c": {}} | (nodes or {})
+    special["a"] = {"enforced": {"t": ""}} | special["a"]
+    known = {name: NodeFacts(name=name, **own) for name, own in special.items()}
+    claim = {"metadata": {"namespace": "shop", "name": "data", "annotations": {GIVE_UP_NODE: "a" * is_requested}}}
+    changes = {"obstacle": lambda _: "", "complete_until": NOW - dt.timedelta(seconds=age)} | changes
+    facts = Facts(now=NOW, node=known.__getitem__, nodes=lambda: list(known.values()), new_term="new", **changes)
+    while (decision := decide(Group((Member("v", record, {}, claim, pods),)), facts)).records["v"] != record:
+        record = decision.records["v"]
+    return decision
+
+
+@pytest.mark.parametrize(
+    ("record", "situation", "target"),
+    [
+        (NEW, {"nodes": {"a": {"zone": "x"}, "b": {"zone": "x"}, "c": {"zone": "y"}}}, "c"),
+        (NEW, {"nodes": {"a": {"zone": "x"}, "b": {"zone": "x"}, "c": {"zone": "y", "is_needed_by_api": True}}}, "b"),
+        (NEW, {"load": {"b": 2, "c": 1}}, "c"),
+        (NEW, {"obstacle": lambda node: "it is tainted" * (node == "b")}, "c"),
+        (NEW, {"obstacle": lambda _: "it is tainted"}, "b"),
+        (REPLICATED, {"load": {"b": 9}}, "b"),
+        (REPLICATED, {"nodes": {"a": {"zone": "x"}, "b": {"zone": "x"}, "c": {"zone": "y"}}}, "c"),
+        (REPLICATED, {"nodes": {"b": DOWN | {"unusable": 89}}}, ""),
+        (REPLICATED, {"nodes": {"b": DOWN | {"unusable": 90}}}, "c"),
+        (REPLICATED, {"nodes": {"b": {"is_cordoned": True, "unusable": 599}}}, "b"),
+        (REPLICATED, {"nodes": {"b": {"is_cordoned": True}, "a": {"is_cordoned": True}}}, "c"),
+        (REPLICATED, {"refusals": {"b": "it is full"}}, "c"),
+        (REPLICATED, {"refusals": {"b": "it is full", "c": "it is full"}}, "b"),
+    ],
+)
+def test_the_node_that_gets_the_copies(record, situation, target):
+    assert decided(record, **situation).target == target
+
+
+REASONS = {
+    Reason.REPLICATED: {},
+    Reason.FIRST_COPY: {"record": NEW},
+    Reason.NO_OTHER_NODE: {"record": NEW, "nodes": {"b": DOWN, "c": {"is_cordoned": True}}},
+    Reason.REPLICA_UNAVAILABLE: {"nodes": {"b": DOWN}},
+    Reason.REPLICA_OUTDATED: {"age": 61},
+    Reason.POD_CANNOT_MOVE: {"pods": [BARE_POD]},
+    Reason.IMAGE_MISSING: {"errors": {IMAGES: "it cannot pull db"}},
+    Reason.ON_ONLY_MASTER: {"nodes": {"a": {"is_needed_by_api": True}}},
+    Reason.REPLICA_ON_ONLY_MASTER: {"nodes": {"b": {"is_needed_by_api": True}, "c": DOWN}},
+    Reason.NOT_FENCED: {"nodes": {"a": {"enforced": {}}}},
+    Reason.SWITCHING: {"pods": [], "nodes": {"a": {"is_cordoned": True}}},
+    Reason.PROMOTING: {"nodes": {"a": DOWN}},
+    Reason.WAITING_FOR_NODE: {"nodes": {"a": DOWN, "b": DOWN}},
+}
+
+
+@pytest.mark.parametrize("reason", Reason)
+def test_each_reason_of_the_condition(reason):
+    assert decided(**REASONS[reason]).condition[0] is reason
+
+
+def silent_for(seconds: float, *, age: float = 5, node=None, **situation) -> Decision:
+    """`age` is that of the replica at the last contact."""
+    nodes = {"a": DOWN | (node or {}), "b": {"silences": {"t": seconds}}}
+    return decided(nodes=nodes, age=seconds + age, **situation)
+
+
+@pytest.mark.parametrize(
+    ("situation", "seconds"),
+    [
+        ({}, 23),
+        ({"age": 61}, 600),
+        ({"node": {"is_shutting_down": True}}, 900),
+        ({"node": {"is_in_maintenance": True}}, 900),
+        ({"peers": lambda: Peers(running=("db-1",))}, 600),
+    ],
+)
+def test_how_long_a_promotion_waits(situation, seconds):
+    assert silent_for(seconds - 1, **situation).action is not Action.PROMOTE
+    assert silent_for(seconds, **situation).action is Action.PROMOTE
+
+
+@pytest.mark.parametrize(
+    "situation",
+    [
+        {"age": 3601},
+        {"are_most_nodes_silent": True},
+        {"peers": lambda: Peers(ready=("db-1",), running=("db-1",))},
+        {"pods": []},
+        {"pods": [BARE_POD]},
+        {"record": Record(node="a", replica="b", others=("b",), terms=(TERM,), is_held=True)},
+    ],
+)
+def test_some_promotions_need_a_person(situation):
+    waiting = silent_for(86400, **situation)
+    assert waiting.action is Action.WAIT
+    assert f"kubectl annotate pvc -n shop data {GIVE_UP_NODE}=a" in waiting.condition[1]
+    assert silent_for(86400, **situation, is_requested=True).action is Action.PROMOTE
+
+
+def test_a_node_that_renews_through_the_api_keeps_its_volumes():
+    assert silent_for(86400, node={"mark_age": 2.0}).condition[0] is Reason.REPLICA_OUTDATED
+
+
+def test_a_node_without_an_enforced_lease_must_be_declared_off():
+    waiting = silent_for(60, node={"enforced": {}}, is_requested=True)
+    assert waiting.action is Action.WAIT
+    assert "kubectl taint node a" in waiting.condition[1]
+    assert silent_for(60, node={"enforced": {}, "is_out_of_service": True}).action is Action.PROMOTE
+
+
+def test_a_taint_counts_only_once_the_node_has_been_asked():
+    node = {"has_answered": False, "is_out_of_service": True, "enforced": {}}
+    assert decided(nodes={"a": node}).action is Action.COPY
+
+
+def test_a_node_without_its_files_waits_for_a_person_and_hands_nothing_over():
+    decision = decided(errors={FILES: "node a lacks the files"}, pods=[], nodes={"a": {"is_cordoned": True}})
+    assert (decision.action, decision.condition[0]) == (Action.COPY, Reason.WAITING_FOR_NODE)
+    assert f"{GIVE_UP_NODE}=a" in decision.condition[1]
+
+
+@pytest.mark.parametrize(
+    ("exists", "was_stated", "is_written"), [(True, True, True), (False, False, True), (False, True, False)]
+)
+def test_the_note_about_missing_writes_can_be_removed_once_their_node_has_left(exists, was_stated, is_written):
+    term = Term(name="t", namespace="shop", claim="data", node="a", witness="b", complete_until="2027-01-01T00:00:00Z")
+    claim = {"metadata": {"namespace": "shop", "name": "data"}}
+    group = Group((Member("v", Record(node="b", others=("a",), terms=(term,)), None, claim),))
+    facts = Facts(
+        now=NOW,
+        node=lambda name: NodeFacts(name=name, exists=exists or name == "b"),
+        nodes=list,
+        obstacle=lambda _: "",
+        stated=[term.name] * was_stated,
+    )
+    changes = corrections_for(group, facts, rejects_request=False).annotations
+    assert [name for _, name, _ in changes] == [MISSING_WRITES] * is_written
+
+
+def test_only_a_condition_that_is_renewed_gives_an_age():
+    def message(reason):
+        return next_condition({"metadata": {}}, reason, "", NOW - dt.timedelta(seconds=4), NOW)["message"]
+
+    assert ("4 s old" in message(Reason.REPLICATED), " old" in message(Reason.REPLICA_UNAVAILABLE)) == (True, False)
+
+
+def test_one_loss_never_hides_another():
+    first, second = (
+        Term(
+            name=node,
+            namespace="shop",
+            claim="data",
+            node=node,
+            witness="c",
+            complete_until=f"2027-01-01T0{hour}:00:00Z",
+        )
+        for hour, node in enumerate("ab")
+    )
+    both = with_losses(with_losses("", [first]), [second, TERM])
+    assert (is_stated(first, both), is_stated(second, both), with_losses(both, [first, second])) == (True, True, both)
+    assert with_outcome(both, [second], "") == with_losses("", [first])
+    kept = with_outcome(both, [first], "Claim x has its files.")
+    assert with_outcome(kept, [second], "") == "Claim x has its files."
+    assert with_outcome(kept, [first], "Claim x has its files.") == kept
+
+
+def test_a_request_without_a_replica_is_rejected_and_holds_up_no_copy():
+    decision = decided(NEW, is_requested=True, complete_until=None)
+    assert (decision.action, decision.rejects_request) == (Action.COPY, True)

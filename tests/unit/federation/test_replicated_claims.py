@@ -1,0 +1,53 @@
+"""What the federation reads from, and leaves out of, a member's replicated claims."""
+
+import datetime as dt
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.api.storage.replicas import CONDITION, Reason, Record, Term
+from cluster.backups.history.lines import Backup, Consistency
+from cluster.backups.history.repeats import fingerprint_of
+from cluster.backups.inventory import Claim
+from federation.controllers.member_sync.copies import copy_of
+from federation.controllers.member_sync.writes import _as_claim_exists
+
+TERM = Term(name="term", namespace="shop", claim="data", node="a", witness="b")
+RECORD = Record(node="a", replica="b", terms=(TERM,))
+
+
+def claim(reason=Reason.REPLICATED, time="2027-01-01T00:00:00Z"):
+    status = {"phase": "Bound", "conditions": [{"type": CONDITION, "reason": reason.value, "lastProbeTime": time}]}
+    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "status": status}
+
+
+@pytest.mark.parametrize(
+    ("record", "reason", "expected"),
+    [
+        pytest.param(RECORD, Reason.REPLICATED, True, id="the member has not noticed"),
+        pytest.param(RECORD, Reason.PROMOTING, True, id="it promotes"),
+        pytest.param(Record(node="b"), Reason.WAITING_FOR_NODE, True, id="it has promoted"),
+        pytest.param(RECORD, Reason.WAITING_FOR_NODE, False, id="it waits"),
+        pytest.param(replace(RECORD, is_held=True), Reason.PROMOTING, False, id="held"),
+        pytest.param(replace(RECORD, terms=()), Reason.REPLICA_ON_ONLY_MASTER, False, id="no term"),
+        pytest.param(replace(RECORD, replica=""), Reason.FIRST_COPY, False, id="no replica"),
+        pytest.param(None, Reason.REPLICATED, False, id="no record"),
+    ],
+)
+def test_only_a_member_that_can_promote_is_waited_for(record, reason, expected):
+    assert Claim(claim(reason), "a", (), record).outlasts("a") is expected
+
+
+@pytest.mark.parametrize("named", [{}, {"storageClassName": "local"}, {"storageClassName": "instant"}])
+def test_the_template_of_a_claim_that_was_converted_in_its_member_does_not_change_the_class(named):
+    live = claim() | {"spec": {"storageClassName": "replicated"}}
+    assert _as_claim_exists(claim() | {"spec": named}, live)["spec"] == live["spec"]
+
+
+def test_the_age_of_a_replica_is_neither_reported_nor_a_reason_for_a_new_backup():
+    assert copy_of(claim()).status_object() == {"phase": "Bound"}
+    backup = Backup(
+        name="first", time=dt.datetime(2027, 1, 1, tzinfo=dt.UTC), consistency=Consistency.INSTANT, origin=""
+    )
+    claims = claim(), claim(time="2027-01-01T00:00:15Z")
+    assert len({fingerprint_of(backup, [each], {"data": "files"}) for each in claims}) == 1

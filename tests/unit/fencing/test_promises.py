@@ -1,0 +1,47 @@
+"""Which terms a witness confirms."""
+
+import pytest
+from msgspec.structs import replace
+
+from cluster.api.storage.replicas import Term
+from cluster.fencing.promises import Promises
+
+FIRST = Term(name="first", namespace="shop", claim="data", node="a", witness="b", is_enforced=True)
+NEXT = replace(FIRST, name="next", witness="c", is_enforced=False)
+
+
+@pytest.mark.parametrize(
+    ("reads", "is_confirmed"),
+    [
+        ([[]], True),
+        ([[NEXT]], True),
+        ([[replace(NEXT, is_enforced=True)]], False),
+        ([[replace(NEXT, is_revoked=True)]], False),
+        ([[replace(FIRST, is_revoked=True)], []], False),
+    ],
+)
+def test_an_ended_term_is_confirmed_unless_a_promotion_is_possible(reads, is_confirmed):
+    promises = Promises(lambda: 0.0)
+    for terms in ([FIRST], *reads):
+        promises.follow("b", terms)
+    assert promises.give("a", ["first", "next"]) == ["first"] * is_confirmed
+    assert promises.give("c", ["first"]) == []
+
+
+def test_an_ended_term_is_forgotten_once_its_node_no_longer_asks():
+    times = [0.0]
+    promises = Promises(lambda: times[-1])
+    promises.follow("b", [FIRST])
+    times.append(23.0)
+    promises.follow("b", [])
+    assert promises.silences() == {}
+
+
+def test_a_term_from_a_restored_record_is_not_silent_while_a_later_one_was_confirmed():
+    times = [0.0]
+    promises = Promises(lambda: times[-1])
+    promises.follow("b", [replace(FIRST, name="later")])
+    times.append(100.0)
+    promises.give("a", ["later"])
+    promises.follow("b", [FIRST])
+    assert promises.silences() == {"first": 0.0}
