@@ -18,7 +18,6 @@ from cluster.cli_support.lazy_commands import LazyGroup
 from cluster.machinery.objects import Object
 from federation.api.kinds import definitions
 from federation.cli import federate
-from federation.failover.records.reasons import Reason
 from inventory.field import Change
 from inventory.fields import CLUSTER, Field
 from provisioner.cli import provision
@@ -291,10 +290,6 @@ def alerts_reference() -> str:
     return "\n".join(lines)
 
 
-def reasons_reference() -> str:
-    return "\n".join(f"- `{reason}`: {reason.meaning}" for reason in Reason)
-
-
 PAGES: dict[str, Callable[[], str]] = {
     "docs/reference/provision.md": lambda: commands_reference(provision, "provision"),
     "docs/reference/federate.md": lambda: commands_reference(
@@ -302,7 +297,6 @@ PAGES: dict[str, Callable[[], str]] = {
     ),
     "docs/reference/inventory.md": fields_reference,
     "docs/reference/federation-kinds.md": kinds_reference,
-    "docs/reference/failover-reasons.md": reasons_reference,
     "docs/reference/metrics.md": metrics_reference,
     "docs/reference/alerts.md": alerts_reference,
 }
