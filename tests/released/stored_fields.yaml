@@ -751,11 +751,13 @@ RELEASES:
   - .paused_after str
   - .raised_from str
 REPLICATED_VOLUME:
-  format: 1
+  format: 2
   fields:
   - .isHeld bool
   - .node str
   - .others[] str
+  - .outcomes[].loss str
+  - .outcomes[].text str
   - .partners[] str
   - .replica str
   - .revision int

@@ -223,7 +223,8 @@ class Ledger:
                 return f"claim {name_of(claim)} is not in use"
             if survival is None or survival.reason not in _GOOD or not record.replica:
                 return f"claim {name_of(claim)} has the condition {survival}"
-            if record.others != (record.replica,) or any(t.is_revoked or t.node != record.node for t in record.terms):
+            has_old_term = any(term.is_revoked or term.node != record.node for term in record.terms)
+            if record.others != (record.replica,) or has_old_term or record.outcomes:
                 return f"claim {name_of(claim)} has leftovers in {record}"
             roles = {record.node: Role.ACTIVE, record.replica: Role.REPLICA}
             for name, host in self._hosts.items():

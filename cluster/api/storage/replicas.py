@@ -79,6 +79,15 @@ class Term(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename
     """After a promotion: only the files on `node` have the writes after this time."""
 
 
+class Outcome(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename="camel"):
+    """What has become of a former node's files, as a change of the claim's annotation about missing writes."""
+
+    loss: str = ""
+    """The sentences that the promotion has added. Empty if the node had no term."""
+    text: str = ""
+    """It takes their place. Empty if no write is missing."""
+
+
 class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename="camel"):
     node: str
     """It has the current files. The PersistentVolume's node affinity follows this field."""
@@ -89,6 +98,8 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rena
     partners: tuple[str, ...] = ()
     """The volumes that were last used by the same Pods."""
     terms: tuple[Term, ...] = ()
+    outcomes: tuple[Outcome, ...] = ()
+    """Each stays until its term has ended and the claim has its text."""
     is_held: bool = False
     """A federation is about to start the application in another cluster, so the replica must not be promoted."""
     revision: int = 0

@@ -7,15 +7,14 @@ retained claim first.
 
 import contextlib
 import secrets
-from collections.abc import Callable, Collection, Mapping, Sequence
-from functools import partial
+from collections.abc import Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from cluster.api.storage.annotations import SELECTED_NODE
 from cluster.api.storage.claims import volume_mode
 from cluster.api.storage.local_volumes import Role
-from cluster.api.storage.replicas import LACKED_BY_REPLICA, MISSING_WRITES, Record
+from cluster.api.storage.replicas import LACKED_BY_REPLICA, Outcome, Record
 from cluster.backups.claims import VOLUMES
 from cluster.backups.copying.instant import STANDBY_PREFIX
 from cluster.backups.errors import BackupError, Reason
@@ -27,10 +26,10 @@ from cluster.backups.standby.storage import wait_until_bound
 from cluster.client.rest import get_or_none
 from cluster.clock import utc_now
 from cluster.controller_manager.replicas.groups import Member
-from cluster.controller_manager.replicas.loss_notes import with_losses, with_outcome
+from cluster.controller_manager.replicas.loss_notes import loss_of
 from cluster.controller_manager.replicas.work import Work, prefix_for
-from cluster.machinery.objects import Object, annotations_of, key_of, labels_of
-from cluster.machinery.status_errors import AlreadyExists, Conflict
+from cluster.machinery.objects import key_of, labels_of
+from cluster.machinery.status_errors import AlreadyExists
 from cluster.machinery.timestamps import format_time
 
 _UNMERGED_PREFIX = "unmerged-"
@@ -52,63 +51,62 @@ async def unchanged_copy(copies: NodeCopies, volume: str, names: Sequence[str]) 
 
 async def settle(work: Work, node: str, records: Mapping[str, Record]) -> None:
     """Make the node's directories replicas, and end its revoked terms."""
-    former, outcomes = work.copies(node), {}
+    former = work.copies(node)
     for member in work.group.members:
         if (listing := await listing_or_none(former, member.name)) is None:
             continue
         if listing.role is not Role.REPLICA:
-            outcomes[member.name] = await _demote(work, member, former)
+            await _demote(work, member, former, records[member.name])
         for name in await former.names(member.name):
             if not name.startswith((REPLICA_PREFIX, STANDBY_PREFIX)):
                 await former.drop(member.name, name)
 
     def without_term(record: Record) -> Record:
+        """Without an outcome, the node has lost its files. The claim then keeps the sentences of the promotion."""
+        if (loss := _loss_on(node, record)) and all(outcome.loss != loss for outcome in record.outcomes):
+            record = _with_outcome(record, Outcome(loss=loss, text=loss))
         return replace(record, terms=tuple(term for term in record.terms if term.node != node))
 
-    terms = {volume: [term for term in record.terms if term.node == node] for volume, record in records.items()}
     if node in work.group.given_up:
-        for volume, claim in work.group.claims.items():
-            if volume not in outcomes:  # the node has lost its files, so only the claim will tell of the loss
-                await _change_note(work, claim, partial(with_losses, terms=terms[volume]))
         await work.records.change_each(records, without_term)
-    for volume, claim in work.group.claims.items():
-        if kept := outcomes.get(volume, ""):
-            message = f"Node {node} had writes that the claim lacks. Claim {kept} has its files."
-        elif volume in outcomes and node in work.group.given_up:
-            message = f"Node {node} has returned, and had no write that the claim lacks."
-        else:
-            continue
-        work.events.record(claim, "Warning" if kept else "Normal", "FormerVolumeSettled", message)
-        await _change_note(work, claim, partial(with_outcome, terms=terms[volume], outcome=message if kept else ""))
 
 
-async def _change_note(work: Work, claim: Object, change: Callable[[str], str]) -> None:
-    """Change what the claim says about missing writes. Another job may add to that meanwhile."""
-    namespace, name = key_of(claim)
-    while True:
-        claim = await work.client.get(CLAIMS, name, namespace=namespace)
-        note = change(annotations_of(claim).get(MISSING_WRITES, "")) or None
-        metadata = {"resourceVersion": claim["metadata"]["resourceVersion"], "annotations": {MISSING_WRITES: note}}
-        with contextlib.suppress(Conflict):
-            await work.client.patch(CLAIMS, name, {"metadata": metadata}, namespace=namespace)
-            return
-
-
-async def _demote(work: Work, member: Member, former: NodeCopies) -> str:
-    """Return the name of the claim that has got the directory's files, if the current node lacks some of them."""
+async def _demote(work: Work, member: Member, former: NodeCopies, record: Record) -> None:
+    """Make the directory a replica. If the current node lacks some of its files, a retained claim gets them first."""
     volume, current = member.name, await work.copies(work.group.node).listing(member.name)
     if current.role is not Role.ACTIVE:
         raise BackupError(f"node {work.group.node} does not have the current files of volume {volume}")
     await former.close(volume)
-    names, prefix = await former.names(volume), prefix_for(work.group.node, former.node)
-    if copy := await unchanged_copy(former, volume, [n for n in names if n.startswith(prefix) and n in current.names]):
-        await former.demote(volume, copy)
-        return ""
-    if not (copy := await unchanged_copy(former, volume, [n for n in names if n.startswith(_UNMERGED_PREFIX)])):
-        await former.take([volume], copy := f"{_UNMERGED_PREFIX}{secrets.token_hex(4)}")
-    kept = await _retain(work, member, former, copy)
+    names, prefix, kept = await former.names(volume), prefix_for(work.group.node, former.node), ""
+    copy = await unchanged_copy(former, volume, [n for n in names if n.startswith(prefix) and n in current.names])
+    if not copy:
+        if not (copy := await unchanged_copy(former, volume, [n for n in names if n.startswith(_UNMERGED_PREFIX)])):
+            await former.take([volume], copy := f"{_UNMERGED_PREFIX}{secrets.token_hex(4)}")
+        kept = await _retain(work, member, former, copy)
+    if kept or former.node in work.group.given_up:  # afterwards, no further attempt could repeat the comparison
+        await _store_outcome(work, member, record, former.node, kept)
     await former.demote(volume, copy)
-    return kept
+
+
+async def _store_outcome(work: Work, member: Member, record: Record, node: str, kept: str) -> None:
+    """`kept` is the claim that has got the node's files, or "" if the current node has them all."""
+    text = kept and f"Node {node} had writes that the claim lacks. Claim {kept} has its files."
+
+    def with_result(stored: Record) -> Record:
+        return _with_outcome(stored, Outcome(loss=_loss_on(node, stored), text=text))
+
+    await work.records.change_each({member.name: record}, with_result)
+    if member.claim is not None:
+        message = text or f"Node {node} has returned, and had no write that the claim lacks."
+        work.events.record(member.claim, "Warning" if kept else "Normal", "FormerVolumeSettled", message)
+
+
+def _loss_on(node: str, record: Record) -> str:
+    return loss_of(next((term for term in record.terms if term.node == node), None))
+
+
+def _with_outcome(record: Record, outcome: Outcome) -> Record:
+    return record if outcome in record.outcomes else replace(record, outcomes=(*record.outcomes, outcome))
 
 
 async def _retain(work: Work, member: Member, former: NodeCopies, copy: str) -> str:

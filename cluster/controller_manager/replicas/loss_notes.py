@@ -2,34 +2,39 @@
 The text of a claim's annotation about missing writes. Pure.
 
 Each promotion adds its sentences. Only a person, or the comparison of that node's files, removes them, so that one
-loss never hides another.
+loss never hides another. Only objects.py writes the annotation, from what the records say.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
-from cluster.api.storage.replicas import Term
+from cluster.api.storage.replicas import Outcome, Record, Term
 
 
 def describe_loss(node: str, successor: str, time: str) -> str:
     return f"The replica on node {successor} has taken the place of node {node}. Writes after {time} may be missing."
 
 
+def loss_of(term: Term | None) -> str:
+    """Return the sentences about a term that a promotion has ended, and otherwise ""."""
+    return describe_loss(term.node, term.witness, term.complete_until) if term and term.complete_until else ""
+
+
 def is_stated(term: Term, note: str) -> bool:
-    return _sentences(term) in note
+    return bool(loss := loss_of(term)) and loss in note
 
 
-def with_losses(note: str, terms: Iterable[Term]) -> str:
-    """Return the note with the loss of each term that a promotion has ended."""
-    added = (_sentences(term) for term in terms if term.complete_until and not is_stated(term, note))
-    return " ".join((note, *added)).strip()
+def next_note(note: str, terms: Iterable[Term], outcomes: Collection[Outcome]) -> str:
+    """Return the note with the loss of each term, or with the outcome that takes its place."""
+    replaced = {outcome.loss for outcome in outcomes}
+    texts = [outcome.text for outcome in outcomes]
+    for loss in replaced.difference(texts):
+        note = note.replace(loss, "")
+    for text in (*(loss for loss in map(loss_of, terms) if loss not in replaced), *texts):
+        note += "" if text in note else f" {text}"
+    return " ".join(note.split())
 
 
-def with_outcome(note: str, terms: Iterable[Term], outcome: str) -> str:
-    """Return the note in which `outcome`, which may be empty, takes the place of these terms' losses."""
-    for term in terms:
-        note = note.replace(_sentences(term), "")
-    return " ".join(f"{note.replace(outcome, '')} {outcome}".split())
-
-
-def _sentences(term: Term) -> str:
-    return describe_loss(term.node, term.witness, term.complete_until)
+def final_outcomes(record: Record) -> list[Outcome]:
+    """Return those whose terms have ended. Without the others, the note would get their losses again."""
+    losses = set(filter(None, map(loss_of, record.terms)))
+    return [outcome for outcome in record.outcomes if outcome.loss not in losses]

@@ -3,12 +3,23 @@
 import asyncio
 import contextlib
 import datetime as dt
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from cluster.api.resources import PODS
 from cluster.api.storage.local_volumes import affinity_for, host_of_volume
-from cluster.api.storage.replicas import CONDITION, GIVE_UP_NODE, MISSING_WRITES, REPLICATED, Reason, survival_of
+from cluster.api.storage.replicas import (
+    CONDITION,
+    GIVE_UP_NODE,
+    MISSING_WRITES,
+    REPLICATED,
+    Outcome,
+    Reason,
+    Record,
+    survival_of,
+)
 from cluster.backups.claims import VOLUMES
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import CLAIMS
@@ -17,7 +28,7 @@ from cluster.controller_manager.pods import condition
 from cluster.controller_manager.replicas.condition import IMAGES
 from cluster.controller_manager.replicas.facts import Facts
 from cluster.controller_manager.replicas.groups import Group
-from cluster.controller_manager.replicas.loss_notes import with_losses
+from cluster.controller_manager.replicas.loss_notes import final_outcomes, next_note
 from cluster.controller_manager.replicas.work import Work
 from cluster.machinery.objects import Key, Object, annotations_of, controller_of, is_being_deleted, key_of, name_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
@@ -64,11 +75,12 @@ def _annotations(group: Group, facts: Facts, *, rejects_request: bool) -> Iterat
         present = annotations_of(claim)
         if GIVE_UP_NODE in present and (rejects_request or present[GIVE_UP_NODE] != group.node):
             yield key_of(claim), GIVE_UP_NODE, None
-        terms = (
-            term for term in group.records[name].terms if facts.node(term.node).exists or term.name not in facts.stated
-        )
-        if (note := with_losses(before := present.get(MISSING_WRITES, ""), terms)) != before.strip():
-            yield key_of(claim), MISSING_WRITES, note
+        record, before = group.records[name], present.get(MISSING_WRITES, "")
+        terms = (term for term in record.terms if facts.node(term.node).exists or term.name not in facts.stated)
+        note = next_note(before, terms, record.outcomes)
+        # Before a record loses an outcome, a conditional write proves that the cached claim is current.
+        if note.split() != before.split() or final_outcomes(record):
+            yield key_of(claim), MISSING_WRITES, note or None
 
 
 async def correct(work: Work, corrections: Corrections) -> None:
@@ -95,6 +107,15 @@ async def correct(work: Work, corrections: Corrections) -> None:
             why = f"its files are on node {group.node}, which responds. To move them without a loss, drain that node"
             why = why if group.replica else "no other node has a complete copy"
             work.events.record(claim, "Warning", "RequestRejected", f"The claim ignores {GIVE_UP_NODE}, because {why}.")
+    if written := {name: outcomes for name in group.claims if (outcomes := final_outcomes(group.records[name]))}:
+        await work.records.change(written, lambda stored: _without_outcomes(stored, written))
+
+
+def _without_outcomes(records: Mapping[str, Record], written: Mapping[str, list[Outcome]]) -> dict[str, Record]:
+    return {
+        name: replace(record, outcomes=tuple(each for each in record.outcomes if each not in written[name]))
+        for name, record in records.items()
+    }
 
 
 def next_condition(

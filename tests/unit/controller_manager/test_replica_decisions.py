@@ -4,12 +4,12 @@ import datetime as dt
 
 import pytest
 
-from cluster.api.storage.replicas import GIVE_UP_NODE, MISSING_WRITES, Reason, Record, Term
+from cluster.api.storage.replicas import GIVE_UP_NODE, MISSING_WRITES, Outcome, Reason, Record, Term
 from cluster.controller_manager.replicas.condition import FILES, IMAGES
 from cluster.controller_manager.replicas.decision import Action, Decision, decide
 from cluster.controller_manager.replicas.facts import Facts, NodeFacts, Peers
 from cluster.controller_manager.replicas.groups import Group, Member
-from cluster.controller_manager.replicas.loss_notes import is_stated, with_losses, with_outcome
+from cluster.controller_manager.replicas.loss_notes import is_stated, loss_of, next_note
 from cluster.controller_manager.replicas.objects import corrections_for, next_condition
 
 NOW = dt.datetime(2027, 1, 2, tzinfo=dt.UTC)
@@ -175,12 +175,14 @@ def test_one_loss_never_hides_another():
         )
         for hour, node in enumerate("ab")
     )
-    both = with_losses(with_losses("", [first]), [second, TERM])
-    assert (is_stated(first, both), is_stated(second, both), with_losses(both, [first, second])) == (True, True, both)
-    assert with_outcome(both, [second], "") == with_losses("", [first])
-    kept = with_outcome(both, [first], "Claim x has its files.")
-    assert with_outcome(kept, [second], "") == "Claim x has its files."
-    assert with_outcome(kept, [first], "Claim x has its files.") == kept
+    both = next_note(next_note("", [first], ()), [second, TERM], ())
+    assert (is_stated(first, both), is_stated(second, both), next_note(both, [first, second], ())) == (True, True, both)
+    equal, retained = Outcome(loss=loss_of(second)), Outcome(loss=loss_of(first), text="Claim x has its files.")
+    assert next_note(both, [first, second], [equal]) == loss_of(first)
+    kept = next_note(both, [first, second], [retained])
+    assert next_note(kept, [second], [equal]) == "Claim x has its files."
+    assert next_note(kept, [first, second], [retained]) == kept
+    assert next_note("", [], [Outcome(loss=loss_of(first), text=loss_of(first))]) == loss_of(first)
 
 
 def test_a_request_without_a_replica_is_rejected_and_holds_up_no_copy():

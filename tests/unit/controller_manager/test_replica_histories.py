@@ -1,20 +1,27 @@
 """A few histories and the smallest search of replicated volumes. tests/soak/test_replica_faults.py has the others."""
 
 import asyncio
+import re
 
 import pytest
 
 from cluster.api.resources import DEPLOYMENTS
 from cluster.api.storage.annotations import SELECTED_NODE
+from cluster.api.storage.replicas import MISSING_WRITES
+from cluster.backups.history.contents import is_retained
+from cluster.backups.instant.node_copies import NodeCopies
 from cluster.backups.kinds import CLAIMS
+from cluster.machinery.objects import annotations_of, name_of
+from cluster.machinery.status_errors import ServiceUnavailable
 from tests.fakes import virtual_time
 from tests.federations.simulated.repeatable import repeatable
 from tests.replicas.histories import draw, run_history
 from tests.replicas.interleavings import Search
 from tests.replicas.kept import QUICK, run_kept
+from tests.replicas.ledger import Ledger
 from tests.replicas.mistakes import PROMOTION, SWITCH
 from tests.replicas.simulation import Simulation
-from tests.replicas.worlds import NAMESPACE, World, workload
+from tests.replicas.worlds import NAMESPACE, Shape, World, workload
 
 
 @pytest.mark.parametrize("name", QUICK)
@@ -63,3 +70,40 @@ def test_claims_on_different_nodes_meet_when_a_pod_needs_both(tmp_path):
 
     with repeatable(0):
         assert virtual_time.run(run(), 1_800_000_000.0) == 1
+
+
+@pytest.mark.parametrize(
+    ("shape", "event", "expected"),
+    [
+        (Shape.TWO_CLAIMS, "isolate", "Node {node} had writes that the claim lacks. Claim {kept} has its files."),
+        (Shape.IDLE, "cut_power", ""),
+        (Shape.SINGLE, "replace_disk", "The replica on node .* may be missing."),
+    ],
+    ids=["retained", "equal", "lost"],
+)
+def test_the_note_has_the_outcome_although_the_response_to_a_demotion_is_lost(shape, event, expected, monkeypatch):
+    demote, check_writes, demoted, claims = NodeCopies.demote, Ledger.check_writes, {}, []
+
+    async def demote_without_response(copies, volume, copy):
+        await demote(copies, volume, copy)
+        if volume not in demoted:
+            demoted[volume] = copies.node
+            raise ServiceUnavailable("the connection was closed")
+
+    def read_claims(ledger):
+        check_writes(ledger)
+        claims.extend(ledger._simulation.member.objects(CLAIMS))
+
+    monkeypatch.setattr(NodeCopies, "demote", demote_without_response)
+    monkeypatch.setattr(Ledger, "check_writes", read_claims)
+    ledger = run_history(World(3, 3, shape), [(8, event, "source", 60)])
+
+    retained = [name_of(claim) for claim in claims if is_retained(claim)]
+    promoted = [
+        claim for claim in claims if claim["spec"].get("volumeName") in ledger.records and not is_retained(claim)
+    ]
+    assert len(promoted) == ledger.counts["promotions"] > 0
+    for claim in promoted:
+        kept = next((name for name in retained if name.startswith(name_of(claim))), "")
+        pattern = expected.format(node=demoted.get(claim["spec"]["volumeName"]), kept=kept)
+        assert re.fullmatch(pattern, annotations_of(claim).get(MISSING_WRITES, ""))
