@@ -45,8 +45,6 @@ class Site:
     nodes: Sequence[Object]
     pods: Sequence[Object] = ()
     namespaces: Sequence[Object] = ()
-    keeps_replicas: bool = False
-    """The wanted Pods are only some replicas of their workloads, so Pods with the same labels and other claims stay."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -168,7 +166,8 @@ def _without_duplicates(site: Site, namespace: str, wanted: Sequence[PodInfo]) -
     """
     Return the Pods of the cluster that stay, and the wanted ones that do not run there yet.
 
-    A Pod that uses the application's claims is replaced. One without them stays, and stands for a wanted Pod.
+    A Pod that uses the application's claims is replaced. One with only other claims stays, as another replica of a
+    StatefulSet does. One without claims stays too, and stands for a wanted Pod.
     """
     claims = {claim for pod in wanted for claim in mounted_claims(pod.pod).values()}
     ready = {name_of(node) for node in site.nodes if is_ready(node)}
@@ -180,7 +179,7 @@ def _without_duplicates(site: Site, namespace: str, wanted: Sequence[PodInfo]) -
             if not claims.isdisjoint(mounted_claims(pod).values()):
                 continue
             twin = next((other for other in pending if _is_same_pod(pod, other.pod)), None)
-            if twin is not None and not site.keeps_replicas:
+            if twin is not None and not mounted_claims(pod):
                 is_leaving = pod["spec"]["nodeName"] not in ready or pod["metadata"].get("deletionTimestamp")
                 if is_leaving or mounted_claims(twin.pod):
                     continue

@@ -48,9 +48,7 @@ class Fit:
 
     def _search(self, group: Group, node: str) -> str:
         namespace, own = group.key.namespace, set(map(name_of, group.claims.values()))
-        site = Site(
-            nodes=self._nodes.list(), pods=self._pods.list(), namespaces=self._namespaces.list(), keeps_replicas=True
-        )
+        site = Site(nodes=self._nodes.list(), pods=self._pods.list(), namespaces=self._namespaces.list())
         names = {name for pod in group.wanted_pods for name in mounted_claims(pod).values()} - own
         claims = {name: claim for name in names if (claim := self._claims.get(Key(namespace, name)))}
         volumes = [self._volumes.get(Key("", claim["spec"].get("volumeName") or "")) for claim in claims.values()]

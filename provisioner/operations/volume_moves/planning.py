@@ -23,7 +23,7 @@ from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, annotations_of, is_ready, key_of, labels_of, name_of
 from cluster.node_autoscaler.local_data import CLOUD_DISK_ZONES
 from inventory.topology import CONTROL_PLANE_TAINT
-from provisioner.operations.volume_moves.record import MOVE, MovedClaim, VolumeMove
+from provisioner.operations.volume_moves.record import MovedClaim, VolumeMove
 from provisioner.operations.volume_moves.temporary import new_spec
 
 _PROTECTION = "kubernetes.io/pvc-protection"
@@ -110,7 +110,7 @@ def why_cannot_start(namespace: Namespace, move: VolumeMove) -> str:
     replaced = {name: namespace.claims[move.temporary_name(name)] for name in move.names}
     users = [pod for pod in _users(namespace) if replaced.keys() & _claims_of(pod)]
     possible = possible_nodes(namespace.site, namespace.storage, {**namespace.claims, **replaced})
-    return find_layout(namespace.site, namespace.name, _distinct(users), possible).obstacle
+    return find_layout(namespace.site, namespace.name, users, possible).obstacle
 
 
 def _needs_move(namespace: Namespace, request: Request, name: str, storage_class: str) -> bool:
@@ -129,11 +129,6 @@ def _claims_of(pod: Object) -> set[str]:
 def _pod(name: str, spec: Object, claims: Iterable[str], labels: Mapping[str, str] | None = None) -> Object:
     volumes = [{"name": claim, "persistentVolumeClaim": {"claimName": claim}} for claim in claims]
     return {"metadata": {"name": name, "labels": labels or {}}, "spec": {**spec, "volumes": volumes}}
-
-
-def _distinct(pods: Iterable[Object]) -> list[Object]:
-    """A layout ignores running Pods that have the labels of one that it places. The other replicas stay, though."""
-    return [{**pod, "metadata": {**pod["metadata"], "labels": {**labels_of(pod), MOVE: ""}}} for pod in pods]
 
 
 def _users(namespace: Namespace) -> list[Object]:
@@ -222,7 +217,7 @@ def _choose_nodes(
         possible[name] = sorted(nodes & {request.node} if request.node else nodes)
         current = (pod["spec"].get("nodeName") for pod in users if name in _claims_of(pod))
         preferred[name] = successors.get(source) or source or next(filter(None, current), "")
-    layout = find_layout(site, namespace.name, _distinct(users), possible, preferred)
+    layout = find_layout(site, namespace.name, users, possible, preferred)
     if layout.obstacle:
         subject = ", ".join(f"{namespace.name}/{name}" for name in classes)
         raise BackupError(f"no node can take {subject}: {layout.obstacle}")

@@ -113,7 +113,7 @@ def test_running_pods_take_room_unless_they_are_the_same_or_can_be_preempted():
 
 def test_one_replica_does_not_take_the_place_of_another():
     moving, other = pod("db-0", "data-0", apart=["db"]), pod("db-1", "data-1", apart=["db"], nodeName="b")
-    site = Site(nodes=TWO, pods=[pod("db-0", "data-0", apart=["db"], nodeName="a"), other], keeps_replicas=True)
+    site = Site(nodes=TWO, pods=[pod("db-0", "data-0", apart=["db"], nodeName="a"), other])
     assert find_layout(site, "shop", [moving], {"data-0": ["a"]}).obstacle == ""
     assert "anti-affinity" in find_layout(site, "shop", [moving], {"data-0": ["b"]}).obstacle
 
@@ -225,3 +225,8 @@ def test_no_pod_is_deleted_in_vain_or_for_good():
     assert in_the_way(TWO, owned(pod("web-1", apart=["db"], nodeName="a"), "Job")) == []
     assert in_the_way(TWO, owned(pod("web-1", "files", apart=["db"], nodeName="a"))) == []
     assert in_the_way(TWO, web | {"metadata": web["metadata"] | {"namespace": "other"}}) == []
+
+
+def test_another_replica_counts_when_a_front_end_must_make_room():
+    replica = pod("db-1", "data-1", cpu="3", nodeName="a")
+    assert in_the_way(TWO, replica, owned(pod("web-1", cpu="1", nodeName="a")), cpu="1") == ["web-1"]
