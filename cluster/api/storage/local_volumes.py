@@ -35,6 +35,13 @@ def requested_backing(storage_class: Object) -> str:
     return str((storage_class.get("parameters") or {}).get(BACKING) or Backing.DIRECTORY)
 
 
+def has_btrfs(storage_class: Object | None) -> bool:
+    """Return whether the class is like `instant` or `replicated`, whatever its name."""
+    if storage_class is None or storage_class["provisioner"] != LOCAL_PROVISIONER:
+        return False
+    return requested_backing(storage_class) == Backing.BTRFS
+
+
 def backing_at(path: str) -> Backing:
     """Return the backing of a provisioned volume or of a snapshot with this path."""
     return {LOCAL_IMAGE: Backing.IMAGE, LOCAL_SUBVOLUME: Backing.BTRFS}.get(path.rpartition("/")[2], Backing.DIRECTORY)

@@ -11,14 +11,15 @@ import orjson
 
 from cluster.acme.tls_secrets import supersedes
 from cluster.api.resources import Resource, by_kind
-from cluster.api.storage.classes import INSTANT_CLASS, REPLICATED_CLASS
+from cluster.api.storage.classes import INSTANT_CLASS, REPLICATED_CLASS, STORAGE_CLASSES
+from cluster.api.storage.local_volumes import has_btrfs
 from cluster.backups.carrying.table import CLAIM_RECORDS, DATA_SOURCES
 from cluster.backups.kinds import CLAIMS
 from cluster.client.rest import PatchType
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.shapes import Shape
-from cluster.machinery.status_errors import ApiError, Conflict, Invalid, NotFound
+from cluster.machinery.status_errors import ApiError, Conflict, Forbidden, Invalid, NotFound
 from federation.api.refs import Ref
 from federation.controllers.member_sync.colliding_edits import undo_patch
 from federation.controllers.member_sync.copies import HANDED_OVER, LAST_APPLIED, Copy, copy_of, owns, sole_ownership
@@ -91,7 +92,7 @@ class Writer:
         is_shared = rendered.is_program is not None or resource.qualified == CLAIMS.qualified
         if is_shared and isinstance(action, Apply) and (live := await self._live(resource, wanted)):
             await self._hand_over_records(resource, live)
-            wanted = without_program_keys(_as_claim_exists(wanted, live), live, rendered.is_program)
+            wanted = without_program_keys(await _as_claim_exists(self._api, wanted, live), live, rendered.is_program)
         if self._api.applies:
             if rendered.autoscaled:
                 await self._hand_over(action, resource, rendered, wanted)
@@ -157,7 +158,7 @@ class Writer:
         wanted = with_tracking_annotations(
             rendered.obj, generation=generation, adopted=True, uid=live["metadata"]["uid"]
         )
-        wanted = _as_claim_exists(wanted, live)
+        wanted = await _as_claim_exists(self._api, wanted, live)
         if resource.qualified in _WORKLOADS and is_orphaned(live):
             return await self._adopt_orphan(resource, rendered, generation, live)
         wanted = without_program_keys(wanted, live, rendered.is_program)
@@ -190,7 +191,7 @@ class Writer:
             raise Conflict(f"{resource.qualified} {rendered.obj['metadata']['name']} has just been deleted")
         wanted = with_tracking_annotations(rendered.obj, generation=None, adopted=copy.adopted, uid=copy.uid)
         wanted = without_program_keys(wanted, live, rendered.is_program)
-        return not await self._would_change(resource, _as_claim_exists(wanted, live), live)
+        return not await self._would_change(resource, await _as_claim_exists(self._api, wanted, live), live)
 
     async def set_status(self, resource: Resource, ref: Ref, uid: str, patch: Object) -> Object:
         metadata = {"namespace": ref.namespace, "name": ref.name, "uid": uid}
@@ -263,20 +264,30 @@ class Writer:
         return await self._api.patch(resource, wanted["metadata"], patch, patch_type)
 
 
-def _as_claim_exists(wanted: Object, live: Object | None) -> Object:
+async def _as_claim_exists(api: MemberApi, wanted: Object, live: Object | None) -> Object:
     """
     Return a claim as the member has it, where that cannot be changed and its template describes only its beginning.
 
-    A conversion has given it the class `instant` or `replicated`, or a restore has created it without its data source.
+    A conversion has given it a class with instant copies, or a restore has created it without its data source.
     """
     if (wanted["apiVersion"], wanted["kind"]) != (CLAIMS.api_version, CLAIMS.kind) or live is None:
         return wanted
     is_copy = not annotations_of(live).keys().isdisjoint(CLAIM_RECORDS)
     lacking = [name for name in DATA_SOURCES if is_copy and name not in live["spec"]]
     spec = {name: value for name, value in wanted["spec"].items() if name not in lacking}
-    if (present := live["spec"].get("storageClassName")) in (INSTANT_CLASS, REPLICATED_CLASS):
+    present = live["spec"].get("storageClassName")
+    if present and present != spec.get("storageClassName") and await _has_instant_copies(api, present):
         spec["storageClassName"] = present
     return {**wanted, "spec": spec}
+
+
+async def _has_instant_copies(api: MemberApi, storage_class: str) -> bool:
+    if storage_class in (INSTANT_CLASS, REPLICATED_CLASS):
+        return True
+    try:
+        return has_btrfs(await api.get(STORAGE_CLASSES, "", storage_class))
+    except Forbidden:  # the member then rejects a template that names another class, and the status reports that
+        return False
 
 
 def _with_last_applied(wanted: Object) -> Object:

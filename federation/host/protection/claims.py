@@ -7,8 +7,8 @@ from typing import Protocol
 from cluster.api.resources import named
 from cluster.api.storage import replicas
 from cluster.api.storage.claims import class_of_claim, is_shared, requested_bytes
-from cluster.api.storage.classes import INSTANT_CLASS, LOCAL_PROVISIONER, STORAGE_CLASSES, local_class
-from cluster.api.storage.local_volumes import Backing, requested_backing
+from cluster.api.storage.classes import INSTANT_CLASS, STORAGE_CLASSES, local_class
+from cluster.api.storage.local_volumes import Backing, has_btrfs
 from cluster.backups.claims import volume_of
 from cluster.backups.errors import BackupError
 from cluster.backups.instant.availability import availability_of, would_take_snapshots
@@ -112,7 +112,7 @@ async def with_conversions(
             "its Pods can share it between nodes, and would then need one node": plan.is_shared
             and volume is not None
             and "local" not in volume["spec"],
-            f"{cluster} needs a StorageClass {INSTANT_CLASS} with backing: btrfs": not _has_btrfs(target),
+            f"{cluster} needs a StorageClass {INSTANT_CLASS} with backing: btrfs": not has_btrfs(target),
             await why_no_instant_space(member, cluster): True,
         }
         return replace(plan, not_convertible=next((why for why, applies in obstacles.items() if applies), ""))
@@ -181,7 +181,7 @@ async def missing_classes(
         for cluster, standby in standbys.items():
             if await get_or_none(standby, STORAGE_CLASSES, name):
                 continue
-            is_instant = _has_btrfs(original) and cluster in with_btrfs
+            is_instant = has_btrfs(original) and cluster in with_btrfs
             try:
                 like = "" if is_instant else await provide_class(standby, name, dry_run=True)
             except StorageClassError as error:
@@ -203,8 +203,3 @@ async def _require_same_provisioner(standby: ApiClient, missing: MissingClass, o
             f"{why}, and its default class {missing.like} has another provisioner",
             f"{advice}--storage-class {name}=CLASS.",
         )
-
-
-def _has_btrfs(storage_class: Object | None) -> bool:
-    is_local = storage_class is not None and storage_class["provisioner"] == LOCAL_PROVISIONER
-    return is_local and requested_backing(storage_class or {}) == Backing.BTRFS

@@ -5,12 +5,16 @@ import datetime as dt
 import pytest
 from msgspec.structs import replace
 
+from cluster.api.storage.classes import STORAGE_CLASSES, local_class
 from cluster.api.storage.replicas import CONDITION, Reason, Record, Term
 from cluster.backups.history.lines import Backup, Consistency
 from cluster.backups.history.repeats import fingerprint_of
 from cluster.backups.inventory import Claim
+from cluster.client.rest import ApiClient
 from federation.controllers.member_sync.copies import copy_of
+from federation.controllers.member_sync.member_api import MemberApi
 from federation.controllers.member_sync.writes import _as_claim_exists
+from tests.fakes.fake_member import FakeMember
 
 TERM = Term(name="term", namespace="shop", claim="data", node="a", witness="b")
 RECORD = Record(node="a", replica="b", terms=(TERM,))
@@ -39,9 +43,20 @@ def test_only_a_member_that_can_promote_is_waited_for(record, reason, expected):
 
 
 @pytest.mark.parametrize("named", [{}, {"storageClassName": "local"}, {"storageClassName": "instant"}])
-def test_the_template_of_a_claim_that_was_converted_in_its_member_does_not_change_the_class(named):
-    live = claim() | {"spec": {"storageClassName": "replicated"}}
-    assert _as_claim_exists(claim() | {"spec": named}, live)["spec"] == live["spec"]
+@pytest.mark.parametrize(
+    ("present", "is_kept"), [("replicated", True), ("mirrored", True), ("plain", False), ("foreign", False)]
+)
+async def test_the_template_of_a_claim_that_was_converted_in_its_member_does_not_change_the_class(
+    named, present, is_kept
+):
+    live = claim() | {"spec": {"storageClassName": present}}
+    async with FakeMember() as member, ApiClient(member.config) as client:
+        member.put(STORAGE_CLASSES, local_class("mirrored", backing="btrfs", replicated="true"))
+        member.put(STORAGE_CLASSES, local_class("plain"))
+        member.put(STORAGE_CLASSES, local_class("foreign", backing="btrfs") | {"provisioner": "csi.example.com"})
+        applied = await _as_claim_exists(MemberApi("east", client), claim() | {"spec": named}, live)
+
+    assert applied["spec"] == (live["spec"] if is_kept else named)
 
 
 def test_the_age_of_a_replica_is_neither_reported_nor_a_reason_for_a_new_backup():
