@@ -34,6 +34,11 @@ def is_person(manager: str) -> bool:
     return bool(_TOOLS.fullmatch(manager) or _EDITORS.fullmatch(manager))
 
 
+def may_be_script(manager: str) -> bool:
+    """Return whether a field manager is one of a person's tools that an application's programs use too."""
+    return manager.startswith("kubectl") and manager != "kubectl-edit"
+
+
 def is_federation(manager: str) -> bool:
     return manager in _FEDERATION_MANAGERS
 

@@ -15,7 +15,7 @@ import orjson
 
 from cluster.api.storage import replicas
 from cluster.backups.kinds import CLAIMS, STOPPED
-from cluster.backups.writers import is_person, manager_of
+from cluster.backups.writers import is_person, manager_of, may_be_script
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.membership.retention.marks import is_retained
@@ -146,12 +146,14 @@ def sole_ownership(live: Object, is_program: Callable[[str], bool] | None = None
     Return the merge patch after which an apply removes the fields that it omits, or None if it already does.
 
     The person who created an adopted object still owns its fields, and so do the federation's own patches. A
-    program keeps its fields even if it writes with kubectl, or the next apply would overwrite its data.
+    program keeps its fields even if it writes with kubectl, or the next apply would overwrite its data. A deployment
+    tool such as Helm never does, or a key that its chart drops would stay.
     """
     own, entries, kept = own_fields(live) or {}, live["metadata"].get("managedFields") or [], []
     for entry in entries:
-        is_patch = manager_of(entry) == FIELD_MANAGER and entry.get("operation") != "Apply"
-        is_persons = is_person(manager_of(entry)) and not (is_program and is_program(manager_of(entry)))
+        manager = manager_of(entry)
+        is_patch = manager == FIELD_MANAGER and entry.get("operation") != "Apply"
+        is_persons = is_person(manager) and not (is_program and may_be_script(manager) and is_program(manager))
         if entry.get("subresource") or not (is_patch or is_persons):
             kept.append(entry)
         elif fields := _without(entry.get("fieldsV1") or {}, own):

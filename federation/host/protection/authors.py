@@ -78,7 +78,7 @@ class Authors:
                 return False
             if not is_person(manager):
                 return manager not in self.tools or bool(accounts)
-            if not (is_data and accounts and manager.startswith("kubectl")) or manager == "kubectl-edit":
+            if not (is_data and accounts and writers.may_be_script(manager)):
                 return False
             return manager in _IMPERATIVE or any(each in accounts or "" in accounts for each in self.scripts)
 

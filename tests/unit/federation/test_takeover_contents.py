@@ -9,7 +9,8 @@ from cluster.backups.kinds import EXCLUDE, title_of
 from cluster.backups.objects import HELM_NAME
 from cluster.backups.saved_objects import SavedObjects, restore_objects
 from cluster.backups.writers import DECLARED
-from federation.controllers.member_sync.member_fields import without_program_keys
+from federation.controllers.member_sync.copies import sole_ownership
+from federation.controllers.member_sync.member_fields import programs_of, without_program_keys
 from federation.host.protection.authors import Authors
 from federation.host.protection.contents import long_running, sort_contents
 from federation.host.protection.privileges import namespace_template
@@ -127,3 +128,14 @@ def test_an_empty_value_never_replaces_what_a_program_has_written():
     live = written("Secret", "program", "federation")
     live["metadata"]["managedFields"][1]["fieldsV1"] = {"f:data": {"f:program": {}}}  # the template had the same value
     assert "data" not in without_program_keys(written("Secret") | {"data": {"program": ""}}, live, lambda _: True)
+
+
+@pytest.mark.parametrize("tool", ["helm", "kustomize-controller", "argocd-controller"])
+def test_a_deployment_tool_gives_up_the_template_keys_of_a_secret_that_a_schedule_names(tool):
+    """An apply removes a key that the chart has dropped only if no other manager owns it."""
+    live = written("Secret", tool, "kubectl-patch", "federation")
+    _, script, federation = entries = live["metadata"]["managedFields"]
+    federation |= {"operation": "Apply", "fieldsV1": {"f:data": {f"f:{each['manager']}": {} for each in entries}}}
+    is_program = programs_of(live, [{"spec": {"savedObjects": ["Secret", "Secret/it"]}}])
+
+    assert sole_ownership(live, is_program)["metadata"]["managedFields"] == [script, federation]
