@@ -97,7 +97,7 @@ async def reconciling(
             if work.has_changes or exact:
                 await work.check()
             builder = work.builder
-            pools.plan_discarding(builder, abandoned)
+            await pools.plan_discarding(builder, abandoned)
             await plan_hosts(work)
             result = Action("kubeconfig", "store the release and the kubeconfig")
             builder.add(result, run_and_check(finish, lambda: has_result(home, work.bundle.digest)))

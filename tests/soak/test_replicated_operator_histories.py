@@ -122,3 +122,15 @@ def test_no_host_reboots_for_a_claim_without_a_current_replica(tmp_path, monkeyp
 
         assert (result.exit_code, "has no current replica" in result.stdout) == (1, True)
         assert set(window.unpatched()) == {record.node, record.replica}
+
+
+def test_the_plan_of_a_pool_says_what_happens_to_a_replicated_claim(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, [Step("add_database")], size=(1, 0))
+        team.succeed("pools", "add", team.cluster, "extra", "--nodes=1")
+        team.succeed("nodes", "move-volume", team.cluster, *team.claims, "--storage-class=replicated")
+
+        plan = team.succeed("pools", "remove", team.cluster, "extra", "--dry-run").stdout
+
+    assert f"second copy of {next(iter(team.claims))}" in plan
+    assert "none, because no other node can take it" in plan

@@ -20,11 +20,12 @@ from provisioner.actions.nodes.remove import Removal
 from provisioner.actions.pools.plan import forget_action, join_action, leave_action, pool_action
 from provisioner.actions.settings.roll_out import api_is_ready, roll_out_settings
 from provisioner.errors import ProvisionError
-from provisioner.execution.actions import Action
+from provisioner.execution.actions import Action, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_and_check, step_for
 from provisioner.machines.base import MachineState
 from provisioner.machines.registry import cloud_of
+from provisioner.operations.node_replicas import planned_changes
 from provisioner.operations.node_taints import taint_actions
 from provisioner.operations.node_traffic import return_to_service
 from provisioner.operations.node_volumes import find_data
@@ -122,9 +123,22 @@ class PoolUpdater:
         self._require_consent(members, await self._find_data(wanted, members))
         return members
 
-    def plan_discarding(self, builder: PlanBuilder, members: Sequence[PoolMember]) -> None:
+    async def plan_discarding(self, builder: PlanBuilder, members: Sequence[PoolMember]) -> None:
+        joined = [member for member in members if member.state is MemberState.LEAVING]
+        down = await self.find_down(self.record, joined) if joined else []
+        replicas = await self._replica_changes([member.name for member in joined], down)
         for member in members:
-            builder.add(leave_action(member), step_for(self.leave, self._has_left, member))
+            action = leave_action(member, replicas=replicas.get(member.name, ()))
+            builder.add(action, step_for(self.leave, self._has_left, member))
+
+    async def _replica_changes(
+        self, leaving: Collection[str], dead: Collection[str], new_nodes: int = 0
+    ) -> Mapping[str, Sequence[Difference]]:
+        """Return nothing if the API does not respond, because `provision cluster` may be about to repair it."""
+        with contextlib.suppress(OSError):
+            async with asyncio.timeout(API_TIMEOUT):
+                return await planned_changes(self._home.path / "admin.conf", leaving, dead, new_nodes)
+        return {}
 
     async def _steps(
         self,
@@ -134,6 +148,7 @@ class PoolUpdater:
         lost: Collection[str],
     ) -> AsyncIterator[tuple[Action, Step]]:
         state, context = wanted.pools, recorded_context(self._home.name, wanted)
+        all_leaving, new_nodes = list[str](), 0
         for pool in pools:
             with_data = await find_data(state.members_of(pool.name))
             steps = list(remaining_steps(state, pool, dataclasses.replace(context, lost=lost, with_data=with_data)))
@@ -141,6 +156,9 @@ class PoolUpdater:
             leaving = [step.member for step in steps if isinstance(step, Leave)]
             data = await find_data(leaving)
             self._require_consent(leaving, data)
+            all_leaving += [member.name for member in leaving]
+            new_nodes += sum(len(step.members) for step in steps if isinstance(step, Join))
+            replicas = await self._replica_changes(all_leaving, lost, new_nodes) if leaving else {}
             for step in steps:
                 if isinstance(step, Join):  # the first member's action joins them all together
                     join = partial(self.join, step.members)
@@ -149,7 +167,7 @@ class PoolUpdater:
                 else:
                     old = step.member
                     leave = Step(partial(self.leave, old, is_lost=old.name in lost), partial(self._has_left, old))
-                    yield leave_action(old, data.get(old.name, ())), leave
+                    yield leave_action(old, data.get(old.name, ()), replicas.get(old.name, ())), leave
             if pool.removing:
                 yield forget_action(pool), step_for(self._forget, self._is_forgotten, pool)
 

@@ -28,10 +28,11 @@ def join_action(member: PoolMember) -> Action:
     return _listed(f"{member.name}/join", what, member.name, zone)
 
 
-def leave_action(member: PoolMember, claims: Sequence[str] = ()) -> Action:
-    """`claims` are deleted with the member."""
+def leave_action(member: PoolMember, claims: Sequence[str] = (), replicas: Sequence[Difference] = ()) -> Action:
+    """`claims` are deleted with the member. `replicas` says what happens to its replicated claims."""
     what = "drain the node, respecting disruption budgets, and delete its machine"
-    return _listed(f"{member.name}/leave", what, member.name, (lost_claims(claims),) if claims else ())
+    lost = (lost_claims(claims),) if claims else ()
+    return _listed(f"{member.name}/leave", what, member.name, (*lost, *replicas))
 
 
 def losses(plan: ActionPlan) -> str:
