@@ -154,7 +154,7 @@ STANDBY_COPY = Format("the record of a warm standby's copy", (_fields_added,) * 
 """These two are written as format 1 whenever Hanse 0.3.0, which other members may run, reads them correctly."""
 MOVE = Format("the record of a move", (_move_as_operation,))
 VOLUME_MOVE = Format("the record of a move of volumes")
-REPLICATED_VOLUME = Format("the record of a replicated volume", (_fields_added,))
+REPLICATED_VOLUME = Format("the record of a replicated volume")
 FEDERATION = Format("a federation's configuration", (_fields_added, _fields_added))
 
 

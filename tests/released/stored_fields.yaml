@@ -751,7 +751,7 @@ RELEASES:
   - .paused_after str
   - .raised_from str
 REPLICATED_VOLUME:
-  format: 2
+  format: 1
   fields:
   - .isHeld bool
   - .node str
