@@ -16,8 +16,9 @@ from cluster.api.storage.volume_problems import Reason
 from cluster.backups import scans
 from cluster.backups.errors import BackupError
 from cluster.kubelet.volumes import local_watch
-from cluster.kubelet.volumes.btrfs import chunks, quotas, sizing, subvolumes
+from cluster.kubelet.volumes.btrfs import chunks, quota_pauses, quotas, sizing, subvolumes
 from cluster.kubelet.volumes.btrfs.checkpoints import Position
+from cluster.kubelet.volumes.btrfs.cleaning import deleted_subvolumes
 from cluster.kubelet.volumes.btrfs.transfers import Transfer
 from cluster.kubelet.volumes.local_directories import LocalDirectories
 from cluster.kubelet.volumes.local_disks import LocalDisks
@@ -117,6 +118,46 @@ async def test_instant_copies_have_the_same_fingerprint_until_a_mapped_page_is_w
         first, second = await fingerprint("a"), await fingerprint("b")
         memory[:] = b"b"
         assert first == second != await fingerprint("c")
+
+
+async def test_a_deleted_copy_is_listed_until_the_kernel_has_freed_it(site):
+    files, pool = await site.make("data"), site.store.pool.path
+    site.kill()
+    subvolumes.snapshot(files, copy := pool / "copy", read_only=True)
+    number, reader = subvolumes.id_of(copy), os.open(copy, os.O_RDONLY)
+    subvolumes.destroy(copy)
+    assert number in deleted_subvolumes(pool)
+    os.close(reader)
+    eventually(lambda: subvolumes.sync(pool) or not deleted_subvolumes(pool), "the copy is freed")
+
+
+async def test_slow_quotas_are_paused_for_longer_each_time_and_then_apply_again(site):
+    files, pool = await site.make("data", 128 * MIB), site.store.pool
+    marker = pool.path / quota_pauses.MARKER
+    site.kill()
+    pool.maintain(may_move=False, is_slow=True)
+    assert quotas.status(pool.path).is_enabled, "so few extents cannot be the cause"
+    for number in range(quota_pauses.LEAST_METADATA // 2000):  # Btrfs keeps small files in its metadata
+        (files / str(number)).write_bytes(b"x" * 2000)
+    subvolumes.sync(pool.path)
+
+    for hours in ("1", "4"):
+        pool.maintain(may_move=False, is_slow=True)
+        pool.maintain(may_move=False)
+        assert (quotas.status(pool.path).is_enabled, marker.read_text()) == (False, hours)
+        os.utime(marker, (0, 0))
+        pool.maintain(may_move=False)
+        assert quotas.status(pool.path).is_enabled
+
+    pool.maintain(may_move=False, is_slow=True)
+    site.start()
+    await site.take(["data"], "a")
+    assert not write(files, "large", 300)
+    await reported(site, "data", Reason.OVER_SIZE, is_critical=False)
+    (files / "large").unlink()
+    os.utime(marker, (0, 0))
+    await until(lambda: site.store.has_fitted("pvc-data") and quotas.limit_of(files), "the limit is back", 100)
+    assert "quota exceeded" in write(files, "large", 600)
 
 
 async def test_claim_stops_at_its_size_and_recovers(site):

@@ -42,6 +42,8 @@ class InstantCopier(Copier):
         super().__init__(claims)
         self.source, self._target, self._prefix, self._rate = source, target, prefix, bytes_per_second
         self._with_history, self._last = with_history, ""
+        self.cleaning = 0.0
+        """That of the relay of the last `send`."""
 
     async def prepare(self) -> None:
         """The kubelets are always ready."""
@@ -58,7 +60,7 @@ class InstantCopier(Copier):
         """Give the target's claims this copy, and return the bytes that were sent. Their files do not change."""
         relay = Relay(self.source, self._target, self._rate)
         await for_each(self.claims, lambda claim: relay.send(claim, self.claims[claim], name))
-        self._last = name
+        self._last, self.cleaning = name, relay.cleaning
         return relay.sent
 
     async def send_history(self) -> int:

@@ -83,6 +83,8 @@ class Listing(msgspec.Struct):
     """One of which the volume has received a part."""
     slowdown: float = 1.0
     """How many times as long the kubelet's work has lately taken, because it waited for a core."""
+    cleaning: float = 0.0
+    """The seconds that the node's kernel has lately needed to free a deleted copy."""
     role: Role = Role.ACTIVE
     token: str = ""
     """It opens a closed volume."""

@@ -23,6 +23,8 @@ class Relay:
         self._source, self._target, self._rate = source, target, bytes_per_second
         self._free_at = monotonic()
         self._sent_of = Counter[str]()
+        self.cleaning = 0.0
+        """The highest `Listing.cleaning` of the nodes at both ends."""
 
     @property
     def sent(self) -> int:
@@ -44,8 +46,9 @@ class Relay:
 
     async def _send(self, claim: str, to_claim: str, name: str) -> None:
         """An earlier copy that has arrived in part is completed first, so that it can be the base."""
-        ours, listing = await asyncio.gather(self._source.names(claim), self._target.listing(to_claim))
-        theirs, begun = listing.names, listing.incomplete
+        own, listing = await asyncio.gather(self._source.listing(claim), self._target.listing(to_claim))
+        ours, theirs, begun = own.names, listing.names, listing.incomplete
+        self.cleaning = max(self.cleaning, own.cleaning, listing.cleaning)
         if name not in theirs and begun in ours and begun not in theirs and name in ours[ours.index(begun) :]:
             saved = await self._target.interrupt(to_claim, begun)
             if saved.position and (not saved.base or (saved.base in ours and saved.base in theirs)):

@@ -10,7 +10,7 @@ import math
 import statistics
 from collections import defaultdict, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
-from typing import NamedTuple
+from dataclasses import dataclass
 
 from cluster.backups.instant.exchanges import Exchanges
 from cluster.clock import monotonic
@@ -71,13 +71,16 @@ class Lane:
         return statistics.median(recent) if recent else 0.0
 
 
-class Turn(NamedTuple):
+@dataclass(slots=True)
+class Turn:
     """An update's place in its pass."""
 
     lane: Lane | None = None
     """Where the new copy waits before it is sent."""
     waited: float = 0.0
     """The seconds for which the update has already waited."""
+    cleaning: float = 0.0
+    """The update sets it to the seconds that its nodes need to free a deleted copy."""
 
 
 class Passes:
@@ -92,21 +95,23 @@ class Passes:
         self._sent: dict[Key, int] = {}
         """The bytes of the last update, if that has succeeded."""
 
-    async def run(self, key: Key, target: str, update: Callable[[Turn], Awaitable[object]]) -> Lane:
+    async def run(self, key: Key, target: str, due: float, update: Callable[[Turn], Awaitable[object]]) -> float:
         """
-        Run a routine update, and return its lane.
+        Run a routine update of the pass that was `due` then, and return the wait by which its interval is `stretched`.
 
         Small updates take their copies together, and then wait to send them. Any other one waits before it begins,
-        because its queue can be long, and its copy would age there.
+        because its queue can be long, and its copy would age there. The kernel's queue of deleted copies counts too.
         """
         began = monotonic()
         if self._sent.pop(key, LARGE_BYTES) < LARGE_BYTES:
+            lane = self._small[target]
             async with self._begun[target].slot(key.namespace):
-                await update(Turn(self._small[target], monotonic() - began))
-            return self._small[target]
-        async with self._large[target].slot(key.namespace, began):
-            await update(Turn())
-        return self._large[target]
+                await update(turn := Turn(lane, monotonic() - began))
+        else:
+            lane = self._large[target]
+            async with lane.slot(key.namespace, began):
+                await update(turn := Turn())
+        return max(lane.wait_before(due), turn.cleaning / 2)
 
     def record_sent(self, key: Key, size: int) -> None:
         self._sent[key] = size

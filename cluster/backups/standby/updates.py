@@ -48,7 +48,9 @@ async def send_new_copy(
         if turn.lane is not None:
             await for_each(copier.claims, copier.source.listing)  # the relay needs them, and the pass is still together
             await stack.enter_async_context(turn.lane.slot(namespace, began))
-        return Sent(name, taken, until, await copier.send(name))
+        sent = await copier.send(name)
+    turn.cleaning = copier.cleaning
+    return Sent(name, taken, until, sent)
 
 
 def resumable(source: Sequence[str], target: Listing) -> set[str]:

@@ -32,8 +32,8 @@ log = logging.getLogger(__name__)
 
 INTERVAL = 5
 """The seconds between two copies."""
-_LOSS_SECONDS = 55
-"""On overloaded nodes, the interval grows to what still meets this limit."""
+_LOSS_SECONDS = 100
+"""On overloaded nodes, the interval grows to what still meets this limit, which is 30 seconds."""
 _UNMOUNT_SECONDS, _UNMOUNT_POLL_SECONDS = 30.0, 0.1
 
 
@@ -84,8 +84,8 @@ class Copying:
         source, target = (work.copies(node, is_routine=True) for node in (work.group.node, self._target))
         if await self._confirm(source, target, Role.ACTIVE):
             return until_next_pass(monotonic(), INTERVAL)
-        lane = await work.passes.run(work.group.key, self._target, lambda turn: self._send(source, target, turn))
-        return until_next_pass(began, stretched(INTERVAL, lane.wait_before(began), [_LOSS_SECONDS]))
+        wait = await work.passes.run(work.group.key, self._target, began, lambda turn: self._send(source, target, turn))
+        return until_next_pass(began, stretched(INTERVAL, wait, [_LOSS_SECONDS]))
 
     async def switch(self) -> None:
         """Stop the use of the volumes, send their last difference, and let the target take their place."""

@@ -146,6 +146,7 @@ def _list(volumes: BtrfsVolumes, volume: str) -> object:
         "copies": volumes.store.copies(volume),
         "incomplete": volumes.incomplete(volume),
         "slowdown": volumes.cpu_waits.slowdown,
+        "cleaning": volumes.cleaning.seconds,
     }
 
 

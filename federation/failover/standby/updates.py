@@ -97,8 +97,8 @@ class WarmStandbys:
                     return max(0.0, began + settings.interval_seconds - monotonic())
                 if await self._confirm_if_current(transfer):
                     return until_next_pass(monotonic(), settings.interval_seconds)
-                lane = await self._passes.run(
-                    key, cluster, lambda turn: self._update(dataclasses.replace(transfer, turn=turn))
+                wait = await self._passes.run(
+                    key, cluster, began, lambda turn: self._update(dataclasses.replace(transfer, turn=turn))
                 )
         except FAILURES as error:
             message = _describe(error)
@@ -109,7 +109,7 @@ class WarmStandbys:
             await self._report_fitness(key, cluster, state, message)
             return retry_seconds(error, began)
         limits = situation.max_age_seconds, situation.objectives.loss_seconds if situation.objectives else None
-        return until_next_pass(began, stretched(settings.interval_seconds, lane.wait_before(began), limits))
+        return until_next_pass(began, stretched(settings.interval_seconds, wait, limits))
 
     def _transfer(self, cluster: str, state: DataState, situation: Situation, *, cached: bool) -> Transfer:
         source = self._members.client(state.cluster, cached=cached)

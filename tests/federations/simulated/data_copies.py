@@ -57,7 +57,7 @@ class Kubelets:
         self._storage, self._copies = storage, storage.instant_copies
         self._percents: dict[tuple[str, str], int] = {}
         self._kept: dict[tuple[str, str], str] = {}
-        self.keeps_points, self.slowdown = True, 1.0
+        self.keeps_points, self.slowdown, self.cleaning = True, 1.0, 0.0
         self.surveys = self.requests = 0
         self.has_batches = True
         self.transfers: list[tuple[str, str, int]] = []
@@ -82,7 +82,7 @@ class Kubelets:
                 same = [(volume, name) for volume, name in present if self.is_unchanged(own(volume), name)]
                 return {"present": list(map("/".join, present)), "unchanged": list(map("/".join, same))}
             case "GET", ["volumes", volume, "copies"]:
-                return {"copies": self._list(volume), "slowdown": self.slowdown}
+                return {"copies": self._list(volume), "slowdown": self.slowdown, "cleaning": self.cleaning}
             case "PUT", ["volumes", volume, "copies", name, "expendable"]:
                 self._get(volume, name)
                 self._percents[volume, name] = int(params["percent"])

@@ -28,6 +28,7 @@ class Metadata(NamedTuple):
     size: int
     free: int
     is_duplicated: bool
+    used: int
 
 
 def device_bytes(path: Path) -> tuple[int, int]:
@@ -42,7 +43,8 @@ def metadata(path: Path) -> Metadata:
     own = [(flags, size, used) for flags, size, used in spaces if flags & (_METADATA | _SYSTEM) and size]
     reserve = sum(size for flags, size, _ in spaces if flags & _GLOBAL_RESERVE)
     free = sum(size - used for flags, size, used in own if flags & _METADATA) - reserve
-    return Metadata(sum(size for _, size, _ in own), free, all(flags & _DUPLICATED for flags, _, _ in own))
+    is_duplicated = all(flags & _DUPLICATED for flags, _, _ in own)
+    return Metadata(sum(size for _, size, _ in own), free, is_duplicated, sum(used for _, _, used in own))
 
 
 def places(path: Path) -> list[range]:

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from cluster.kubelet.volumes import disks
-from cluster.kubelet.volumes.btrfs import chunks, quotas, subvolumes
+from cluster.kubelet.volumes.btrfs import chunks, quota_pauses, quotas, subvolumes
 from cluster.kubelet.volumes.btrfs.sizing import Fill
 from cluster.kubelet.volumes.local_images import allocate_holes, make_image
 from cluster.kubelet.volumes.loop_devices import attached, device_of, fit, forbid_discard
@@ -89,8 +89,12 @@ class Pool:
             if device := device_of(self._image):
                 fit(device)
 
-    def maintain(self, *, may_move: bool) -> None:
-        """Repair what other programs do to the pool, and give an image of an earlier release what a new one has."""
+    def maintain(self, *, may_move: bool, is_slow: bool = False) -> None:
+        """
+        Repair what other programs do to the pool, and give an image of an earlier release what a new one has.
+
+        If the kernel `is_slow` to free deleted copies, the image does without quotas for a while.
+        """
         if not self.open():
             return
         if (status := quotas.status(self.path)).is_inconsistent and not status.is_counting:
@@ -99,13 +103,16 @@ class Pool:
             return
         with self._locked():
             self._fill_image()
-            if not status.is_enabled:
+            is_paused = quota_pauses.is_paused(self.path)
+            if not status.is_enabled and not is_paused:
                 quotas.enable(self.path)
+            elif status.is_enabled and is_slow:
+                quota_pauses.pause(self.path)
             elif status.is_exact:
                 quotas.remove_unused(self.path)
             disk = os.statvfs(self._root)
             allocate_holes(self._image, disk.f_bavail * disk.f_frsize)
-            if may_move and status.is_exact:
+            if may_move and (status.is_exact or is_paused):
                 self._arrange_metadata()
 
     def _arrange_metadata(self) -> None:

@@ -44,6 +44,11 @@ def enable(path: Path) -> None:
     _call(path, _CONTROL, struct.pack("=QQ", 1, 0))
 
 
+def disable(path: Path) -> None:
+    """The kernel forgets all limits."""
+    _call(path, _CONTROL, struct.pack("=QQ", 2, 0))
+
+
 def count_again(path: Path) -> None:
     with contextlib.suppress(BlockingIOError):  # it has begun already
         _call(path, _RESCAN, bytes(64))

@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from cluster.clock import monotonic
 from cluster.kubelet.volumes.btrfs import checkpoints, expendable, local_points, receiver, sizing, subvolumes, transfers
+from cluster.kubelet.volumes.btrfs.cleaning import Cleaning, deleted_subvolumes
 from cluster.kubelet.volumes.btrfs.pool import Pool
 from cluster.kubelet.volumes.btrfs.scrubbing import Scrubbing
 from cluster.kubelet.volumes.btrfs.sending import Sender
@@ -52,7 +53,7 @@ class BtrfsVolumes:
         self.snapshots = Snapshots(self.store, freezers)
         self.scrubbing = Scrubbing(self.store)
         self.sender = Sender(self.store)
-        self.cpu_waits = CpuWaits()
+        self.cpu_waits, self.cleaning = CpuWaits(), Cleaning()
         self._receiving: dict[asyncio.Event, transfers.Transfer] = {}
         """By an event that is set when it has ended."""
         self._give_way_at = 0.0
@@ -155,7 +156,9 @@ class BtrfsVolumes:
     def _settle(self) -> int:
         """Return the free bytes. Btrfs updates its numbers when it commits, which it otherwise does every 30 s."""
         self.store.sweep()
-        if self.space.limits.status().is_enabled:
+        if self.cleaning.observe(deleted_subvolumes(self.store.pool.path), monotonic()):
+            subvolumes.sync(self.store.pool.path)  # otherwise the kernel would begin during the next copy
+        elif self.space.limits.status().is_enabled:
             subvolumes.commit(self.store.pool.path)
         return self.store.pool.free_bytes()
 
@@ -181,7 +184,7 @@ class BtrfsVolumes:
     def _maintain(self, may_move: bool) -> None:
         if self.store.pool.open() and not self.space.limits.status().is_enabled:
             self.store.unmark_fitted()  # the volumes can outgrow their claims meanwhile
-        self.store.pool.maintain(may_move=may_move)
+        self.store.pool.maintain(may_move=may_move, is_slow=self.cleaning.is_slow(monotonic()))
 
     async def _shrink(self) -> None:
         while await self._moving_chunks(lambda may_move: may_move and self.store.pool.open() and self.space.shrink()):

@@ -87,6 +87,9 @@ async def test_a_busy_node_takes_fewer_copies_and_the_status_has_their_true_age(
         delay = 0
         await asyncio.sleep(70)
         assert gaps() == {5}
+        app.history.kubelets.cleaning = 6.0
+        await asyncio.sleep(40)
+        assert gaps() == {10}, "copies come no faster than the kernel frees the old ones"
 
 
 @protected_scenario(quorum(NAME), nodes=3, drills=False)
