@@ -33,7 +33,7 @@ log = logging.getLogger(__name__)
 INTERVAL = 5
 """The seconds between two copies."""
 _LOSS_SECONDS = 100
-"""On overloaded nodes, the interval grows to what still meets this limit, which is 30 seconds."""
+"""On overloaded nodes, the interval grows to what still meets this limit on the loss: at most 30 seconds."""
 _UNMOUNT_SECONDS, _UNMOUNT_POLL_SECONDS = 30.0, 0.1
 
 

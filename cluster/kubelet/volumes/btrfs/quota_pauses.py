@@ -42,7 +42,8 @@ def pause(pool: Path) -> None:
 
 
 def _last_hours(pool: Path) -> int:
+    """A marker that is not a number counts as none, so that the sizes are enforced."""
     try:
         return int((pool / MARKER).read_text())
-    except FileNotFoundError:
+    except (FileNotFoundError, ValueError):
         return 0
