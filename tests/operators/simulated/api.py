@@ -11,9 +11,11 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
+from cluster.clock import utc_now
 from cluster.kubelet.pods.static_pods import complete
 from cluster.machinery.objects import copy_object, labels_of
 from cluster.machinery.patches import json_patch, merge_patch
+from cluster.machinery.timestamps import format_time
 from tests.operators.simulated import storage
 from tests.operators.simulated.trust import ClientTls
 from tests.operators.simulated.world import NODES, Etcd, Host, World
@@ -111,7 +113,8 @@ def _object(master: Host, etcd: Etcd, method: str, path: str, body: Any) -> Resp
     if method == "POST":
         if stored:
             return _failure(409, "AlreadyExists", f"{path} already exists")
-        body = {**body, "metadata": {**body["metadata"], "uid": f"uid-{etcd.revision}"}}
+        identity = {"uid": f"uid-{etcd.revision}", "creationTimestamp": format_time(utc_now())}
+        body = {**body, "metadata": {**body["metadata"], **identity}}
         if "/pods/" in path:
             body["status"] = {"phase": "Running" if _is_ready(etcd, body["spec"]["nodeName"]) else "Pending"}
             body["status"]["podIPs"] = [{"ip": "127.0.0.1"}]

@@ -16,10 +16,13 @@ from cluster.api.storage.annotations import PROVISIONED_BY, SELECTED_NODE
 from cluster.api.storage.classes import LOCAL_PROVISIONER, LOCAL_SUBVOLUME
 from cluster.api.storage.local_volumes import HOSTNAME, affinity_for, host_of_volume
 from cluster.api.storage.replicas import Reason, Record
+from cluster.clock import utc_now
 from cluster.controller_manager.garbage_collection.pod_garbage_collector import OUT_OF_SERVICE
 from cluster.controller_manager.replicas.decision import handed_over
+from cluster.controller_manager.replicas.objects import next_condition
 from cluster.machinery.objects import Object, annotations_of, is_ready, name_of
 from cluster.machinery.patches import merge_patch
+from cluster.machinery.timestamps import format_time
 from cluster.maintenance.cordons import LEAVING
 from tests.operators.simulated.world import NODES, Etcd, Host, Volume, World
 
@@ -75,6 +78,7 @@ def denying_policy(etcd: Etcd, claim: str, volume: str = "") -> str:
 def _create(etcd: Etcd, collection: str, name: str, metadata: Mapping[str, Any] = {}, **fields: Any) -> Object:
     namespace = {} if collection == VOLUMES else {"namespace": NAMESPACE}
     identity = {"name": name, "uid": f"uid-{etcd.id}-{etcd.revision}", **namespace}
+    identity["creationTimestamp"] = format_time(utc_now())
     return etcd.put(f"{collection}/{name}", {"metadata": {**identity, **metadata}, **fields})
 
 
@@ -196,9 +200,9 @@ def _replicate(world: World, etcd: Etcd) -> None:
                 world, etcd, name, before.get(name) or Record(node=host_of_volume(volume))
             )
             _change(etcd, VOLUMES, volume, {"spec": {"nodeAffinity": affinity_for(records[name].node)}})
-            _change(
-                etcd, CLAIMS, claim, {"status": {"conditions": [{"type": replicas.CONDITION, "reason": reason.value}]}}
-            )
+            complete_until = utc_now() if records[name].replica else None
+            if entry := next_condition(claim, reason, "", complete_until, utc_now()):
+                _change(etcd, CLAIMS, claim, {"status": {"conditions": [{**entry, "reason": reason.value}]}})
     if records != before:
         data = {name: record.encode() for name, record in records.items()}
         etcd.put(RECORDS, {"metadata": {"name": replicas.NAME, "namespace": replicas.NAMESPACE}, "data": data})
