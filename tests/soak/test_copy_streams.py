@@ -3,6 +3,7 @@
 import errno
 import os
 import random
+import re
 import stat
 import struct
 
@@ -34,13 +35,18 @@ async def receive(site, stream, name="a", base=""):
     await site.receive("data", name, base, streams.framed(stream, KEY, name, base, base_id), key=KEY)
 
 
+def wait_for_space(site):
+    """Wait until the kernel has freed what a rejected stream has written."""
+    eventually(lambda: not site.garbage(), "the incomplete copy is deleted")
+    sh("sync -f .; btrfs subvolume sync .; btrfs filesystem sync .", site.store.pool.path)  # a commit frees the space
+
+
 async def test_neighbour_can_fill_its_claim_when_a_stream_has_taken_all_it_can(site):
     await site.make("data")
     neighbour = await site.make("neighbour", 300 * MIB)
     with pytest.raises(BackupError, match=REJECTIONS):
         await receive(site, streams.stream_of(streams.doubling(30)))
-    eventually(lambda: not site.garbage(), "the incomplete copy is deleted")
-    sh("sync -f .; btrfs subvolume sync .; btrfs filesystem sync .", site.store.pool.path)  # a commit frees the space
+    wait_for_space(site)
     with pytest.raises(BackupError, match=REJECTIONS) as rejection:  # noqa: PT012
         for number in range(32):
             await receive(site, streams.stream_of(streams.doubling(14)), f"kept-{number}")
@@ -62,6 +68,8 @@ async def test_random_streams(site):
         except BackupError as error:
             assert "Traceback" not in str(error), seed  # noqa: PT017
             assert "killed" not in str(error), seed  # noqa: PT017
+            if re.search(REJECTIONS, str(error)):
+                wait_for_space(site)
         sh("dd if=/dev/zero of=probe bs=1M count=4 conv=fsync", neighbour)
         await site.drop("data", "a")
     assert 20 < accepted < 130
