@@ -106,7 +106,7 @@ def _awaits_ports(spec: Object) -> bool:
 
 
 def despite_unready_nodes(facts: ServiceFacts, addresses: tuple[str, ...], hostnames: tuple[str, ...]) -> ServiceFacts:
-    """Keep what is published for a member while it restarts the services of its last node, which goes on serving."""
+    """Keep what is published for a member while it restarts the services of its last node, which keeps serving."""
     if NO_READY_NODE not in facts.faults:
         return facts
     others = tuple(fault for fault in facts.faults if fault != NO_READY_NODE)

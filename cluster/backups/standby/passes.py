@@ -111,6 +111,7 @@ class Passes:
             lane = self._large[target]
             async with lane.slot(key.namespace, began):
                 await update(turn := Turn())
+        # `stretched` expects half of the time for which a pass keeps the machines busy.
         return max(lane.wait_before(due), turn.cleaning / 2)
 
     def record_sent(self, key: Key, size: int) -> None:
