@@ -1,3 +1,3 @@
 """The version of Hanse. The Python packages, the host releases and every stored file take it from here."""
 
-VERSION = "0.5.0"
+VERSION = "0.6.0"
