@@ -201,6 +201,9 @@ class ServerPool:
         Retried automatically: requests that never reached a server, GETs whose response was lost, and, if `patient` is
         set, requests rejected with Retry-After. A write whose response was lost is not retried, because its outcome is
         unknown. The error's `retry_after` contains the header's value in seconds.
+
+        aiohttp itself repeats a PUT or a DELETE once if the server closes the connection. So the cause of a Conflict or
+        a NotFound can be the request's own first attempt.
         """
         waited_for_servers = 0
         rejected = 0

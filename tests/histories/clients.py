@@ -38,6 +38,24 @@ def seen(obj: Mapping[str, Any]) -> Seen:
     )
 
 
+async def _send_once(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    """
+    Keep aiohttp from repeating a PUT or a DELETE whose connection was lost.
+
+    The history would record one operation, with the second response, although the first request may have been applied.
+    """
+    try:
+        return await send(request)
+    except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
+        raise aiohttp.ClientConnectionError(str(error)) from error
+
+
+def new_session() -> aiohttp.ClientSession:
+    """Return a session that sends each request once."""
+    connector, timeout = aiohttp.TCPConnector(limit=2), aiohttp.ClientTimeout(total=REQUEST_TIMEOUT)
+    return aiohttp.ClientSession(connector=connector, headers=HEADERS, timeout=timeout, middlewares=[_send_once])
+
+
 class Client:
     """A client whose `run` appends its operations to `done`."""
 
@@ -53,9 +71,7 @@ class Client:
         """The last observed state of each key, used for update preconditions. It is often stale."""
 
     async def run(self, operations: int) -> None:
-        connector = aiohttp.TCPConnector(limit=2)
-        timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT)
-        async with aiohttp.ClientSession(connector=connector, headers=HEADERS, timeout=timeout) as session:
+        async with new_session() as session:
             for _ in range(operations):
                 verb = self._random.choices(list(_MIX), weights=list(_MIX.values()))[0]
                 await self._one(session, verb)
