@@ -173,12 +173,14 @@ class ObjectStore:
         if response.succeeded:
             return write.at(response.header.revision)
         current = response.responses[0].response_range
-        # Identical bytes after an attempt with a lost response mean that the attempt succeeded. Without such an
-        # attempt, another writer stored the same bytes, and a caller that counts (such as quota usage) must count
-        # again.
-        if repeated and current.kvs and current.kvs[0].value == write.stored:
+        if not repeated:
+            # Even if another writer stored the same bytes: a caller that counts, such as quota usage, must count again.
+            return current
+        if current.kvs and current.kvs[0].value == write.stored:
             return write.at(current.kvs[0].mod_revision)
-        return current
+        # The attempt whose response was lost may have succeeded before the other write. After a conflict, the caller
+        # would apply its change a second time, or tell its client that nothing was written.
+        raise StoreError(f"a response was lost, and {key.decode()} has changed since", ambiguous=True)
 
     async def remove(self, place: str, namespace: str, name: str, revision: int) -> int:
         """Delete an object if it is still at `revision`, and return the new revision. Raises RevisionConflictError."""

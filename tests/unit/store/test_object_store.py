@@ -1,13 +1,14 @@
-"""Updates are written only if they change the object."""
+"""Updates are written only if they change the object, and only once."""
 
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from cluster.store.backend import StoreError, put
 from cluster.store.embedded.address import Address
 from cluster.store.embedded.store import EmbeddedStore
-from cluster.store.encoding import Entry
+from cluster.store.encoding import Entry, encode_stored
 from cluster.store.object_store import ObjectStore
 
 THING: dict[str, Any] = {
@@ -43,3 +44,48 @@ async def test_unchanged_object_is_not_written(tmp_path: Path, wanted: dict[str,
 
     assert written is is_written
     assert (after.revision > before.revision) is is_written
+
+
+class RetryingStore(EmbeddedStore):
+    """Loses the response to each commit and repeats it, as the etcd client does when a member dies."""
+
+    other_write = None
+    """What another client stores between the two attempts of the next commit."""
+
+    async def commit(self, compare, success, failure):
+        await self.txn(compare, success, failure)
+        if other := self.other_write:
+            self.other_write = None
+            await self.txn([], [put(compare[0].key, encode_stored(other))])
+        return await self.txn(compare, success, failure), True
+
+
+@pytest.fixture
+async def retrying(tmp_path):
+    backend = RetryingStore(Address(tmp_path / "store.db"))
+    yield backend
+    await backend.close()
+
+
+async def test_write_that_finds_its_own_first_attempt_succeeds(retrying):
+    store = ObjectStore(retrying)
+
+    assert (await store.create("things", "", "a", THING)).revision == (await store.get("things", "", "a")).revision
+
+
+@pytest.mark.parametrize("verb", ["create", "update"])
+async def test_write_that_another_has_replaced_before_its_retry_is_neither_refused_nor_repeated(retrying, verb):
+    async def change(_):
+        return {**THING, "spec": {"mine": True}}
+
+    store = ObjectStore(retrying)
+    if verb == "update":
+        await store.create("things", "", "a", THING)
+    retrying.other_write = {**THING, "spec": {"theirs": True}}
+    write = store.create("things", "", "a", THING) if verb == "create" else store.update("things", "", "a", change)
+
+    with pytest.raises(StoreError) as raised:
+        await write
+
+    assert raised.value.ambiguous
+    assert b"theirs" in (await store.get("things", "", "a")).value
