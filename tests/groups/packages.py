@@ -31,7 +31,7 @@ _GROUPS = {
     "cluster/controller_manager/backups/": "backup-requests simulated-points data-histories rebuild-with-data",
     "cluster/controller_manager/replicas/": (
         "replicated-histories replicated-commands replicated-volumes replicated-member replicated-window "
-        "power-cuts-of-replicas"
+        "upgrade-to-replicas power-cuts-of-replicas"
     ),
     "cluster/dns/": f"{_NODE} fuzzing fair-shares",
     "cluster/fencing/": f"{_LEASES} versioned-buckets maintenance-turns replicated-histories",

@@ -301,6 +301,7 @@ POOL = {
     "operator-fencing": _soak(5, "operator_fencing", on_hosts=True),
     "upgrade-with-data": _soak(20, "upgrade_with_data", on_hosts=True),
     "upgrade-of-protection": _soak(12, "upgrade_of_protection", on_hosts=True),
+    "upgrade-to-replicas": _soak(15, "upgrade_to_replicas", on_hosts=True),
     "moving-volumes": _soak(5, "moving_volumes", on_hosts=True),
     "volume-space": _soak(10, "btrfs_space", "copy_streams"),
     "going-back": _soak(8, "going_back", on_hosts=True),
@@ -358,6 +359,7 @@ _SIMULATED = tuple(name for name, group in POOL.items() if group.is_simulated)
 _BEFORE_RELEASE = (
     *("site-loss", "data-mishaps", "fencing", "instant-copies", "upgrade-with-data", "upgrade-of-protection"),
     *("released-upgrade", "upgrade-in-use", "installation", "release", "power-cuts-of-data", "small-worlds"),
+    "upgrade-to-replicas",
 )
 """What a release needs besides all quick groups and all simulated groups."""
 

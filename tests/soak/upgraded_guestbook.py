@@ -4,7 +4,7 @@ import contextlib
 import os
 import pathlib
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -79,7 +79,8 @@ class Upgrade:
         guestbook, east, west = self.guestbook, self.guestbook.east, self.guestbook.west
         guestbook.wait_for_fence(east)
         predicted = guestbook.summary()
-        self.old.must("machines", "kill", east.name, f"{east.name}-1")
+        for node in east.get("nodes")["items"]:
+            self.old.must("machines", "kill", east.name, node["metadata"]["name"])
         wait_until(lambda: writes[-1].address == west.address, "the standby accepts writes")
 
         last = [write for write in writes if write.address == east.address][-1]
@@ -91,14 +92,17 @@ class Upgrade:
 
 
 @contextlib.contextmanager
-def created_by(commit: str, operator: Operator, folder: pathlib.Path, session: Any) -> Iterator[Upgrade]:
+def created_by(
+    commit: str, operator: Operator, folder: pathlib.Path, session: Any, replacements: Mapping[str, str] | None = None
+) -> Iterator[Upgrade]:
     """Create the clusters with a release, whose commands the guestbook's terminal then runs."""
     programs, name = programs_of(commit, folder), f"from-{commit[:4]}"
     old = OldCluster(pathlib.Path(f"{operator.home}-{name}"), operator.kubectl_binary)
     old.use_cache((operator.home / "cache").resolve().with_name(f"cache-{commit}"))
+    replacements = {**(replacements or {}), **IN_PARALLEL}
     try:
         with (
-            tutorial(old, folder, name, IN_PARALLEL, layer=WITH_REDIS_AND_CURL, programs=programs) as guestbook,
+            tutorial(old, folder, name, replacements, layer=WITH_REDIS_AND_CURL, programs=programs) as guestbook,
             described_on_failure(guestbook, session),
         ):
             yield Upgrade(guestbook, old, operator.home / "cache")
