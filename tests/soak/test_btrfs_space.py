@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import ctypes
 import mmap
 import os
 import random
@@ -43,6 +44,14 @@ def write(directory, name, mebibytes):
     """Return the error. An existing file is overwritten in place."""
     command = f"dd if=/dev/zero of={name} bs=1M count={mebibytes} conv=fsync,notrunc status=none"
     return subprocess.run(command.split(), cwd=directory, capture_output=True, text=True).stderr
+
+
+def write_without_commit(path, mebibytes):
+    """Write the pages to disk as the kernel does in the background. An fsync can commit the transaction."""
+    path.write_bytes(bytes(mebibytes * MIB))
+    whole, write_and_wait = ctypes.c_int64(0), 7
+    with path.open("rb") as file:
+        assert not ctypes.CDLL(None).sync_file_range(file.fileno(), whole, whole, write_and_wait)
 
 
 async def reported(site, claim, reason, is_critical):
@@ -158,6 +167,19 @@ async def test_slow_quotas_are_paused_for_longer_each_time_and_then_apply_again(
     os.utime(marker, (0, 0))
     await until(lambda: site.store.has_fitted("pvc-data") and quotas.limit_of(files), "the limit is back", 100)
     assert "quota exceeded" in write(files, "large", 600)
+
+
+async def test_the_image_grows_ahead_of_a_writer_while_quotas_are_paused(site, monkeypatch):
+    files, pool = await site.make("data", 128 * MIB), site.store.pool
+    site.kill()
+    monkeypatch.setattr(quota_pauses, "LEAST_METADATA", 0)
+    pool.maintain(may_move=False, is_slow=True)
+    assert not quotas.status(pool.path).is_enabled
+    volumes, size = LocalDirectories(site.root).btrfs, pool.size
+    for number in range(6):
+        await volumes._check_space()
+        write_without_commit(files / str(number), 160)
+    assert pool.size > size
 
 
 async def test_claim_stops_at_its_size_and_recovers(site):

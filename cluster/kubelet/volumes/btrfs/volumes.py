@@ -158,7 +158,7 @@ class BtrfsVolumes:
         self.store.sweep()
         if self.cleaning.observe(deleted_subvolumes(self.store.pool.path), monotonic()):
             subvolumes.sync(self.store.pool.path)  # otherwise the kernel would begin during the next copy
-        elif self.space.limits.status().is_enabled:
+        elif not self.store.pool.is_native or self.space.limits.status().is_enabled:  # an image must grow in time
             subvolumes.commit(self.store.pool.path)
         return self.store.pool.free_bytes()
 
