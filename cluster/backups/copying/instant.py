@@ -42,8 +42,6 @@ class InstantCopier(Copier):
         super().__init__(claims)
         self.source, self._target, self._prefix, self._rate = source, target, prefix, bytes_per_second
         self._with_history, self._last = with_history, ""
-        self.cleaning = 0.0
-        """That of the relay of the last `send`."""
 
     async def prepare(self) -> None:
         """The kubelets are always ready."""
@@ -56,12 +54,12 @@ class InstantCopier(Copier):
     def new_name(self) -> str:
         return f"{self._prefix}{secrets.token_hex(6)}"
 
-    async def send(self, name: str) -> int:
-        """Give the target's claims this copy, and return the bytes that were sent. Their files do not change."""
+    async def send(self, name: str) -> Relay:
+        """Give the target's claims this copy, and return the relay with its measurements. Their files do not change."""
         relay = Relay(self.source, self._target, self._rate)
         await for_each(self.claims, lambda claim: relay.send(claim, self.claims[claim], name))
-        self._last, self.cleaning = name, relay.cleaning
-        return relay.sent
+        self._last = name
+        return relay
 
     async def send_history(self) -> int:
         """Give the target the copies that the source shares with a warm standby, so that it can continue with that."""
@@ -87,7 +85,7 @@ class InstantCopier(Copier):
         for attempts_left in reversed(range(_ATTEMPTS)):
             name, _ = await self.take()
             try:
-                sent += await self.send(name)
+                sent += (await self.send(name)).sent
                 break
             except BackupError:
                 # An update of a warm standby, or a kubelet that is short of space, may have deleted the copy.

@@ -48,9 +48,9 @@ async def send_new_copy(
         if turn.lane is not None:
             await for_each(copier.claims, copier.source.listing)  # the relay needs them, and the pass is still together
             await stack.enter_async_context(turn.lane.slot(namespace, began))
-        sent = await copier.send(name)
-    turn.cleaning = copier.cleaning
-    return Sent(name, taken, until, sent)
+        relay = await copier.send(name)
+    turn.cleaning = relay.cleaning
+    return Sent(name, taken, until, relay.sent)
 
 
 def resumable(source: Sequence[str], target: Listing) -> set[str]:

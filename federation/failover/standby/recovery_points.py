@@ -123,7 +123,7 @@ async def stage(
         claims = await provide(target, wanted, may_move=False)
     for copy in sorted(set(map(point.copy_of, claims))):
         pairs = {name_of(standby_claims[name]): name_of(claims[name]) for name in claims if point.copy_of(name) == copy}
-        sent += await InstantCopier(standby.copies, target.copies, pairs, STANDBY_PREFIX).send(copy)
+        sent += (await InstantCopier(standby.copies, target.copies, pairs, STANDBY_PREFIX).send(copy)).sent
     volumes = {name: claim["spec"]["volumeName"] for name, claim in claims.items()}
     return msgspec.structs.replace(point, volumes=volumes, sent_bytes=sent)
 
