@@ -184,21 +184,22 @@ class Copying:
             if listing is not None and listing.role is not Role.REPLICA:
                 self._work.progress[volume].errors.pop(FILES, None)
             if listing is None or listing.role is not Role.ACTIVE:
-                await self._follow_files(volume, is_closed=listing is not None and listing.role is Role.CLOSED)
+                await self._follow_files(volume, listing.role if listing else None)
         if closed := {name: each.token for name, each in listings.items() if each and each.role is Role.CLOSED}:
             self._records = await self._change(lambda record: replace(record, revision=record.revision + 1))
             await for_each(closed, lambda volume: source.open(volume, closed[volume]))
 
-    async def _follow_files(self, volume: str, *, is_closed: bool) -> None:
+    async def _follow_files(self, volume: str, role: Role | None) -> None:
         """Correct a record that a restore of etcd has taken back to the time before a switch."""
-        work, record = self._work, self._records[volume]
+        work, record, is_closed = self._work, self._records[volume], role is Role.CLOSED
 
         async def has_newer_files(node: str) -> bool:
             with contextlib.suppress(BackupError, ApiError, TimeoutError):  # if it has such files, it keeps them
                 async with asyncio.timeout(INTERVAL):
                     listing = await (other := work.copies(node)).listing(volume)
                     is_used = not (is_closed and await unchanged_copy(other, volume, listing.names))
-                    return listing.role is not Role.REPLICA and is_used
+                    has_files = listing.role is not Role.REPLICA and is_used
+                    return has_files and not (role is None and await self._is_behind_replica(volume, listing))
             return False
 
         excluded = {record.node, *(term.node for term in record.terms)}
@@ -213,6 +214,16 @@ class Copying:
         if not is_closed:
             work.progress[volume].errors[FILES] = why = f"node {record.node} lacks the files of volume {volume}"
             raise BackupError(why)
+
+    async def _is_behind_replica(self, volume: str, listing: Listing) -> bool:
+        """A node that was removed after a promotion can join again with its old files, which no record mentions."""
+        record = self._records[volume]
+        last = max((copy.time for copy in listing.copies if copy.name.startswith(REPLICA_PREFIX)), default=None)
+        if last is None or not record.replica:
+            return False
+        replica, prefix = self._work.copies(record.replica), prefix_for(record.node, record.replica)
+        copies = known.copies if (known := await listing_or_none(replica, volume)) else []
+        return any(copy.time > last for copy in copies if copy.name.startswith(prefix))
 
 
 async def _once_unmounted(request: Callable[[], Awaitable[None]]) -> None:
