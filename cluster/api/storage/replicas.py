@@ -66,6 +66,7 @@ class Term(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename
     name: str
     namespace: str
     claim: str
+    """Empty in a revoked term once the claim is deleted and `node` has closed the volume."""
     node: str
     witness: str
     """The replica's node, which confirms the lease."""

@@ -89,7 +89,9 @@ def _refreshed(member: Member, group: Group, facts: Facts) -> Record:
 def _without_claim(group: Group, facts: Facts) -> Decision:
     """Leave the replica of a retained volume alone, and delete that of a deleted one."""
     if group.members[0].volume is not None:
-        return Decision(records=group.records)
+        named = (term.node for term in group.members[0].record.terms if term.claim)
+        nodes = tuple(node for node in named if node in group.given_up and facts.node(node).has_answered)
+        return Decision(records=group.records, to_settle=nodes)
     nodes = tuple(node for node in group.others if facts.node(node).has_answered)
     return Decision(records=group.records, to_settle=nodes, to_clear=nodes)
 

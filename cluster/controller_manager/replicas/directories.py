@@ -153,8 +153,27 @@ async def tidy(work: Work, to_settle: Collection[str], to_clear: Collection[str]
     for node in to_settle:
         if work.group.claims:
             await settle(work, node, work.group.records)
+        elif node not in to_clear:
+            await _release_name(work, node)
         if node in to_clear:
             await (_clear if work.group.claims else _clear_deleted)(work, node)
+
+
+async def _release_name(work: Work, node: str) -> None:
+    """
+    Let Pods on a former node use a new claim with the name that a retained volume's claim had.
+
+    A revoked term stops every Pod with that name. The term itself stays, because it says which writes may be missing.
+    """
+    (volume,), former = work.group.names, work.copies(node)
+    if (listing := await listing_or_none(former, volume)) is not None and listing.role is not Role.REPLICA:
+        await former.close(volume)  # it fails while a paused Pod has the files
+
+    def without_name(record: Record) -> Record:
+        terms = (replace(term, claim="") if term.node == node else term for term in record.terms)
+        return replace(record, terms=tuple(terms))
+
+    await work.records.change_each(work.group.records, without_name)
 
 
 async def _clear(work: Work, node: str) -> None:

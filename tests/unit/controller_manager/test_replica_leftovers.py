@@ -77,3 +77,26 @@ def test_the_old_files_of_a_removed_node_do_not_replace_a_newer_replica(tmp_path
         assert (after.node, after.replica, cluster.reason()) == (before.node, before.replica, Reason.WAITING_FOR_NODE)
 
     run(story, tmp_path)
+
+
+def test_a_new_claim_can_use_the_former_node_of_a_retained_volume_that_had_its_name(tmp_path):
+    async def story(cluster):
+        volume, former = await cluster.lose_node()
+        cluster.plane.change(
+            VOLUMES, cluster.member.get(VOLUMES, volume), "spec", persistentVolumeReclaimPolicy="Retain"
+        )
+        for name in cluster.hosts.keys() - {former}:
+            cluster.plane.cordon(name)
+        for kind in (CLAIMS, PODS):
+            for obj in cluster.member.objects(kind):
+                cluster.plane.delete(kind, obj)
+        await cluster.until(lambda: not any(host.processes for host in cluster.hosts.values()))
+
+        cluster.set_power(former, on=True)
+        await cluster.until(lambda: cluster.hosts[former].processes)
+
+        old = cluster.hosts[former].disk.directories[volume]
+        assert (old.role, old.files) == (Role.CLOSED, (1,))
+        assert [term.node for term in cluster.records()[volume].terms if term.complete_until] == [former]
+
+    run(story, tmp_path)
