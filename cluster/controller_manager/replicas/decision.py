@@ -38,7 +38,7 @@ class Decision:
     to_clear: tuple[str, ...] = ()
     """Those of them whose directories are deleted then."""
     rejects_request: bool = False
-    """A person has asked to give up a node that responds, and whose volumes are fine or have no replica."""
+    """A person has asked to give up a node that responds, and whose volumes are fine or have no reachable replica."""
 
 
 def decide(group: Group, facts: Facts) -> Decision:
@@ -54,7 +54,9 @@ def decide(group: Group, facts: Facts) -> Decision:
     is_lost = not host.has_answered and (
         silence >= LEASE_WAIT or promotion.is_begun(group) or promotion.is_known_off(group, facts)
     )
-    is_pointless = host.has_answered and not group.replica  # such a request must not hold up the first copy
+    has_replica = bool(group.replica) and (facts.node(group.replica).is_reachable or FILES in facts.errors)
+    # Such a request must not hold up a new replica, or take effect days later, when the old one returns.
+    is_pointless = host.has_answered and not has_replica
     if is_lost or (is_requested and not (is_healthy or is_pointless)):
         return _without_source(group, facts, silence, is_lost=is_lost)
     return _with_source(group, facts, is_current=is_current, rejects_request=is_requested)

@@ -188,3 +188,11 @@ def test_one_loss_never_hides_another():
 def test_a_request_without_a_replica_is_rejected_and_holds_up_no_copy():
     decision = decided(NEW, is_requested=True, complete_until=None)
     assert (decision.action, decision.rejects_request) == (Action.COPY, True)
+
+
+def test_a_node_that_has_returned_is_not_given_up_whenever_its_replica_returns_too():
+    """The Pods would write for days, and then go back to the old replica."""
+    situation = {"is_requested": True, "age": 600, "nodes": {"b": DOWN | {"unusable": 600}}}
+    decision = decided(**situation)
+    assert (decision.action, decision.target, decision.rejects_request) == (Action.COPY, "c", True)
+    assert not decided(**situation, errors={FILES: "node a lacks the files"}).rejects_request
