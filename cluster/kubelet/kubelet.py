@@ -154,6 +154,7 @@ class Kubelet:
             lambda files: self.node.cgroups.freezers(self.node.volumes.pods_with(files)),
             Path(settings.root_dir) / "hanse_volumes.json",
         )
+        self.local_volumes.btrfs.record_event = self.registration.record_event
         inventory = self.local_volumes.inventory
         self._volume_watch = watch = watch_volumes(settings, runtime, self.local_volumes, self.node.volumes)
         self.node.volume_refusal = watch.refusal

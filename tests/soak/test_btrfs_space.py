@@ -8,6 +8,7 @@ import os
 import random
 import subprocess
 import threading
+import time
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,8 @@ from cluster.api.storage.local_volumes import Backing
 from cluster.api.storage.volume_problems import Reason
 from cluster.backups import scans
 from cluster.backups.errors import BackupError
+from cluster.kubelet.configuration import KubeletSettings
+from cluster.kubelet.kubelet import Kubelet
 from cluster.kubelet.volumes import local_watch
 from cluster.kubelet.volumes.btrfs import chunks, quota_pauses, quotas, sizing, subvolumes
 from cluster.kubelet.volumes.btrfs.checkpoints import Position
@@ -26,6 +29,7 @@ from cluster.kubelet.volumes.local_disks import LocalDisks
 from cluster.kubelet.volumes.local_watch import LocalWatch
 from cluster.kubelet.volumes.ownership import apply_fs_group
 from tests.copies.sites import MIB, running_site, sh, transfer
+from tests.fakes.fake_runtime import FakeRuntime
 from tests.waiting import eventually, until
 
 pytestmark = pytest.mark.timeout(400)
@@ -167,6 +171,40 @@ async def test_slow_quotas_are_paused_for_longer_each_time_and_then_apply_again(
     os.utime(marker, (0, 0))
     await until(lambda: site.store.has_fitted("pvc-data") and quotas.limit_of(files), "the limit is back", 100)
     assert "quota exceeded" in write(files, "large", 600)
+
+
+async def test_the_node_gets_an_event_when_a_pause_begins_and_when_it_ends(site, tmp_path, monkeypatch):
+    def start_kubelet():
+        settings = KubeletSettings(node_name="n", root_dir=str(tmp_path), local_volumes_dir=str(site.root))
+        kubelet = Kubelet(settings, FakeRuntime(), None)
+        monkeypatch.setattr(kubelet.node.recorder, "record", lambda on, *event: events.append((on["kind"], *event)))
+        return kubelet.local_volumes.btrfs
+
+    async def new_events(volumes):
+        events.clear()
+        for _ in range(3):
+            await volumes._report_and_maintain()
+            eventually(lambda: not quotas.status(pool.path).is_counting, "the kernel has counted the volumes")
+        return events
+
+    await site.make("data")
+    site.kill()
+    monkeypatch.setattr(quota_pauses, "LEAST_METADATA", 0)
+    pool, events, running = site.store.pool, [], start_kubelet()
+    marker = pool.path / quota_pauses.MARKER
+    assert await new_events(running) == []
+
+    for hours, kubelet in ((1, lambda: running), (4, start_kubelet)):
+        pool.maintain(may_move=False, is_slow=True)
+        end = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(marker.stat().st_mtime + hours * 3600))
+        [paused] = await new_events(kubelet())
+        assert paused[:3] == ("Node", "Warning", "VolumeQuotasPaused")
+        assert f"not enforced until {end}" in paused[3]
+
+        os.utime(marker, (0, 0))
+        [resumed] = await new_events(kubelet())
+        assert resumed[:3] == ("Node", "Normal", "VolumeQuotasResumed")
+    assert await new_events(start_kubelet()) == []
 
 
 async def test_the_image_grows_ahead_of_a_writer_while_quotas_are_paused(site, monkeypatch):

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from cluster.clock import utc_now
 from cluster.kubelet.volumes.btrfs import chunks, quotas
+from cluster.machinery.timestamps import format_time
 from cluster.process.atomic_file import write_atomically
 
 log = logging.getLogger(__name__)
@@ -21,11 +22,31 @@ LEAST_METADATA = 8 * 2**20
 _GROWTH, _MOST_HOURS = 4, 256
 
 
+class PauseEvents:
+    """The Events of the Node about its pauses. A restarted kubelet reports the current pause again."""
+
+    def __init__(self) -> None:
+        self._end: dt.datetime | None = None
+        """That of the last pause, until the quotas apply again."""
+
+    def due(self, pool: Path) -> tuple[str, str, str] | None:
+        """Return the type, reason and message of an Event, if a pause has begun or ended since the last call."""
+        status, hours = quotas.status(pool), _last_hours(pool)
+        if status.is_exact and self._end:
+            self._end = None
+            return "Normal", "VolumeQuotasResumed", "The quotas of the Btrfs volumes are enforced again."
+        if hours and not status.is_enabled and (end := _began(pool) + dt.timedelta(hours=hours)) != self._end:
+            self._end = end
+            if is_paused(pool):
+                text = f"The sizes of Btrfs volumes are not enforced until {format_time(end)}"
+                return "Warning", "VolumeQuotasPaused", f"{text}, because quotas have slowed down their writes."
+        return None
+
+
 def is_paused(pool: Path) -> bool:
     if not (hours := _last_hours(pool)):
         return False
-    began = dt.datetime.fromtimestamp((pool / MARKER).stat().st_mtime, dt.UTC)
-    return abs(utc_now() - began) < dt.timedelta(hours=hours)
+    return abs(utc_now() - _began(pool)) < dt.timedelta(hours=hours)
 
 
 def pause(pool: Path) -> None:
@@ -39,6 +60,10 @@ def pause(pool: Path) -> None:
         "the kernel does not enforce the sizes of Btrfs volumes for %d h, because its quotas slow down their writes",
         _last_hours(pool),
     )
+
+
+def _began(pool: Path) -> dt.datetime:
+    return dt.datetime.fromtimestamp((pool / MARKER).stat().st_mtime, dt.UTC)
 
 
 def _last_hours(pool: Path) -> int:

@@ -12,6 +12,7 @@ from cluster.clock import monotonic
 from cluster.kubelet.volumes.btrfs import checkpoints, expendable, local_points, receiver, sizing, subvolumes, transfers
 from cluster.kubelet.volumes.btrfs.cleaning import Cleaning, deleted_subvolumes
 from cluster.kubelet.volumes.btrfs.pool import Pool
+from cluster.kubelet.volumes.btrfs.quota_pauses import PauseEvents
 from cluster.kubelet.volumes.btrfs.scrubbing import Scrubbing
 from cluster.kubelet.volumes.btrfs.sending import Sender
 from cluster.kubelet.volumes.btrfs.space import Space
@@ -54,6 +55,9 @@ class BtrfsVolumes:
         self.scrubbing = Scrubbing(self.store)
         self.sender = Sender(self.store)
         self.cpu_waits, self.cleaning = CpuWaits(), Cleaning()
+        self.record_event: Callable[[str, str, str], None] = lambda *_: None
+        """Records an Event about the Node from a type, a reason and a message."""
+        self._pause_events = PauseEvents()
         self._receiving: dict[asyncio.Event, transfers.Transfer] = {}
         """By an event that is set when it has ended."""
         self._give_way_at = 0.0
@@ -67,7 +71,7 @@ class BtrfsVolumes:
         await asyncio.to_thread(self.snapshots.thaw_all)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._keep_space())
-            tasks.create_task(self._repeat("maintain", partial(self._moving_chunks, self._maintain)))
+            tasks.create_task(self._repeat("maintain", self._report_and_maintain))
             tasks.create_task(self._repeat("expire the points of", partial(self._locked, self._expire_points)))
             tasks.create_task(self._repeat("measure the CPU load beside", self._sample_load))
             tasks.create_task(self._repeat("shrink", self._shrink))
@@ -180,6 +184,13 @@ class BtrfsVolumes:
     def _expire_points(self) -> None:
         if self.store.pool.open():
             local_points.expire(self.store, self.space.is_ample)
+
+    async def _report_and_maintain(self) -> None:
+        """The report comes first, so that it also sees a pause that has expired while the kubelet was down."""
+        pool = self.store.pool
+        if event := await self._locked(lambda: self._pause_events.due(pool.path) if pool.open() else None):
+            self.record_event(*event)
+        await self._moving_chunks(self._maintain)
 
     def _maintain(self, may_move: bool) -> None:
         if self.store.pool.open() and not self.space.limits.status().is_enabled:
