@@ -12,7 +12,6 @@ import msgspec
 from cluster.backups.claim_groups import claim_groups, without_layout
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import is_lost
-from cluster.backups.instant.copies import Listing
 from cluster.backups.kinds import CLAIMS, GROUP
 from cluster.backups.layout import Layout, Site, possible_nodes
 from cluster.backups.objects import cleaned
@@ -153,7 +152,8 @@ class _Provision:
         name, now, is_empty = name_of(claim), utc_now(), False
         why = f"the application's Pods cannot run on the node of claim {name}"
         with contextlib.suppress(BackupError):  # a node that does not answer may have copies
-            is_empty = await self._storage.copies.listing(name) == Listing([])
+            listing = await self._storage.copies.listing(name)
+            is_empty = not (listing.copies or listing.incomplete)
         try:
             since = parse_time(annotations_of(claim).get(_MISPLACED_SINCE, ""))
         except ValueError:

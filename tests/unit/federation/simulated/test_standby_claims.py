@@ -10,6 +10,7 @@ import pytest
 from cluster.api.resources import NAMESPACES, PODS, SECRETS
 from cluster.backups.errors import BackupError
 from cluster.backups.instant.copies import InstantCopies
+from cluster.backups.instant.relay import Relay
 from cluster.backups.kinds import CLAIMS, RESTORES, SCHEDULES
 from cluster.backups.standby import provision
 from cluster.backups.standby.record import STANDBY, decode_copy
@@ -201,6 +202,19 @@ async def test_a_copy_that_the_record_does_not_name_waits_for_its_node_too(app, 
     with mock.patch.object(provision, "NODE_WAIT_SECONDS", 60):
         await until(app, lambda now: now.get("time"))
     assert node_of_copy(app.west, CLAIM) != node
+
+
+@warm(stateful_set("db"), nodes=3)
+async def test_an_empty_claim_leaves_an_unsuitable_node_that_is_busy(app, before):
+    await updated(app)
+    claim, app.history.kubelets.cleaning = f"{SECOND}-standby", 0.5
+    with mock.patch.object(Relay, "send", side_effect=BackupError("the transfer has failed")):
+        await change(app, stateful_set("db", 2), "replicas")
+        await app.until(lambda _: claim in holders(app.west) and app.west.claim(claim)["spec"].get("volumeName"))
+        app.west.nodes.cordon(node := app.west.node_of(claim))
+        await asyncio.sleep(40)
+    await until(app, lambda now: SECOND in now.get("contents", ()), 60)
+    assert node_of_copy(app.west, SECOND) != node
 
 
 @long_run
