@@ -10,9 +10,11 @@ from cluster.api.storage.replicas import MISSING_WRITES, Reason, survival_of, wa
 from cluster.backups.copying.instant import STANDBY_PREFIX
 from cluster.backups.kinds import SCHEDULES
 from cluster.backups.standby.record import decode_copy, standby_name
+from cluster.client.rest import ApiClient
 from cluster.clock import unix_time
 from cluster.controller_manager.replicas import objects, promotion, takeover
 from cluster.machinery.objects import annotations_of
+from cluster.machinery.status_errors import InternalError
 from cluster.machinery.timestamps import parse_time
 from federation.failover.fencing.lease_state import LeaseState
 from federation.failover.operations.decisions import Decisions
@@ -164,6 +166,23 @@ async def test_an_application_whose_node_dies_stays_in_its_site_and_keeps_its_le
 async def test_a_front_end_on_the_dead_node_does_not_wait_for_its_eviction(app, before):
     await app.east.change_node((await replicated(app, app.east)).node, power=False)
     await app.until(lambda _: {workload_of(each.pod) for each in app.east.processes()} == {NAME, "web"}, 60)
+    assert ((await app.protected())["origin"], await app.results()) == (before["origin"], [])
+
+
+@protected_scenario(DATABASE, deployment("web", near=[NAME]), **SITES)
+async def test_a_front_end_that_cannot_be_deleted_does_not_hide_its_dead_node(app, before):
+    async def through_dead_webhook(client, resource, name, *, delete=ApiClient.delete, **options):
+        if resource == PODS and name.startswith("web"):
+            raise InternalError('failed calling webhook "policy.example.com": no endpoints available')
+        return await delete(client, resource, name, **options)
+
+    with mock.patch.object(ApiClient, "delete", through_dead_webhook):
+        await app.east.change_node(former := (await replicated(app, app.east)).node, power=False)
+        await promoted(app, former)
+        await asyncio.sleep(30)
+        status = await app.status()
+    assert [node["name"] for node in status["deadNodes"]] == [former]
+    assert "ClaimsNotChecked" not in [warning["reason"] for warning in status["warnings"]]
     assert ((await app.protected())["origin"], await app.results()) == (before["origin"], [])
 
 

@@ -4,7 +4,6 @@ Keeps a member from promoting replicas during a failover, and lets the other Pod
 Functions raise BackupError or ApiError. See federation/decisions/0062-the-member-acts-first.md.
 """
 
-import contextlib
 import logging
 from collections.abc import Callable, Collection, Mapping
 
@@ -15,7 +14,7 @@ from cluster.api.storage.replicas import NAME, NAMESPACE, Record, terms_in
 from cluster.backups.standby.replica_records import RecordWriter
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, name_of
-from cluster.machinery.status_errors import Conflict, Forbidden, NotFound
+from cluster.machinery.status_errors import ApiError, Conflict, Forbidden, NotFound
 
 log = logging.getLogger(__name__)
 
@@ -53,8 +52,13 @@ async def evict_from_given_up_nodes(member: ApiClient, pods: Collection[Object])
     given_up = {term.node for term in terms if term.complete_until}
     for pod in (pod for pod in pods if pod["spec"]["nodeName"] in given_up):
         namespace, options = pod["metadata"]["namespace"], {"preconditions": {"uid": pod["metadata"]["uid"]}}
-        with contextlib.suppress(NotFound, Conflict):
+        try:
             await member.delete(PODS, name_of(pod), namespace=namespace, options=options)
+        except (NotFound, Conflict):
+            continue
+        except ApiError as error:  # a webhook may have been on that node, and the caller's reading is still valid
+            log.warning("cannot delete Pod %s/%s from its dead node: %s", namespace, name_of(pod), error)
+        else:
             log.info("deleted Pod %s/%s, because its cluster has given up its node", namespace, name_of(pod))
 
 
