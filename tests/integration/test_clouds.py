@@ -10,7 +10,6 @@ import io
 import json
 import os
 import pathlib
-import time
 from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
@@ -42,7 +41,7 @@ REGION = "eu-central-1"
 IMAGE = "ami-1ecc1e67"  # one that moto knows
 CLAIM = {"namespace": "default", "name": "data"}
 SCARCE = "x1e.xlarge"  # an instance type with no capacity in the simulation
-BEHIND = 0.3  # seconds of simulated eventual consistency
+BEHIND = 2  # observations that miss a change, to simulate eventual consistency
 ALIVE = ("pending", "running", "stopping", "stopped")
 
 
@@ -326,9 +325,9 @@ def test_killed_run_resumes_without_duplicating_resources(standing: Cluster, tmp
 
 
 class LateDriver:
-    """A driver whose observations are stale, to simulate eventual consistency."""
+    """A driver whose observations are always `BEHIND` observations old, however fast they follow each other."""
 
-    def __init__(self, driver: Any, reported: list[tuple[float, Any]]) -> None:
+    def __init__(self, driver: Any, reported: list[Any]) -> None:
         """`reported` holds the past observations, and persists across runs."""
         self._driver, self._told = driver, reported
 
@@ -336,22 +335,23 @@ class LateDriver:
         return getattr(self._driver, name)
 
     def observe(self) -> Any:
-        now = time.monotonic()
-        self._told.append((now, self._driver.observe()))
-        return next(
-            (observation for when, observation in reversed(self._told) if now - when >= BEHIND), self._told[0][1]
-        ).copy()
+        self._told.append(self._driver.observe())
+        return self._told[-1 - BEHIND :][0].copy()
 
 
-def test_killed_runs_resume_under_eventual_consistency(aws: None, tmp_path: pathlib.Path) -> None:
+def test_killed_runs_resume_under_eventual_consistency(
+    aws: None, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     before = account_resources()
     tried = Cluster(tmp_path, "late", 4 if LONG else 1)
-    reported: list[tuple[float, Any]] = []
+    reported: list[Any] = []
+    # Timeouts count observations too, so that a slow machine does not give up before a change is visible.
+    monkeypatch.setattr("cluster.waiting.monotonic", lambda: len(reported))
 
     def late(reach: Reach, spec: ClusterSpec | None = None) -> CloudMachines:
         machines = tried.machines(reach, spec=spec)
         machines._driver = LateDriver(machines._driver, reported)
-        machines._visibility_timeout, machines._poll_interval = 5 * BEHIND, BEHIND
+        machines._visibility_timeout = BEHIND + 1
         return machines
 
     acts = lifecycle_of(tried, late)

@@ -52,7 +52,7 @@ MACHINE = "machine"
 
 START_TIMEOUT = 600.0  # seconds for a new machine to run
 DELETE_TIMEOUT = 3900.0  # seconds for dependent resources to be released; load balancer interfaces take an hour
-VISIBILITY_TIMEOUT = 60.0  # seconds for a resource requested by a killed run to become visible
+VISIBILITY_TIMEOUT = 60.0  # seconds for a resource requested by an earlier run to become visible
 _POLL_INTERVAL = 2.0  # seconds
 
 _STATES = {"running": MachineState.RUNNING, "pending": MachineState.RUNNING, "stopped": MachineState.STOPPED}
@@ -191,7 +191,7 @@ class CloudMachines:
 
         Returns the existing resources, with the addresses and names that the cloud assigned.
         """
-        existing = await self._observe_until_visible({resource.name for resource in self._network})
+        existing = await self._observe_requested(hosts)
         return await self._make(self._without_new_machines(hosts, existing), existing, report)
 
     def admits(self, networks: Collection[str], existing: Mapping[str, ExistingResource] | None = None) -> bool:
@@ -210,8 +210,7 @@ class CloudMachines:
 
     async def create(self, hosts: Sequence[HostSpec], report: Report) -> None:
         require_ssh()
-        # Machines are not awaited, because their tokens make it safe to request them again.
-        existing = await self._observe_until_visible({resource.name for resource in self._network})
+        existing = await self._observe_requested(hosts)
         new = {host.name for host in hosts if _state(host, existing) is MachineState.ABSENT}
         identities = first_identities(self._home, hosts, new=new)
         keys = login_keys(self._home.ssh_key)
@@ -374,14 +373,30 @@ class CloudMachines:
                 return listed
         return None
 
-    async def _observe_until_visible(self, names: Set[str]) -> dict[str, ExistingResource]:
-        """Return the existing resources, waiting for any of `names` that a killed run requested to become visible."""
+    async def _observe_requested(self, hosts: Sequence[HostSpec]) -> dict[str, ExistingResource]:
+        """
+        Return the existing resources, waiting for the network and the attachments of running machines to be visible.
+
+        Machines are not awaited, because their tokens make it safe to request them again.
+        """
+        return await self._observe_until_visible(
+            lambda existing: {resource.name for resource in self._without_new_machines(hosts, existing)}
+        )
+
+    async def _observe_until_visible(
+        self, expected: Callable[[Mapping[str, ExistingResource]], Set[str]]
+    ) -> dict[str, ExistingResource]:
+        """
+        Return the existing resources, waiting for those that an earlier run requested to become visible.
+
+        `expected` returns the names to wait for, given an observation.
+        """
         wait = Wait(self._visibility_timeout)
-        requested = self._entries().keys() & names
+        requested = self._entries().keys()
         while True:
             is_last = wait.is_over  # a slow observation shows the state at its start
             existing = await self._look.result()
-            if not requested - existing.keys() or is_last:
+            if (requested & expected(existing)) <= existing.keys() or is_last:
                 return existing
             await asyncio.sleep(self._poll_interval)
 
@@ -446,7 +461,7 @@ class CloudMachines:
         wait = Wait(self._visibility_timeout)
         while True:
             is_last = wait.is_over
-            existing = await self._observe_until_visible(self._without_attachments(self._entries()))
+            existing = await self._observe_until_visible(lambda _: self._without_attachments(self._entries()))
             known = self._entries().keys()
             owned = {
                 existing[name].id for name in known & existing.keys()
@@ -477,7 +492,7 @@ class CloudMachines:
         self._remove_when_unused(volume, partial(self._driver.delete_volume, volume), report)
 
     async def _delete_resources(self, names: Sequence[str], report: Report) -> None:
-        existing = await self._observe_until_visible(self._without_attachments(names))
+        existing = await self._observe_until_visible(lambda _: self._without_attachments(names))
         for group in removal_order(names, self._driver.kinds):
             await asyncio.gather(*(asyncio.to_thread(self._remove_one, name, existing, report) for name in group))
             if group[0].partition("/")[0] == MACHINE:  # their attachments are deleted with them

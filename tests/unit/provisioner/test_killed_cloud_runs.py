@@ -1,6 +1,7 @@
 """Runs that are killed at any cloud call end up with exactly one of each resource, in an in-memory cloud."""
 
 import asyncio
+import math
 import pathlib
 from typing import Any
 
@@ -9,6 +10,7 @@ import pytest
 from inventory.sources.cloud import cloud_cluster
 from inventory.topology import with_changes
 from provisioner.machines.aws.cluster_resources import machine_resources, network_resources
+from provisioner.machines.cloud.driver import ExistingResource
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.state import ClusterHome
 from tests.killed_runs import Reach, kill_everywhere
@@ -50,3 +52,27 @@ def test_each_resource_exists_once_wherever_runs_were_killed(
     kills = kill_everywhere(acts, lambda: sorted(name for name, _ in cloud.things), apart=range(1, 90) if LONG else ())
 
     assert sum(kills.values()) > 100
+
+
+@pytest.mark.parametrize("operation", ["create", "make_network"])
+def test_a_run_waits_for_the_attachments_of_running_machines_only(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, operation: str
+) -> None:
+    monkeypatch.setattr("provisioner.machines.cloud.machines.require_ssh", lambda: None)
+    cloud: Any = MemoryCloud()
+    home, spec = ClusterHome(tmp_path, "prod"), cloud_cluster("prod", 3, SETTINGS, "/key", masters=3)
+    home.make()
+    machines = CloudMachines(
+        home, cloud, network_resources(spec, SETTINGS), lambda host, key: machine_resources(host, SETTINGS, key),
+        visibility_timeout=math.inf, poll_interval=0.001,
+    )  # fmt: skip
+    asyncio.run(machines.create(spec.hosts, lambda _: None))
+    cloud.remove("machine/prod-3", {})
+    cloud.things.append(("machine/prod-3", ExistingResource("terminated", "gone")))
+    stale = [{name: resource for name, resource in cloud.things if name != "role-of/prod-1"}] * 2
+    cloud.observe = lambda: dict(stale.pop() if stale else cloud.things)
+    reported: list[str] = []
+
+    asyncio.run(getattr(machines, operation)(spec.hosts, reported.append))
+
+    assert [line for line in reported if not line.endswith("/prod-3")] == []
