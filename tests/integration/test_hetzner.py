@@ -373,12 +373,15 @@ def pool(commands, project, monkeypatch):
 
 
 def grow(pool, project, count):
-    begun = project.clock.now()
-    outcome = virtual_time.run(pool.grow(count), loop=virtual_time.ThreadedTimeLoop)
+    async def timed():  # outside the loop, the project's clock also counts real time
+        begun = project.clock.now()
+        return await pool.grow(count), project.clock.now() - begun
+
+    outcome, seconds = virtual_time.run(timed(), loop=virtual_time.ThreadedTimeLoop)
     print(f"{len(outcome.added)} nodes: {len(project.requests)} requests")
     running = {server["name"] for server in project.of("servers").values() if server["status"] == "running"}
     assert running - {"prod-1"} == pool.members() == {*outcome.added}
-    assert project.clock.now() - begun > 60
+    assert seconds > 60
     return outcome
 
 

@@ -20,6 +20,7 @@ from provisioner.transports.login_shell import command_line
 from provisioner.transports.ssh import connect, forced_command_option, run_forced_command
 from tests.integration import loopback_sshd
 from tests.long_runs import long_run
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.needs_root
 
@@ -222,12 +223,19 @@ async def test_a_login_that_runs_no_commands_is_reported_with_its_text(host, opt
 
 
 async def test_a_login_that_asks_a_question_is_reported_and_gets_no_input(host, monkeypatch):
-    login = host(sudo="PASSWD")
+    login, skip_to_start = host(sudo="PASSWD"), session.Session._skip_to_start
+
+    def time_out_after_the_question(self, marks):
+        assert self.channel.gettimeout() == session.START_TIMEOUT
+        eventually(self.channel.recv_stderr_ready, "the login asks its question")
+        self.channel.settimeout(0.1)
+        skip_to_start(self, marks)
+
     async with login.connected() as transport:
         login.write(".bashrc", "printf 'Accept the terms?' >&2; read -r answer; echo \"$answer\" > ~/answer")
-        monkeypatch.setattr(session, "START_TIMEOUT", 2)
+        monkeypatch.setattr(session.Session, "_skip_to_start", time_out_after_the_question)
 
-        with pytest.raises(AuthenticationFailedError, match='stalled for 2 s and printed "Accept the terms'):
+        with pytest.raises(AuthenticationFailedError, match='stalled for 90 s and printed "Accept the terms'):
             await transport.stream_in(["cat"], iter([b"secret\n"]))
 
     assert not (login.home / "answer").exists() or not (login.home / "answer").read_text().strip()
