@@ -49,6 +49,8 @@ class NodeDisks:
         if source := params.get("from"):
             return self._copy(existing, name, source, params)
         size = int(params["bytes"])
+        if params.get("existing") == "yes" and name not in existing:
+            raise ApiError(f"{name} does not exist, and an empty volume must not take its place", code=500)
         if name in self.used and name in self.images and not self.resizes_online:
             raise ApiError("this host cannot resize a mounted file system", code=409)
         if size > existing.get(name, 0) + free:

@@ -212,7 +212,7 @@ class LocalProvisioner:
         """Grow the volume on its Node. Return False if that has to wait until no Pod uses it. Raises ApiError."""
         backing = backing_at(volume["spec"]["local"]["path"])
         try:
-            await self._disks.make(node, volume["metadata"]["name"], requested_bytes(claim), backing)
+            await self._disks.make(node, volume["metadata"]["name"], requested_bytes(claim), backing, must_exist=True)
         except ApiError as error:
             if error.http_code == HTTPStatus.CONFLICT:
                 message = (

@@ -175,9 +175,11 @@ class NodeDisks:
     def __init__(self, client: ApiClient) -> None:
         self._client = client
 
-    async def make(self, node: str, volume: str, size: int, backing: Backing) -> VolumeLocation:
+    async def make(
+        self, node: str, volume: str, size: int, backing: Backing, *, must_exist: bool = False
+    ) -> VolumeLocation:
         """Create a volume, or expand an existing one to `size` bytes. Fails with 507 if the node cannot have it."""
-        params = {"bytes": str(size), **_parameter(backing)}
+        params = {"bytes": str(size), **_parameter(backing)} | ({"existing": "yes"} if must_exist else {})
         location = _location(await self._request("PUT", node, volume, params))
         if backing is Backing.IMAGE and backing_at(location.path) is not backing:
             raise ServiceUnavailable(f"the kubelet of {node} is too old to create disk images")

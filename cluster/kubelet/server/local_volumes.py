@@ -6,6 +6,7 @@
     PUT    /hanse/volumes/pvc-UID?bytes=N    {"path": …, "limited": whether N is enforced};
                                              507 if this node cannot have it; backing=image or btrfs
                                              409 if the image can only grow when no pod uses it
+                                             existing=yes only expands a volume, and fails if that is missing
                                              from=NAME copies another volume: {"path": null} until that finishes,
                                              409 while a pod uses the source, unless live=yes
     DELETE /hanse/volumes/pvc-UID
@@ -59,7 +60,10 @@ async def answer(directories: LocalDirectories, request: web.BaseRequest, parts:
             try:
                 if source := query_of(request).get("from", ""):
                     return await _copy(directories, request, parts[1], source, as_image=as_image, as_btrfs=as_btrfs)
-                path = await directories.make(parts[1], _bytes(request), as_image=as_image, as_btrfs=as_btrfs)
+                size, must_exist = _bytes(request), query_of(request).get("existing") == "yes"
+                path = await directories.make(
+                    parts[1], size, as_image=as_image, as_btrfs=as_btrfs, must_exist=must_exist
+                )
             except InUse as rejection:
                 raise web.HTTPConflict(text=f"{rejection}\n") from rejection
             except NoSpace as rejection:

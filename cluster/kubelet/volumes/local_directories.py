@@ -94,10 +94,13 @@ class LocalDirectories:
     def _deleted(self) -> Path:
         return self._root / ".deleted"
 
-    async def make(self, name: str, size: int, *, as_image: bool = False, as_btrfs: bool = False) -> Path:
+    async def make(
+        self, name: str, size: int, *, as_image: bool = False, as_btrfs: bool = False, must_exist: bool = False
+    ) -> Path:
         """Create or grow a volume and return the path to mount. Raises InUse, NoSpace, VolumeError or OSError."""
         async with self._lock:
-            return await run_uninterrupted(asyncio.to_thread(self._make, name, size, as_image, as_btrfs))
+            making = asyncio.to_thread(self._make, name, size, as_image, as_btrfs, must_exist=must_exist)
+            return await run_uninterrupted(making)
 
     async def make_replica(self, name: str, size: int) -> None:
         """Create or grow a replica. An existing directory keeps its role. Raises NoSpace, VolumeError or OSError."""
@@ -286,10 +289,19 @@ class LocalDirectories:
         self.btrfs.snapshots.clone(source, name)
         return self._link(name)
 
-    def _make(self, name: str, size: int, as_image: bool, as_btrfs: bool, *, as_replica: bool = False) -> Path:
+    def _make(
+        self,
+        name: str,
+        size: int,
+        as_image: bool,
+        as_btrfs: bool,
+        *,
+        as_replica: bool = False,
+        must_exist: bool = False,
+    ) -> Path:
         path, reservation = self._root / name, self._reservations / name
         self._require_disk()
-        if self.inventory.has_held_data(name) and not (path.is_dir() or as_replica):
+        if (must_exist or self.inventory.has_held_data(name)) and not (path.is_dir() or as_replica):
             raise VolumeError(f"{path} does not exist, and an empty volume must not take its place")
         as_btrfs = self.usage.is_btrfs(name) if path.is_dir() else self._needs_btrfs(as_image, as_btrfs)
         before = self._reserve(name, size, as_btrfs, as_image)

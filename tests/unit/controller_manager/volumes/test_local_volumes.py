@@ -431,6 +431,22 @@ def test_expanded_claim_reports_its_allocated_resources() -> None:
     assert not {"allocatedResourceStatuses", "conditions"} & status.keys()
 
 
+def test_expansion_creates_no_volume_on_a_reinstalled_node() -> None:
+    async def play() -> None:
+        api = MemoryApi()
+        await add_node(api, "n1")
+        async with managed(api, CONTROLLERS):
+            await ask(api, "data", "n1")
+            await settle(api)
+            api.disks.volumes["n1"].clear()
+            await api.patch(CLAIMS, "default", "data", {"spec": {"resources": {"requests": {"storage": "2Gi"}}}})
+            await asyncio.sleep(10)
+        assert api.disks.volumes["n1"] == {}
+        assert "does not exist" in events(api)["VolumeResizeFailed"]
+
+    virtual_time.run(play())
+
+
 def test_claim_says_what_it_waits_for_and_which_class_fields_apply() -> None:
     async def play() -> None:
         api = MemoryApi()

@@ -9,7 +9,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from aiohttp.test_utils import make_mocked_request
 
+from cluster.kubelet.server.local_volumes import answer
 from cluster.kubelet.volumes import local_directories
 from cluster.kubelet.volumes.local_copies import locked
 from cluster.kubelet.volumes.local_directories import LocalDirectories, NoSpace
@@ -172,3 +174,15 @@ async def test_a_copy_that_fails_leaves_nothing_and_is_tried_again(tmp_path: Pat
     await _copied(directories, "snap-1", "pvc-1")
     with pytest.raises(FileNotFoundError, match="volume pvc-9 does not exist"):
         await directories.copy("snap-2", GIB, "pvc-9")
+
+
+async def test_expansion_creates_no_volume(tmp_path: Path, disk: SimpleNamespace) -> None:
+    """A reinstalled node does not know yet which volumes it should have."""
+    directories = LocalDirectories(tmp_path)
+    request = make_mocked_request("PUT", f"/hanse/volumes/pvc-1?bytes={2 * GIB}&existing=yes")
+    with pytest.raises(VolumeError, match="does not exist"):
+        await answer(directories, request, ["volumes", "pvc-1"])
+    assert (await directories.disk_capacity()).volumes == {}
+    await directories.make("pvc-1", GIB)
+    await answer(directories, request, ["volumes", "pvc-1"])
+    assert (await directories.disk_capacity()).volumes == {"pvc-1": 2 * GIB}
