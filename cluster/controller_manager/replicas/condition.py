@@ -77,6 +77,9 @@ def _with_replica(group: Group, facts: Facts) -> tuple[Reason, str]:
     if replica.is_needed_by_api:
         why = f"the API needs that node, so nothing else can confirm the loss of node {host.name}"
         return Reason.REPLICA_ON_ONLY_MASTER, f"{has}, but {why}. Add a node, or use three masters."
+    if host.is_needed_for_quorum:
+        why = f"nothing restarts without the API, which needs node {host.name} while another master is down"
+        return Reason.ON_ONLY_MASTER, f"{has}, but {why}. Bring that master back, or run the Pods on a worker."
     if not is_fenced(group):
         why = f"node {host.name} has not reported that its kubelet and its lease guard enforce the lease"
         return Reason.NOT_FENCED, f"{has}, but {why}."

@@ -33,6 +33,8 @@ class NodeFacts:
     is_out_of_service: bool = False
     is_needed_by_api: bool = False
     """It is a master of a cluster with fewer than three."""
+    is_needed_for_quorum: bool = False
+    """It is a master, and too few others are up. It affects only the condition, so that a reboot changes no lease."""
     has_answered: bool = True
     """Its kubelet has answered a moment ago."""
     unanswered: float = 0.0

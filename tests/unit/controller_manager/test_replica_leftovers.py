@@ -7,7 +7,7 @@ import pytest
 
 from cluster.api.resources import NODES, PODS
 from cluster.api.storage.local_volumes import Role
-from cluster.api.storage.replicas import Reason, survival_of
+from cluster.api.storage.replicas import CAN_SWITCH, Reason, survival_of
 from cluster.backups.claims import VOLUMES
 from cluster.backups.kinds import CLAIMS
 from cluster.controller_manager.replicas import decision, placement
@@ -98,5 +98,21 @@ def test_a_new_claim_can_use_the_former_node_of_a_retained_volume_that_had_its_n
         old = cluster.hosts[former].disk.directories[volume]
         assert (old.role, old.files) == (Role.CLOSED, (1,))
         assert [term.node for term in cluster.records()[volume].terms if term.complete_until] == [former]
+
+    run(story, tmp_path)
+
+
+def test_a_claim_on_a_master_is_at_risk_while_another_master_is_down_and_keeps_its_lease(tmp_path):
+    async def story(cluster):
+        await cluster.until(lambda: cluster.reason() == Reason.REPLICATED)
+        [record] = (before := cluster.records()).values()
+        [third] = cluster.hosts.keys() - {record.node, record.replica}
+        cluster.set_power(third, on=False)
+        await cluster.until(lambda: cluster.reason() == Reason.ON_ONLY_MASTER)
+        assert cluster.reason() in CAN_SWITCH, "a drain must not wait"
+        assert cluster.records() == before
+        cluster.set_power(third, on=True)
+        await cluster.until(lambda: cluster.reason() == Reason.REPLICATED)
+        assert cluster.records() == before
 
     run(story, tmp_path)
