@@ -1,5 +1,7 @@
 """Say whether the claims of a group whose node lives would survive its loss. Pure."""
 
+import re
+
 from cluster.api.storage.replicas import OUTDATED, Reason
 from cluster.controller_manager.replicas.facts import Facts
 from cluster.controller_manager.replicas.groups import Group
@@ -23,6 +25,13 @@ def survival(group: Group, facts: Facts, target: str) -> tuple[Reason, str]:
 
 def last_failure(facts: Facts) -> str:
     return f" The last attempt failed: {facts.errors[COPY].rstrip('.')}." if COPY in facts.errors else ""
+
+
+def is_source_broken(group: Group, facts: Facts) -> bool:
+    """Return whether the group's own node lacks its files, or is the one on which the copies fail."""
+    return FILES in facts.errors or bool(
+        re.search(rf"node {re.escape(group.node)}(?![.-]*\w)", facts.errors.get(COPY, ""))
+    )
 
 
 def _sentence(text: str) -> str:
@@ -55,7 +64,7 @@ def _without_replica(group: Group, facts: Facts, target: str) -> tuple[Reason, s
         message = f"The Pods cannot run on node {group.replica}, which has the replica: {why.rstrip('.')}.{successor}"
         return Reason.POD_CANNOT_MOVE, message
     if facts.complete_until is None or facts.now - facts.complete_until > OUTDATED:
-        is_broken = f"node {group.node}" in facts.errors.get(COPY, "")
+        is_broken = is_source_broken(group, facts)
         advice = f" If the files on node {group.node} are lost, run `{request_command(group)}`." * is_broken
         cause = (
             successor or error or f" {_sentence(facts.refusals.get(group.replica, 'the next copy has not arrived'))}"

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from cluster.api.storage.replicas import OUTDATED, Reason, Record, Term
 from cluster.backups.standby.updates import NODE_WAIT
 from cluster.controller_manager.replicas import promotion
-from cluster.controller_manager.replicas.condition import COPY, FILES, last_failure, survival
+from cluster.controller_manager.replicas.condition import FILES, is_source_broken, last_failure, survival
 from cluster.controller_manager.replicas.facts import LEASE_WAIT, Facts, silence_of
 from cluster.controller_manager.replicas.groups import Group, Member
 from cluster.controller_manager.replicas.placement import choose_target
@@ -50,7 +50,7 @@ def decide(group: Group, facts: Facts) -> Decision:
     host, silence = facts.node(group.node), silence_of(group, facts)
     is_current = facts.complete_until is not None and facts.now - facts.complete_until <= OUTDATED
     is_requested = promotion.is_requested(group)
-    is_healthy = host.has_answered and is_current and COPY not in facts.errors and not promotion.is_begun(group)
+    is_healthy = host.has_answered and not is_source_broken(group, facts) and not promotion.is_begun(group)
     is_lost = not host.has_answered and (
         silence >= LEASE_WAIT or promotion.is_begun(group) or promotion.is_known_off(group, facts)
     )

@@ -5,7 +5,7 @@ import datetime as dt
 import pytest
 
 from cluster.api.storage.replicas import GIVE_UP_NODE, MISSING_WRITES, Outcome, Reason, Record, Term
-from cluster.controller_manager.replicas.condition import FILES, IMAGES
+from cluster.controller_manager.replicas.condition import COPY, FILES, IMAGES
 from cluster.controller_manager.replicas.decision import Action, Decision, decide
 from cluster.controller_manager.replicas.facts import Facts, NodeFacts, Peers
 from cluster.controller_manager.replicas.groups import Group, Member
@@ -196,3 +196,18 @@ def test_a_node_that_has_returned_is_not_given_up_whenever_its_replica_returns_t
     decision = decided(**situation)
     assert (decision.action, decision.target, decision.rejects_request) == (Action.COPY, "c", True)
     assert not decided(**situation, errors={FILES: "node a lacks the files"}).rejects_request
+
+
+@pytest.mark.parametrize(
+    ("errors", "is_rejected"),
+    [
+        ({}, True),
+        ({COPY: "node b: the disk is full"}, True),
+        ({COPY: "node a-2: the disk is full"}, True),
+        ({COPY: "node a: input/output error"}, False),
+        ({FILES: "node a lacks the files"}, False),
+    ],
+)
+def test_an_outdated_replica_replaces_a_node_that_responds_only_if_that_node_is_at_fault(errors, is_rejected):
+    decision = decided(is_requested=True, age=600, errors=errors)
+    assert (decision.action, decision.rejects_request) == (Action.COPY if is_rejected else Action.PROMOTE, is_rejected)

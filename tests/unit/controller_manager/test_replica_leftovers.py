@@ -7,11 +7,11 @@ import pytest
 
 from cluster.api.resources import NODES, PODS
 from cluster.api.storage.local_volumes import Role
-from cluster.api.storage.replicas import CAN_SWITCH, Reason, survival_of
+from cluster.api.storage.replicas import CAN_SWITCH, GIVE_UP_NODE, Reason, survival_of
 from cluster.backups.claims import VOLUMES
 from cluster.backups.kinds import CLAIMS
 from cluster.controller_manager.replicas import decision, placement
-from cluster.machinery.objects import is_ready
+from cluster.machinery.objects import annotations_of, is_ready
 from tests.fakes import virtual_time
 from tests.federations.simulated.repeatable import repeatable
 from tests.replicas.simulation import Simulation
@@ -114,5 +114,21 @@ def test_a_claim_on_a_master_is_at_risk_while_another_master_is_down_and_keeps_i
         cluster.set_power(third, on=True)
         await cluster.until(lambda: cluster.reason() == Reason.REPLICATED)
         assert cluster.records() == before
+
+    run(story, tmp_path)
+
+
+def test_a_healthy_node_is_not_given_up_for_a_full_replica(tmp_path):
+    async def story(cluster):
+        await cluster.until(lambda: cluster.reason() == Reason.REPLICATED)
+        [(volume, record)] = cluster.records().items()
+        for name in cluster.hosts.keys() - {record.node}:
+            cluster.faults["full", name] = 1
+        cluster.follow_faults()
+        cluster.hosts[record.node].disk.directories[volume].write(1)
+        await cluster.until(lambda: cluster.reason() == Reason.REPLICA_OUTDATED)
+        cluster.plane.change(CLAIMS, cluster.claims()[0], "metadata", annotations={GIVE_UP_NODE: record.node})
+        await cluster.until(lambda: GIVE_UP_NODE not in annotations_of(cluster.claims()[0]))
+        assert cluster.records()[volume].node == record.node
 
     run(story, tmp_path)
