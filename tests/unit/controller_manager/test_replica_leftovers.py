@@ -13,6 +13,7 @@ from cluster.backups.kinds import CLAIMS
 from cluster.controller_manager.replicas import decision, placement
 from cluster.machinery.objects import annotations_of, is_ready
 from tests.fakes import virtual_time
+from tests.federations.simulated.data_workloads import STATEFUL_SETS
 from tests.federations.simulated.repeatable import repeatable
 from tests.replicas.simulation import Simulation
 from tests.replicas.worlds import World
@@ -130,5 +131,33 @@ def test_a_healthy_node_is_not_given_up_for_a_full_replica(tmp_path):
         cluster.plane.change(CLAIMS, cluster.claims()[0], "metadata", annotations={GIVE_UP_NODE: record.node})
         await cluster.until(lambda: GIVE_UP_NODE not in annotations_of(cluster.claims()[0]))
         assert cluster.records()[volume].node == record.node
+
+    run(story, tmp_path)
+
+
+@pytest.mark.parametrize("returns", [True, False], ids=["returns", "is removed"])
+def test_the_replica_of_a_deleted_volume_stays_unless_the_node_with_the_retained_files_responds(tmp_path, returns):
+    async def story(cluster):
+        await cluster.until(lambda: cluster.reason() == Reason.REPLICATED)
+        [(volume, record)] = cluster.records().items()
+        stored, replicas = cluster.member.get(VOLUMES, volume), cluster.hosts[record.replica].disk.directories
+        cluster.plane.change(VOLUMES, stored, "spec", persistentVolumeReclaimPolicy="Retain")
+        for kind in (STATEFUL_SETS, CLAIMS, PODS):
+            for obj in cluster.member.objects(kind):
+                cluster.plane.delete(kind, obj)
+        await cluster.until(lambda: not cluster.member.objects(CLAIMS))
+        cluster.set_power(record.node, on=False)
+        await cluster.until(lambda: not is_ready(cluster.member.get(NODES, record.node)))
+
+        cluster.member.remove(VOLUMES, volume)
+        await asyncio.sleep(10)
+        assert volume in replicas
+
+        if returns:
+            cluster.set_power(record.node, on=True)
+        else:
+            cluster.member.remove(NODES, record.node)
+        await cluster.until(lambda: not cluster.records())
+        assert (volume in replicas) is not returns
 
     run(story, tmp_path)
