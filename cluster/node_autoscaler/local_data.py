@@ -131,7 +131,7 @@ def replicated_loss(
     if name == record.node:
         if name not in dead and not claim.is_down:
             return holder if outlook(claim) is Outlook.STAYS else None
-        if record.replica in ("", *leaving):
+        if record.replica not in claim.nodes or record.replica in leaving:
             return holder
         return None if name in dead else replace(holder, stays=True, part="the last writes")
     if claim.depends_on(name) and record.node not in leaving:

@@ -41,7 +41,7 @@ def changes_on(
     """Yield what the removal of a host does to the claims that survive it. Pure."""
     for claim in claims:
         record, title = claim.record, str(claim.key)
-        is_promoted = record.node in dead and record.replica not in ("", *leaving)
+        is_promoted = record.node in dead and record.replica in claim.nodes and record.replica not in leaving
         if host == record.node and is_promoted:
             yield Difference(title, f"on {host}", f"its replica on {record.replica}, without the last writes")
         elif host == record.node and not claim.is_down and outlook(claim) is not Outlook.STAYS:
@@ -133,7 +133,7 @@ class ReplicaRelease:
 
     async def _awaiting_promotion(self) -> list[ReplicatedClaim]:
         claims = await read_replicated_claims(self.client)
-        return [claim for claim in claims if claim.record.node == self.host and claim.record.replica]
+        return [claim for claim in claims if claim.record.node == self.host and claim.record.replica in claim.nodes]
 
     async def give_up(self) -> None:
         """Tell the controller manager that the dead host is off. It still waits where a promotion could do harm."""

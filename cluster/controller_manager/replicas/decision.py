@@ -67,6 +67,8 @@ def _refreshed(member: Member, group: Group, facts: Facts) -> Record:
     record, host = member.record, facts.node(group.node)
 
     def is_forgotten(name: str) -> bool:
+        if name == record.replica and member.volume is not None and not host.has_answered:
+            return False  # it may join again with the only files that are left
         node = facts.node(name)
         return not node.exists and (name not in group.given_up or node.unusable >= _FORGET_SECONDS)
 

@@ -11,6 +11,9 @@ from cluster.controller_manager.replicas.facts import Facts, NodeFacts, Peers
 from cluster.controller_manager.replicas.groups import Group, Member
 from cluster.controller_manager.replicas.loss_notes import is_stated, loss_of, next_note
 from cluster.controller_manager.replicas.objects import corrections_for, next_condition
+from cluster.maintenance.replica_rules import ReplicatedClaim
+from cluster.node_autoscaler.local_data import replicated_loss
+from provisioner.operations.node_replicas import changes_on
 
 NOW = dt.datetime(2027, 1, 2, tzinfo=dt.UTC)
 TERM = Term(name="t", namespace="shop", claim="data", node="a", witness="b", is_enforced=True)
@@ -211,3 +214,15 @@ def test_a_node_that_has_returned_is_not_given_up_whenever_its_replica_returns_t
 def test_an_outdated_replica_replaces_a_node_that_responds_only_if_that_node_is_at_fault(errors, is_rejected):
     decision = decided(is_requested=True, age=600, errors=errors)
     assert (decision.action, decision.rejects_request) == (Action.COPY if is_rejected else Action.PROMOTE, is_rejected)
+
+
+def test_a_deleted_replica_is_forgotten_only_once_the_node_with_the_files_responds():
+    gone = DOWN | {"exists": False}
+    assert decided(nodes={"a": DOWN, "b": gone}).records["v"].replica == "b"
+    assert decided(nodes={"b": gone}).records["v"].others == ("c",)
+
+
+def test_the_removal_of_a_dead_node_does_not_count_on_a_replica_whose_node_is_deleted():
+    claim = ReplicatedClaim({"metadata": {"namespace": "shop", "name": "data", "uid": "1"}}, {}, REPLICATED, {"a": {}})
+    assert replicated_loss(claim, "a", ["a"], dead=["a"]) is not None
+    assert "its replica on b" not in str(list(changes_on("a", [claim], ["a"], ["a"], 0)))

@@ -45,9 +45,9 @@ class Cluster(Simulation):
         return volume, record.node
 
 
-def run(story: Callable[[Cluster], Awaitable[None]], folder) -> None:
+def run(story: Callable[[Cluster], Awaitable[None]], folder, world: World | None = None) -> None:
     async def main():
-        async with (cluster := Cluster(World(3, 3), folder)).running():
+        async with (cluster := Cluster(world or World(3, 3), folder)).running():
             await story(cluster)
 
     with repeatable(0):
@@ -161,3 +161,22 @@ def test_the_replica_of_a_deleted_volume_stays_unless_the_node_with_the_retained
         assert (volume in replicas) is not returns
 
     run(story, tmp_path)
+
+
+def test_a_replica_whose_node_is_deleted_and_joins_again_replaces_a_dead_node(tmp_path):
+    async def story(cluster):
+        await cluster.until(lambda: len(cluster.member.objects(NODES)) == 5)
+        for name in cluster.masters:
+            cluster.plane.cordon(name)
+        await cluster.until(lambda: cluster.reason() == Reason.REPLICATED)
+        [(volume, record)] = cluster.records().items()
+        for name in (record.node, record.replica):
+            cluster.set_power(name, on=False)
+        await cluster.until(lambda: cluster.reason() == Reason.WAITING_FOR_NODE)
+        cluster.member.remove(NODES, record.replica)
+        await asyncio.sleep(10)
+
+        cluster.set_power(record.replica, on=True)
+        await cluster.until(lambda: cluster.records()[volume].node == record.replica)
+
+    run(story, tmp_path, World(5, 3))
