@@ -26,13 +26,18 @@ class Pull(NamedTuple):
     images: tuple[str, ...]
     secrets: tuple[str, ...]
     account: str
+    policy: str = "IfNotPresent"
 
 
-def pull_for(spec: Object) -> Pull:
+def pull_for(spec: Object, *, never: bool = False) -> Pull:
+    """With `never`, it has the images with that pull policy instead, and only checks that the node has them."""
     containers = (*(spec.get("initContainers") or ()), *(spec.get("containers") or ()))
-    images = {each["image"] for each in containers if each.get("image") and each.get("imagePullPolicy") != "Never"}
+    images = {
+        each["image"] for each in containers if each.get("image") and (each.get("imagePullPolicy") == "Never") == never
+    }
     secrets = tuple(entry["name"] for entry in spec.get("imagePullSecrets") or () if entry.get("name"))
-    return Pull(tuple(sorted(images)), secrets, spec.get("serviceAccountName") or "default")
+    pull = Pull(tuple(sorted(images)), secrets, spec.get("serviceAccountName") or "default")
+    return pull._replace(policy="Never") if never else pull
 
 
 def missing_images(node: Object, images: Iterable[str]) -> list[str]:
@@ -71,7 +76,7 @@ def _manifest(metadata: Object, node: str, pull: Pull) -> Object:
     """It meets the Pod Security level `restricted`, and any ResourceQuota that has room for it."""
     container = {
         "command": [_NO_PROGRAM],
-        "imagePullPolicy": "IfNotPresent",
+        "imagePullPolicy": pull.policy,
         "resources": {"requests": _RESOURCES, "limits": _RESOURCES},
         "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
     }

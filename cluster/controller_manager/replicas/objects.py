@@ -153,9 +153,8 @@ async def write_conditions(work: Work, conditions: dict[str, Object]) -> None:
 
 def images_to_pull(group: Group, node: Object) -> tuple[str, ...]:
     """Return the images of the group's Pods that the replica's node lacks. Pure."""
-    return tuple(
-        sorted({image for pod in group.wanted_pods for image in missing_images(node, pull_for(pod["spec"]).images)})
-    )
+    pulls = (pull_for(pod["spec"], never=never) for pod in group.wanted_pods for never in (False, True))
+    return tuple(sorted({image for each in pulls for image in missing_images(node, each.images)}))
 
 
 async def pull(work: Work, images: tuple[str, ...]) -> None:
@@ -163,8 +162,8 @@ async def pull(work: Work, images: tuple[str, ...]) -> None:
     group, pulls = work.group, set()
     for pod in group.wanted_pods:  # the cache lacks their pull policies
         whole = await work.client.get(PODS, name_of(pod), namespace=group.key.namespace)
-        own = pull_for(whole["spec"])
-        pulls.add(own._replace(images=tuple(image for image in own.images if image in images)))
+        for own in (pull_for(whole["spec"]), pull_for(whole["spec"], never=True)):
+            pulls.add(own._replace(images=tuple(image for image in own.images if image in images)))
     for each in pulls:
         try:
             why = await pull_images(work.client, group.key, group.replica, each) if each.images else ""
