@@ -52,4 +52,4 @@ class LegacyTokenSigner:
             "sub": f"system:serviceaccount:{metadata['namespace']}:{metadata['name']}",
         }
         headers = {"kid": self._public.key_id, "typ": None}
-        return jwt.encode(claims, self._key, algorithm=self._public.algorithm, headers=headers)  # type: ignore[arg-type]  # from_public_key rejects other key types
+        return jwt.encode(claims, jwt.Key.load(self._key, self._public.algorithm), headers=headers)  # type: ignore[arg-type]  # from_public_key rejects other key types

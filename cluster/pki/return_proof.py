@@ -50,7 +50,7 @@ def make_proof(kind: ProofKind, certificate_pem: bytes, key_pem: bytes, now: dt.
         raise PkiError("the certificate's key is not an elliptic curve key")
     shown = base64.b64encode(certificate.public_bytes(serialization.Encoding.DER)).decode()
     claims = {"aud": kind.audience, "iat": now, "exp": now + LIFETIME}
-    return jwt.encode(claims, key, algorithm="ES256", headers={"typ": kind.type, "x5c": [shown]})
+    return jwt.encode(claims, jwt.Key.load(key, "ES256"), headers={"typ": kind.type, "x5c": [shown]})
 
 
 def is_proof(kind: ProofKind, token: str) -> bool:
@@ -84,8 +84,7 @@ def _check(kind: ProofKind, token: str, certificate: x509.Certificate, now: dt.d
         # Times are checked below against the given clock.
         claims = jwt.decode(
             token,
-            key,
-            algorithms=["ES256"],
+            jwt.Key.load(key, "ES256"),
             audience=kind.audience,
             options={"verify_exp": False, "verify_iat": False, "require": ["exp", "iat", "aud"]},
         )

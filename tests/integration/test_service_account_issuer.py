@@ -51,5 +51,5 @@ async def test_tokens_stay_valid_when_the_key_type_and_the_issuer_change(etcd_ur
             (await token_for(api, "vault"), "RS256", NEW, "vault"),
         ):
             signing_key = await asyncio.to_thread(keys.get_signing_key_from_jwt, token)
-            claims = jwt.decode(token, signing_key.key, algorithms, audience=audience, issuer=issuer)
+            claims = jwt.decode(token, signing_key, algorithms, audience=audience, issuer=issuer)
             assert (signing_key.algorithm_name, claims["sub"]) == (algorithm, "system:serviceaccount:default:app")

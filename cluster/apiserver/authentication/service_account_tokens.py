@@ -173,8 +173,7 @@ class TokenVerifier:
             try:
                 return jwt.decode(
                     token,
-                    key.key,
-                    algorithms=[key.algorithm],
+                    jwt.Key.load(key.key, key.algorithm),
                     options={"verify_exp": False, "verify_nbf": False, "verify_iat": False, "verify_aud": False},
                 )
             except jwt.PyJWTError:
@@ -409,7 +408,7 @@ class TokenIssuer:
     def _sign(self, claims: Object) -> str:
         headers = {"kid": self._verification.key_id, "typ": None}
         # from_public_key rejects other key types
-        return jwt.encode(claims, self._key, algorithm=self._verification.algorithm, headers=headers)  # type: ignore[arg-type]
+        return jwt.encode(claims, jwt.Key.load(self._key, self._verification.algorithm), headers=headers)  # type: ignore[arg-type]
 
     async def _bound_object(self, reference: Object | None, namespace: str, account_name: str) -> Object:
         """Return the private claims for a boundObjectRef."""

@@ -52,7 +52,7 @@ class Issuer:
 
     def token(self, key_id: str = "one", algorithm: str = "ES256", **change: Any) -> str:
         payload = json.dumps(self.claims(**change)).encode()
-        return jwt.api_jws.encode(payload, self.keys[key_id], algorithm, headers={"kid": key_id})
+        return jwt.api_jws.encode(payload, jwt.Key.load(self.keys[key_id], algorithm), headers={"kid": key_id})
 
 
 @contextlib.asynccontextmanager

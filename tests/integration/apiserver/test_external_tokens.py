@@ -55,8 +55,10 @@ def attacks(provider: Issuer) -> dict[str, str]:
         signed = f"{header('HS256')}.{body}"
         return f"{signed}.{encoded(hmac.new(secret, signed.encode(), hashlib.sha256).digest())}"
 
+    own = jwt.Key.load(provider.keys["one"], "ES256")
+
     def foreign(**headers: Any) -> str:
-        return jwt.encode(provider.claims(), other, "ES256", headers={"kid": "one", **headers})
+        return jwt.encode(provider.claims(), jwt.Key.load(other, "ES256"), headers={"kid": "one", **headers})
 
     return {
         **{f"alg {alg}": f"{header(alg)}.{body}." for alg in ("none", "None", "nOnE", "", "ES384", "HS256", "EdDSA")},
@@ -67,9 +69,9 @@ def attacks(provider: Issuer) -> dict[str, str]:
         "RS256 over an EC signature": f"{header('RS256')}.{body}.{signature}",
         "PS256 over an EC signature": f"{header('PS256')}.{body}.{signature}",
         "another EC key": foreign(),
-        "another RSA key": jwt.encode(provider.claims(), other_rsa, "RS256", headers={"kid": "one"}),
-        "a key of another id": jwt.encode(provider.claims(), other, "ES256", headers={"kid": "two"}),
-        "no key id, another key": jwt.encode(provider.claims(), other, "ES256"),
+        "another RSA key": jwt.encode(provider.claims(), jwt.Key.load(other_rsa, "RS256"), headers={"kid": "one"}),
+        "a key of another id": jwt.encode(provider.claims(), jwt.Key.load(other, "ES256"), headers={"kid": "two"}),
+        "no key id, another key": jwt.encode(provider.claims(), jwt.Key.load(other, "ES256")),
         "jku": foreign(jku=provider.url + "/evil"),
         "x5u": foreign(x5u=provider.url + "/evil"),
         "jwk": foreign(jwk=provider.published("one")),
@@ -78,7 +80,7 @@ def attacks(provider: Issuer) -> dict[str, str]:
         "kid with a URL": foreign(kid="https://127.0.0.1/evil"),
         "kid of 10 kB": foreign(kid="x" * 10_000),
         "crit": jwt.encode(
-            provider.claims(), provider.keys["one"], "ES256", headers={"kid": "one", "crit": ["a"], "a": 1}
+            provider.claims(), own, headers={"kid": "one", "crit": ["a"], "a": 1}
         ),
         "no signature": f"{head}.{body}.",
         "half a signature": f"{head}.{body}.{signature[:40]}",
@@ -93,7 +95,7 @@ def attacks(provider: Issuer) -> dict[str, str]:
         "exp null": provider.token(exp=None),
         "exp a text": provider.token(exp="9999999999"),
         "exp true": provider.token(exp=True),
-        "exp infinite": jwt.api_jws.encode(endless, provider.keys["one"], "ES256", headers={"kid": "one"}),
+        "exp infinite": jwt.api_jws.encode(endless, own, headers={"kid": "one"}),
         "nbf in the future": provider.token(nbf=now + 3600),
         "nbf a text": provider.token(nbf="soon"),
         "aud of another": provider.token(aud="other"),
@@ -140,7 +142,7 @@ async def test_unknown_key_is_fetched_once_and_cached(etcd_url: str, tmp_path: P
         assert len(provider.fetched) == before
         keys = _key_set(api, provider)
         keys._tried -= key_set.REFRESH_SECONDS
-        old = jwt.encode(provider.claims(), provider.keys["two"], "RS256", headers={"kid": "one"})
+        old = jwt.encode(provider.claims(), jwt.Key.load(provider.keys["two"], "RS256"), headers={"kid": "one"})
         assert await authenticated_name(api, provider.token("two", "RS256")) == "oidc:alice"
         assert await authenticated_name(api, provider.token("two", "PS384")) == "oidc:alice"
         assert await authenticated_name(api, old) == "401"

@@ -264,7 +264,7 @@ def test_token_secret_is_populated_and_deleted_with_its_account(tmp_path: pathli
     filled, left = virtual_time.run(play())
 
     assert (text(filled, "namespace"), text(filled, "ca.crt"), left) == ("kube-system", "the CA", [])
-    claims = jwt.decode(text(filled, "token"), public, algorithms=["ES256"])
+    claims = jwt.decode(text(filled, "token"), jwt.Key.load(public, "ES256"))
     assert claims["sub"] == "system:serviceaccount:kube-system:ci"
     assert claims["kubernetes.io/serviceaccount/secret.name"] == "ci-token"
 

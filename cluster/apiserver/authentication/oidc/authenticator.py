@@ -144,8 +144,7 @@ def _verify_signature(token: str, algorithm: str, candidates: Sequence[IssuerKey
         try:
             claims: dict[str, Any] = jwt.decode(
                 token,
-                candidate.key,
-                algorithms=[algorithm],
+                jwt.Key.load(candidate.key, algorithm),
                 options={"verify_exp": False, "verify_nbf": False, "verify_iat": False, "verify_aud": False},
             )
         except (jwt.PyJWTError, ValueError):

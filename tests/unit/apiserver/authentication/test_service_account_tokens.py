@@ -73,7 +73,7 @@ def private(**change: Any) -> dict[str, Any]:
 
 def signed(payload: dict[str, Any], **headers: Any) -> str:
     """Sign any payload, valid or not, with the server's key."""
-    return jwt.api_jws.encode(json.dumps(payload).encode(), PRIVATE, algorithm="ES256", headers=headers)
+    return jwt.api_jws.encode(json.dumps(payload).encode(), jwt.Key.load(PRIVATE, "ES256"), headers=headers)
 
 
 def encoded(value: Any) -> str:
@@ -112,19 +112,27 @@ REJECTED = {
     "alg ES384": forged({"alg": "ES384"}, claims(), b"x" * 96),
     "HS256 with the public PEM": hmac_token(PUBLIC),
     "HS256 with an empty secret": hmac_token(b""),
-    "another EC key": jwt.encode(claims(), FOREIGN_EC, algorithm="ES256"),
-    "another EC key with our kid": jwt.encode(claims(), FOREIGN_EC, "ES256", headers={"kid": KEYS[0].key_id}),
-    "an RSA key": jwt.encode(claims(), FOREIGN_RSA, algorithm="RS256"),
+    "another EC key": jwt.encode(claims(), jwt.Key.load(FOREIGN_EC, "ES256")),
+    "another EC key with our kid": jwt.encode(
+        claims(), jwt.Key.load(FOREIGN_EC, "ES256"), headers={"kid": KEYS[0].key_id}
+    ),
+    "an RSA key": jwt.encode(claims(), jwt.Key.load(FOREIGN_RSA, "RS256")),
     "RS256 header over our signature": f"{encoded({'alg': 'RS256'})}.{BODY}.{SIGNATURE}",
     "no signature": f"{HEAD}.{BODY}.",
     "short signature": f"{HEAD}.{BODY}.{SIGNATURE[:40]}",
     "zero signature": f"{HEAD}.{BODY}.{encoded(bytes(64))}",
     "DER signature": der_signed(),
     "changed body": f"{HEAD}.{encoded(claims(sub='system:serviceaccount:kube-system:admin'))}.{SIGNATURE}",
-    "jwk in the header": jwt.encode(claims(), FOREIGN_EC, "ES256", headers={"jwk": json_web_keys(KEYS)["keys"][0]}),
-    "jku in the header": jwt.encode(claims(), FOREIGN_EC, "ES256", headers={"jku": "https://evil.example/jwks"}),
-    "x5u in the header": jwt.encode(claims(), FOREIGN_EC, "ES256", headers={"x5u": "https://evil.example/c"}),
-    "kid with a path": jwt.encode(claims(), FOREIGN_EC, "ES256", headers={"kid": "../../etc/passwd"}),
+    "jwk in the header": jwt.encode(
+        claims(), jwt.Key.load(FOREIGN_EC, "ES256"), headers={"jwk": json_web_keys(KEYS)["keys"][0]}
+    ),
+    "jku in the header": jwt.encode(
+        claims(), jwt.Key.load(FOREIGN_EC, "ES256"), headers={"jku": "https://evil.example/jwks"}
+    ),
+    "x5u in the header": jwt.encode(
+        claims(), jwt.Key.load(FOREIGN_EC, "ES256"), headers={"x5u": "https://evil.example/c"}
+    ),
+    "kid with a path": jwt.encode(claims(), jwt.Key.load(FOREIGN_EC, "ES256"), headers={"kid": "../../etc/passwd"}),
     "expired": signed(claims(exp=NOW)),
     "exp missing": signed(claims(exp=...)),
     "exp null": signed(claims(exp=None)),
@@ -298,7 +306,7 @@ async def test_rsa_keys_verify_too() -> None:
     key = load_pem_private_key(FOREIGN_RSA, None)
     check = TokenVerifier([VerificationKey.from_public_key(key.public_key())], (ISSUER,), objects(), clock=lambda: NOW)
 
-    assert await check.verify(jwt.encode(claims(), FOREIGN_RSA, algorithm="RS256"), (ISSUER,))
+    assert await check.verify(jwt.encode(claims(), jwt.Key.load(FOREIGN_RSA, "RS256")), (ISSUER,))
 
 
 @pytest.mark.parametrize(

@@ -61,7 +61,7 @@ def test_long_lived_or_unsigned_proof_is_rejected() -> None:
     header = jwt.get_unverified_header(good)
     key = serialization.load_pem_private_key(held.key_pem, None)
     claims = {"aud": "federation.hanse.io/return", "iat": NOW, "exp": NOW + dt.timedelta(days=1)}
-    long = jwt.encode(claims, key, algorithm="ES256", headers={"typ": header["typ"], "x5c": header["x5c"]})  # type: ignore[arg-type]
+    long = jwt.encode(claims, jwt.Key.load(key, "ES256"), headers={"typ": header["typ"], "x5c": header["x5c"]})  # type: ignore[arg-type]
     with pytest.raises(ProofError, match="not valid at this time"):
         read_proof(AGENT_PROOF, long, [FEDERATION_CA.certificate], NOW)
     unsigned = good.rpartition(".")[0] + "."
@@ -72,5 +72,5 @@ def test_long_lived_or_unsigned_proof_is_rejected() -> None:
 def test_other_tokens_are_not_treated_as_proofs() -> None:
     held = pair()
     assert is_proof(AGENT_PROOF, make_proof(AGENT_PROOF, held.certificate_pem, held.key_pem, NOW))
-    for other in ("", "abcdef.0123456789abcdef", jwt.encode({"aud": "x"}, "k" * 32, algorithm="HS256")):
+    for other in ("", "abcdef.0123456789abcdef", jwt.encode({"aud": "x"}, jwt.Key.load("k" * 32, "HS256"))):
         assert not is_proof(AGENT_PROOF, other)

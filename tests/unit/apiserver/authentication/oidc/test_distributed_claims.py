@@ -31,7 +31,9 @@ async def test_missing_groups_are_logged_once_for_each_token(monkeypatch, caplog
     monkeypatch.setattr(KeySet, "_download", published_keys)
     settings = IssuerSettings(ISSUER, ("api",), ClaimMapping(claim="sub"), ClaimMapping(claim="groups"))
     authenticator = JwtAuthenticator([settings])
-    token = jwt.encode({"iss": ISSUER, "aud": "api", "sub": "ada", "exp": time.time() + 3600, **more}, key, "ES256")
+    token = jwt.encode(
+        {"iss": ISSUER, "aud": "api", "sub": "ada", "exp": time.time() + 3600, **more}, jwt.Key.load(key, "ES256")
+    )
 
     assert [(await authenticator.authenticate(token)).groups for _ in range(2)] == [groups, groups]
     assert caplog.text.count("user 'ada' gets no groups") == warnings
