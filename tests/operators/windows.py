@@ -22,11 +22,15 @@ class WindowFault(Enum):
     COMMAND_RUNS = "a long command holds the free locks"
 
 
-def run_window(team: Team, faults: Sequence[WindowFault]) -> None:
+def open_window(team: Team) -> SimulatedWindow:
     now = time.strftime("%H:%M", time.gmtime(time.time()))
     setting = {"maintenance_window": {"start": now, "end": now, "updates": "all"}}
     team.succeed("cluster", team.cluster, team.inventory_option(team.inventory() | setting))
-    window = team.site.offer_updates(team.hosts())
+    return team.site.offer_updates(team.hosts())
+
+
+def run_window(team: Team, faults: Sequence[WindowFault]) -> None:
+    window = open_window(team)
     for fault in faults:
         seconds = team.chance.randrange(100 * len(team.hosts()))
         team.note(f"after {seconds} s of the maintenance window, {fault.value}")

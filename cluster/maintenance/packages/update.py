@@ -125,7 +125,8 @@ class HostPackages:
         if not after.unfinished:
             await shell.run(["rm", "-f", UPDATING])
         has_resumed = was_updating or before.unfinished != after.unfinished
-        return replace(outcome, changed=max(installed, has_resumed), is_damaged=is_damaged)
+        # A bool passes for an int here, but is `true` in a report, which the controller then cannot decode.
+        return replace(outcome, changed=max(installed, int(has_resumed)), is_damaged=is_damaged)
 
     async def _changes(self, only_security: bool, approved: Collection[Package] | None) -> Sequence[Package]:
         """Of approved changes, leave out those that someone else has made since, or that are no longer safe."""

@@ -18,8 +18,9 @@ from cluster.host_maintenance.service import STEP_SECONDS
 from cluster.machinery.objects import annotations_of
 from cluster.machinery.status_errors import ApiError
 from cluster.maintenance.coordinator import Coordinator
+from cluster.maintenance.decoding import decode
 from cluster.maintenance.permission import NAME, NAMESPACE, STOPPED
-from cluster.maintenance.records import progress_in
+from cluster.maintenance.records import Report, encode, progress_in
 from provisioner.transports.base import CommandResult
 from tests.operators.simulated import packages, shell
 from tests.operators.simulated.world import NODES, REBOOT_REQUIRED, Host, World
@@ -56,6 +57,13 @@ class _Machine(Machine):
     async def _api_server_fault(self) -> str:
         masters = (host for host in self._window.hosts if host.pki("apiserver.crt"))
         return "" if all(host.is_active("kube-apiserver") for host in masters) else "an API server is not ready"
+
+
+class _Channel(NodeChannel):
+    async def send(self, report: Report) -> None:
+        """The controller treats an invalid report as a silent host, and resuming the window would hide that."""
+        assert decode(encode(report), Report) == report, f"the controller cannot read the report {encode(report)}"
+        await super().send(report)
 
 
 class SimulatedWindow:
@@ -122,7 +130,7 @@ class SimulatedWindow:
     def _agent(self, host: Host, client: ApiClient) -> agent.Agent:
         config = _configuration(host)
         master = client if "control_plane" in config.roles else None
-        return agent.Agent(config, _Machine(self, host, config), NodeChannel(client, host.name), master)
+        return agent.Agent(config, _Machine(self, host, config), _Channel(client, host.name), master)
 
     def _credentials(self) -> ClientConfig:
         """Any certificate will do, because the simulated API has no authorization."""

@@ -31,12 +31,12 @@ from tests.operators.properties import (
     pinned_to_plan,
     run_checked,
 )
-from tests.operators.simulated import releases, shell
+from tests.operators.simulated import packages, releases, shell
 from tests.operators.simulated.seams import replaced
 from tests.operators.simulated.site import simulated_site
 from tests.operators.simulated.world import AUTHORIZED_KEYS, NODES, NotSimulatedError, World
 from tests.operators.site import KILLED
-from tests.operators.windows import WindowFault, run_window
+from tests.operators.windows import WindowFault, open_window, run_window
 
 
 def nodes_of(site):
@@ -439,6 +439,25 @@ def test_a_maintenance_window_patches_every_host_after_each_fault(size, tmp_path
             run_window(team, [fault])
             check_nothing_lost(team)
         check_inventory_is_applied(team)
+
+
+@pytest.mark.parametrize("loses_power", [False, True], ids=["kill", "power cut"])
+def test_a_maintenance_window_continues_after_an_agent_is_interrupted_during_its_installation(loses_power, tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        window = open_window(run_history(site, 1, [], size=(1, 1)))
+        for _ in range(20):
+            window.run(5)
+            if packages.is_installing(window.hosts[1]):
+                break
+        else:
+            pytest.fail("host-2 does not begin its installation")
+        if loses_power:
+            site.power_off("host-2")
+            site.power_on()
+
+        window.run(3600)
+
+        assert window.unpatched() == []
 
 
 def test_os_update_reboots_no_master_while_another_etcd_member_is_down(tmp_path):
