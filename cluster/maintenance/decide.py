@@ -80,6 +80,8 @@ def advance(progress: Progress, seen: Observed, new_id: str) -> Progress | Stop:
         return _rebooting(progress, turn, seen)
     if turn.phase is Phase.VERIFYING:
         return _verifying(progress, turn, seen)
+    if (report := seen.reports.get(turn.host)) and turn.boot_id not in ("", report.boot_id):
+        return _enter(progress, turn, Phase.VERIFYING)  # it has booted since its update, as after a power cut
     if not seen.is_open:
         return replace(progress, turn=None)
     if turn.phase is Phase.ASKING:
@@ -131,7 +133,8 @@ def _installing(progress: Progress, turn: Turn, seen: Observed) -> Progress | St
     else:
         progress = with_missing_fixes(progress, {turn.host: report.missing_fixes})
     if report.needs_reboot and not report.error:
-        return _enter(replace(progress, request=progress.request or turn.id), turn, Phase.ASKING)
+        progress = replace(progress, request=progress.request or turn.id)
+        return _enter(progress, replace(turn, boot_id=report.boot_id), Phase.ASKING)
     return _enter(progress, turn, Phase.VERIFYING) if report.packages else _end_turn(progress, turn)
 
 
