@@ -152,6 +152,7 @@ class ControlPlaneSteps:
         self._sender = ReleaseSender(self._then, bundle, change.coming)
         self._revoking = asyncio.Lock()
         self._pki = run.home.pki
+        self._has_reconfigured = False
 
     async def execute(self, builder: PlanBuilder) -> None:
         """The caller holds the cluster lock and records the change. Raises ProvisionError; the same command resumes."""
@@ -300,9 +301,15 @@ class ControlPlaneSteps:
         await start_runtime(only)
         await start_node_services(only)
         await start_monitoring(only)
+        self._has_reconfigured = True
 
     async def are_reconfigured(self) -> bool:
-        return await have_files(self._then, self._connected_hosts(), self._bundle.digest)
+        """An earlier run may have ended after it installed the files, and before it restarted the services."""
+        hosts = self._connected_hosts()
+        if not await have_files(self._then, hosts, self._bundle.digest):
+            return False
+        units = (self._then.facts_of(host).unit(unit) for host in hosts for unit in units_of(host))
+        return self._has_reconfigured or not any(unit.stale for unit in units)
 
 
 def _serving_units(host: HostSpec) -> list[str]:
