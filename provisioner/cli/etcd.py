@@ -191,7 +191,7 @@ def _restore_in_place(
             others = [member for member in left.with_role(Role.ETCD) if member.name != survivor]
             file = work.finish(run, salvage(run, source, others)).path
             begun = resume_or_start_restore(run, file, without=without, salvaged=survivor)
-        work.finish(run, restore_etcd(run, file, begun, bundle))
+        work.finish(run, restore_etcd(run, file, begun, bundle, whole=work.cluster.spec))
         gone_nodes = work.finish(run, reconcile_in_place(run, work.cluster.spec))
         message = f"{work.home.kind.capitalize()} {name} was restored from {file.name}."
         if without:

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from cluster.clock import utc_now
+from cluster.machinery.status_errors import ApiError
 from cluster.process.atomic_file import SHELL_FUNCTIONS, write_atomically
 from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.seal import opened
@@ -129,7 +130,13 @@ def highest_revision_file(home: ClusterHome) -> Path:
 
 
 async def restore_etcd(
-    run: Run, snapshot: Path, restore: Restore, release: Bundle | None = None, *, lacks_addons: bool = False
+    run: Run,
+    snapshot: Path,
+    restore: Restore,
+    release: Bundle | None = None,
+    *,
+    lacks_addons: bool = False,
+    whole: ClusterSpec | None = None,
 ) -> None:
     """
     Restore the snapshot. The caller holds the cluster lock. The same command resumes an interrupted run.
@@ -140,6 +147,7 @@ async def restore_etcd(
         restore: From `resume_or_start_restore`.
         release: A release to install at the same time, if any.
         lacks_addons: Whether the snapshot is of a store that these hosts' services have never used.
+        whole: The spec with the excluded hosts, unless the caller goes on to apply the inventory itself.
     """
     await asyncio.to_thread(check_snapshot, run.home, snapshot)
     hosts = [host for host in run.spec.hosts if release or host.has(Role.ETCD) or host.serves_api]
@@ -152,8 +160,26 @@ async def restore_etcd(
         await execute(run, builder, f"restore {snapshot.name}", phase="Restore etcd")
     if release:
         await asyncio.to_thread(keep_release, run.home, release)
+    if whole:
+        await _reapply_addons(run, whole)
     end_operation(run.home, Restore)
     await require_matching_members(run)
+
+
+async def _reapply_addons(run: Run, whole: ClusterSpec) -> None:
+    """
+    The snapshot has the objects of the settings of its time, such as the maintenance window.
+
+    An error does not fail the restore, because a restored webhook may reject writes until its Pods run.
+    """
+    try:
+        async with admin_client(run) as client:
+            for done in await apply_addons(client, whole):
+                run.progress.line(done)
+    except ApiError as error:
+        later = f"`{run.home.reconcile_command}` will apply them"
+        run.progress.line(f"warning: cannot apply the inventory's settings to the restored objects: {error}; {later}")
+        record_missed_change(run.home, run.spec.masters)
 
 
 async def _with_live_revision_floor(run: Run, restore: Restore) -> Restore:
