@@ -19,7 +19,7 @@ from inventory.model import ClusterSpec, HostSpec, Role
 
 CONTROL_PLANE_TAINT = "node-role.kubernetes.io/control-plane:NoSchedule"
 UNTAINTED_ANNOTATION = "hanse.io/control-plane-taint-removed"
-"""Marks a Node whose control-plane taint the provisioner removed, and not an operator."""
+"""Marks a Node whose control-plane taint the provisioner removed or left out, and not an operator."""
 
 MAX_ETCD_MEMBERS = 7
 """

@@ -3,13 +3,13 @@ Compute the patch that gives a Node the inventory's labels and taints. Pure.
 
 An annotation lists those that came from the inventory, so that removing one there removes it from the Node, while
 labels and taints from other sources stay. Operators may remove the control-plane taint, so it is restored only where
-`operations.node_taints` removed it.
+the provisioner removed it or left it out.
 """
 
 from typing import NamedTuple
 
 from cluster.machinery.objects import Object
-from inventory.model import HostSpec
+from inventory.model import HostSpec, Role
 from inventory.settings.node_labels import RUNTIME_LABEL_PREFIX
 from inventory.topology import CONTROL_PLANE_TAINT, UNTAINTED_ANNOTATION
 
@@ -43,6 +43,9 @@ def node_change(node: Object, host: HostSpec, previous: HostSpec | None = None) 
     if UNTAINTED_ANNOTATION in annotations and CONTROL_PLANE_TAINT in host.taints:
         annotation_patch[UNTAINTED_ANNOTATION] = None
         added[CONTROL_PLANE_TAINT] = _parse_taint(CONTROL_PLANE_TAINT)
+    elif host.has(Role.CONTROL_PLANE) and CONTROL_PLANE_TAINT not in (*host.taints, *values):
+        # The command that adds the first worker may be interrupted before it taints the masters.
+        annotation_patch |= {} if UNTAINTED_ANNOTATION in annotations else {UNTAINTED_ANNOTATION: "true"}
 
     descriptions = [
         f"remove label {key} from Node {host.name}" if value is None else f"label Node {host.name} with {key}={value}"
