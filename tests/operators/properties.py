@@ -1,10 +1,12 @@
 """What must hold after each step of a history. The checks use only the output of commands, and the operator's files."""
 
+import datetime as dt
 import re
 import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from cluster.clock import utc_now
 from tests.operators.site import Ability, Failpoint, Result
 from tests.operators.team import Team
 
@@ -82,6 +84,9 @@ def follow_advice(team: Team, kill_at: Failpoint = 0) -> None:
         status = result.events[-1]
         if "advice" not in status:
             arguments = _without_status(team, status)
+        elif status["advice"] and _needs_second_node(status):
+            finding, until = status["advice"][0]["finding"], utc_now() + dt.timedelta(days=1)
+            arguments = ["status", team.cluster, f"--acknowledge={finding}", f"--until={until:%Y-%m-%d}"]
         elif status["advice"]:
             arguments = _prepare(team, status["advice"][0])
         elif faults := _faults(team, status):
@@ -93,6 +98,12 @@ def follow_advice(team: Team, kill_at: Failpoint = 0) -> None:
             raise BadAdviceError("the advised command fails")
         kill_at = 0
     raise BadAdviceError(f"the cluster is not healthy after {MAX_ADVICE} advised commands")
+
+
+def _needs_second_node(status: Mapping[str, Any]) -> bool:
+    """A replicated claim on the only node is rightly reported, and the operator accepts that risk."""
+    nodes = [host for host in status["hosts"] if "node" in host["roles"]]
+    return len(nodes) == 1 and status["advice"][0]["finding"].startswith("NoOtherNode.")
 
 
 def _without_status(team: Team, error: Mapping[str, Any]) -> Sequence[str]:

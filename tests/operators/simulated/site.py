@@ -178,7 +178,8 @@ class SimulatedSite(Site):
             values |= {f"{host.name}: {unit}": process.started for unit, process in host.processes.items()}
             values[f"{host.name}: power"] = host.is_on
             if member := self._world.member_on(host):
-                values |= member.etcd.objects | {"members": [other.id for other in member.etcd.members]}
+                values |= {path: storage.without_heartbeat(obj) for path, obj in member.etcd.objects.items()}
+                values |= {"members": [other.id for other in member.etcd.members]}
         return values
 
     def hidden_faults(self, hosts: Sequence[str]) -> list[str]:

@@ -114,6 +114,14 @@ def settle(world: World, etcd: Etcd) -> None:
         reconcile(world, etcd)
 
 
+def without_heartbeat(obj: Object) -> Object:
+    """Leave out what the controller renews in a replicated claim only because time passes."""
+    if replicas.survival_of(obj) is None:
+        return obj
+    conditions = [entry | {"lastProbeTime": None, "message": ""} for entry in obj["status"]["conditions"]]
+    return merge_patch.apply(obj, {"metadata": {"resourceVersion": None}, "status": {"conditions": conditions}})
+
+
 def _create_pod(etcd: Etcd, workload: Object) -> None:
     name, template = name_of(workload), workload["spec"]["template"]
     if denying_policy(etcd, claim := claim_of(name)):

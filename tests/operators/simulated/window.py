@@ -20,7 +20,7 @@ from cluster.machinery.status_errors import ApiError
 from cluster.maintenance.coordinator import Coordinator
 from cluster.maintenance.decoding import decode
 from cluster.maintenance.permission import NAME, NAMESPACE, STOPPED
-from cluster.maintenance.records import Report, encode, progress_in
+from cluster.maintenance.records import Phase, Report, encode, progress_in
 from provisioner.transports.base import CommandResult
 from tests.operators.simulated import packages, shell
 from tests.operators.simulated.world import NODES, REBOOT_REQUIRED, Host, World
@@ -102,11 +102,11 @@ class SimulatedWindow:
         self._booting[host] = time.time() + _BOOT_SECONDS
         return CommandResult(0, "", "")
 
-    def run(self, seconds: float, *, breaks_boot: bool = False) -> None:
-        """Start the controller and the agents. Kill them after this time, or when the window has finished."""
-        asyncio.run(self._run(seconds, breaks_boot))
+    def run(self, seconds: float, *, breaks_boot: bool = False, until: Phase | None = None) -> None:
+        """Start the controller and the agents. Kill them after this time, in that phase, or when the window ends."""
+        asyncio.run(self._run(seconds, breaks_boot, until))
 
-    async def _run(self, seconds: float, breaks_boot: bool) -> None:
+    async def _run(self, seconds: float, breaks_boot: bool, until: Phase | None) -> None:
         end, agents, idle_steps = time.time() + seconds, {}, 0
         async with ApiClient(self._credentials()) as client:
             coordinator = Coordinator(client)
@@ -126,6 +126,8 @@ class SimulatedWindow:
                 stored = self._etcd.objects[_CONFIG_MAP]
                 idle_steps += not progress_in(stored).is_active or STOPPED in annotations_of(stored)
                 await asyncio.sleep(STEP_SECONDS)
+                if (turn := progress_in(stored).turn) and turn.phase is until:
+                    return
 
     def _agent(self, host: Host, client: ApiClient) -> agent.Agent:
         config = _configuration(host)

@@ -8,11 +8,13 @@ from unittest import mock
 import pytest
 
 from cluster.clock import utc_now
+from cluster.maintenance.records import Phase
 from cluster.snapshots.seal import SnapshotLabel, sealed
 from provisioner.actions.open_runs import begin_run
 from provisioner.bundle.architectures import Architecture
 from provisioner.errors import InventoryError
 from provisioner.operation_record import OpenRun, RunKind
+from provisioner.phases.join_nodes import CONTROL_PLANE_LABEL
 from provisioner.snapshots.keys import PUBLIC_FILE
 from provisioner.snapshots.s3 import S3Folder
 from provisioner.state import ClusterHome
@@ -27,6 +29,7 @@ from tests.operators.properties import (
     RejectedChangeError,
     check_inventory_is_applied,
     check_nothing_lost,
+    fingerprint,
     follow_advice,
     pinned_to_plan,
     run_checked,
@@ -85,6 +88,46 @@ def test_masters_are_tainted_again_if_the_last_worker_stays(tmp_path):
 
     assert any("taints of host-1 are outdated" in line for line in team.log)
     assert team.hosts() == ["host-1", "host-2"]
+
+
+def test_masters_are_tainted_if_a_reconciliation_completes_the_addition_of_the_first_worker(tmp_path):
+    steps = [Step("add_worker", Fault.KILL_THEN_RECONCILE, "after sim-2/services")]
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, steps, size=(1, 0))
+
+        assert any("killed after sim-2/services" in line for line in team.log)
+        assert [taint["key"] for taint in nodes_of(site)["sim-1"]["spec"]["taints"]] == [CONTROL_PLANE_LABEL]
+
+
+def test_a_resumed_replacement_restarts_the_services_whose_files_the_first_run_changed(tmp_path):
+    steps = [Step("replace_host", Fault.KILL, "before start_name_servers.<locals>.start sim-3")]
+    with simulated_site(tmp_path / "site", makes_machines=True, is_federation=True) as site:
+        team = run_history(site, 1, steps, size=(3, 0))
+
+    assert any("killed before start_name_servers" in line for line in team.log)
+
+
+def test_a_restore_keeps_the_settings_that_are_newer_than_its_snapshot(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        run_history(site, 1, [Step("switch_certificate_renewal"), Step("restore")], size=(1, 0))
+
+
+def test_the_risk_of_a_replicated_claim_on_the_only_node_can_be_acknowledged(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [Step("add_database"), Step("replicate_database")], size=(1, 0))
+        site._world.now += 3600
+        follow_advice(team)
+
+    assert any("--acknowledge=NoOtherNode." in line for line in team.log)
+
+
+def test_a_rejected_command_is_not_blamed_for_the_heartbeat_of_a_replicated_claim(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [Step("add_database"), Step("replicate_database")], size=(1, 1))
+        before = fingerprint(team)
+        site._world.now += 60
+
+        assert fingerprint(team) == before
 
 
 def test_an_adoption_runs_only_the_reviewed_plan(tmp_path):
@@ -445,12 +488,8 @@ def test_a_maintenance_window_patches_every_host_after_each_fault(size, tmp_path
 def test_a_maintenance_window_continues_after_an_agent_is_interrupted_during_its_installation(loses_power, tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=False) as site:
         window = open_window(run_history(site, 1, [], size=(1, 1)))
-        for _ in range(20):
-            window.run(5)
-            if packages.is_installing(window.hosts[1]):
-                break
-        else:
-            pytest.fail("host-2 does not begin its installation")
+        window.run(3600, until=Phase.INSTALLING)
+        assert packages.is_installing(window.hosts[1])
         if loses_power:
             site.power_off("host-2")
             site.power_on()
@@ -458,6 +497,20 @@ def test_a_maintenance_window_continues_after_an_agent_is_interrupted_during_its
         window.run(3600)
 
         assert window.unpatched() == []
+
+
+@pytest.mark.parametrize("phase", [Phase.ASKING, Phase.CHECKING, Phase.DRAINING])
+def test_a_maintenance_window_does_not_reboot_a_host_that_has_booted_since_its_update(phase, tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        window = open_window(run_history(site, 1, [], size=(1, 0)))
+        window.run(3600, until=phase)
+        site.power_off("host-1")
+        site.power_on()
+        boots = window.hosts[0].boots
+
+        window.run(3600)
+
+        assert (window.unpatched(), window.hosts[0].boots) == ([], boots)
 
 
 def test_os_update_reboots_no_master_while_another_etcd_member_is_down(tmp_path):
