@@ -15,6 +15,8 @@ class Evidence:
     """The policy asks for fencing, and the nodes may still run the application."""
     fenced_at: str = ""
     """When `not_fenced` ends by itself, in RFC 3339. Empty while the nodes still renew their lease."""
+    is_withdrawn: bool = False
+    """The federation withholds the lease from the whole cluster, so its nodes may have stopped the application."""
     has_lease_ended: bool = False
     is_cut_off: bool = False
     """The lease has expired, and the nodes have not reached the bucket since the federation last reached them."""

@@ -299,6 +299,10 @@ class Situation:
         return self.checks.silence if self.checks.silence.origin == state.origin else Silence()
 
     @property
+    def reported_ready(self) -> frozenset[str]:
+        return frozenset(each.title for each in self.workloads if each.ready)
+
+    @property
     def fresh_replicas(self) -> frozenset[str]:
         """The standbys whose replica reports that it is fresh."""
         return frozenset(cluster for cluster, lag in self.lagging.items() if not lag)

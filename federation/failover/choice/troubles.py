@@ -153,6 +153,8 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
         continuous = {}
     if source is None and cluster not in situation.silent:
         yield Problem(Reason.CLAIMS_NOT_READ, f"the federation has not yet read the claims in {cluster}")
+    elif state.outage is None and cluster not in situation.silent and (event := _since_reading(state, situation)):
+        yield Problem(Reason.NOT_CHECKED, f"the federation has not checked the Pods in {cluster} since {event}")
     if source is not None and source.unmanaged and situation.declared.is_whole_namespace:
         why = (
             f"claim {', '.join(source.unmanaged)} is used in {cluster} by Pods that would not fail over; apply their "
@@ -174,6 +176,18 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
             f"in {cluster}, {problem[:1].lower()}{problem[1:]}; restore their last files, or accept them with `{use}`",
             restore,
         )
+
+
+def _since_reading(state: DataState, situation: Situation) -> str:
+    """Name what may have stopped the Pods that the last reading shows as ready. `ReadSource` then reads them again."""
+    if (source := situation.source(state)) is None:
+        return ""
+    if situation.evidence.is_withdrawn or source.was_withdrawn:
+        return "it withdrew their lease"
+    unready = source.reported_ready - situation.reported_ready
+    needed = (each.title for each in situation.workloads if each.wanted and each.title in unready)
+    title = next((title for title in needed if situation.declared.replicas_needed(title) != 0), "")
+    return title and f"{title} reported that none is ready"
 
 
 def _node_risk(state: DataState, situation: Situation, listed: Sequence[Place]) -> Problem:

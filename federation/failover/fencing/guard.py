@@ -93,6 +93,7 @@ class ApplicationGuard:
         )
 
     def _with_withdrawal(self, evidence: Evidence, withdrawal: Withdrawal) -> Evidence:
+        evidence = replace(evidence, is_withdrawn=not self._state.grant.only_nodes)
         withdrawals = (withdrawal, *map(self._state.retirement, self._state.grant.retiring))
         if not (pending := [each for each in withdrawals if not each.is_expired]):
             return replace(evidence, has_lease_ended=True, is_cut_off=withdrawal.is_unused)

@@ -106,6 +106,10 @@ class Source:
     """The names of the backups that the claims were restored from."""
     fresh_replicas: frozenset[str] = frozenset()
     """The standbys whose replica had reported that it is fresh before this reading began."""
+    reported_ready: frozenset[str] = frozenset()
+    """The workloads that had reported a ready Pod before this reading began."""
+    was_withdrawn: bool = False
+    """The cluster's lease was withdrawn when this reading began."""
     needs: Needs = Needs()
     why_no_last_backup: str = ""
 

@@ -68,15 +68,16 @@ class ReadSource(Job):
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
         """The member's reports are prompt, so a change in them is a reason to read it immediately."""
         ready = [each.ready for each in situation.workloads]
-        reports = ready, situation.fresh_replicas, situation.silence(state).dead
+        reports = ready, situation.fresh_replicas, situation.silence(state).dead, situation.evidence.is_withdrawn
         return [(state.cluster, (state.origin, state.claims, state.deleted, reports))]
 
     async def run(self, state: DataState, situation: Situation) -> float:
         (before, until), self._basis = self._basis, (None, 0.0)
+        ready, is_withdrawn = situation.reported_ready, situation.evidence.is_withdrawn
         try:
             version = self.tools.members.version(self.cluster, self.key.namespace) if self.is_routine else object()
             taken = self.data.claims_in(self.key.namespace)
-            basis = version, state, situation.declared, situation.fresh_replicas, taken
+            basis = version, state, situation.declared, situation.fresh_replicas, taken, ready, is_withdrawn
             if basis == before and monotonic() < until:
                 self._basis = before, until
                 return CLAIMS_SECONDS
@@ -95,7 +96,9 @@ class ReadSource(Job):
             self._unreadable_since, self._basis = None, (basis, monotonic() + STANDBY_SECONDS)
             if source.needs.pods or not state.operated:  # a stopped application still needs nodes for its Pods
                 self.checks.needs = source.needs
-        self.checks.source = replace(source, fresh_replicas=situation.fresh_replicas)
+        self.checks.source = replace(
+            source, fresh_replicas=situation.fresh_replicas, reported_ready=ready, was_withdrawn=is_withdrawn
+        )
         is_starting = any(operation.is_starting for operation in situation.operations)
         return max(TICK, shared_pause(len(self.data.operations))) if is_starting else CLAIMS_SECONDS
 

@@ -12,14 +12,14 @@ from cluster.machinery.objects import Key
 from cluster.problems import Problem
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.planning import local_secrets, next_following
-from federation.failover.choice.situation import Checks, Inspection, Kept, Known, Situation
+from federation.failover.choice.situation import Checks, Inspection, Kept, Known, Readiness, Situation
 from federation.failover.choice.stopping import as_stopped, is_stopped, without_stop
 from federation.failover.choice.transitions import next_state, recovered
 from federation.failover.choice.troubles import with_troubles
 from federation.failover.controller.decision import decide
 from federation.failover.controller.prediction import predict
 from federation.failover.inventory.patterns import application_claims, declared_by, may_have_data, required_claims
-from federation.failover.inventory.source import Source, has_lost_data
+from federation.failover.inventory.source import Pods, Source, has_lost_data
 from federation.failover.operations.attempts import (
     after_failure,
     next_attempt,
@@ -321,6 +321,31 @@ def test_status_names_what_would_prevent_a_failover(changes, reason):
     shown = summary(assessed(next_state(IN_EAST, facts), facts))
     assert (shown["state"], shown["holds"][0]["reason"]) == ("AtRisk", reason)
     assert shown["holds"][0]["message"] in detailed_status(shown)[0]
+
+
+@pytest.mark.parametrize(
+    ("reading", "ready", "is_withdrawn", "reasons"),
+    [
+        ({}, 1, False, []),
+        ({}, 0, False, ["NotChecked"]),
+        ({"reported_ready": frozenset()}, 0, False, []),
+        ({}, 1, True, ["NotChecked"]),
+        ({"was_withdrawn": True}, 1, False, ["NotChecked"]),
+    ],
+    ids=["current", "later report", "earlier report", "lease is withdrawn", "lease was withdrawn"],
+)
+def test_ready_pods_count_only_if_they_were_read_after_what_may_have_stopped_them(
+    reading, ready, is_withdrawn, reasons
+):
+    title = "StatefulSet db"
+    pods = Pods(workload=title, owner=title, total=1, ready=1, why="", has_claims=True)
+    source = Source(origin="east-1", pods=(pods,), **{"reported_ready": frozenset([title])} | reading)
+    facts = situation(
+        checks=Checks(source, standbys=dict.fromkeys(NAMES)),
+        workloads=[Readiness(title, 1, ready)],
+        evidence=Evidence(is_withdrawn=is_withdrawn),
+    )
+    assert [hold["reason"] for hold in summary(decided(IN_EAST, facts)[0])["holds"]] == reasons
 
 
 def test_status_warns_of_live_backups_and_of_data_outside_the_first_group():
