@@ -12,6 +12,7 @@ from cluster.api.storage.local_volumes import Backing, has_btrfs
 from cluster.backups.claims import volume_of
 from cluster.backups.errors import BackupError
 from cluster.backups.instant.availability import availability_of, would_take_snapshots
+from cluster.backups.instant.conversion import REPLACED_CLASS
 from cluster.backups.instant.copies import InstantCopies
 from cluster.backups.moving import REPLACES
 from cluster.backups.pod_start import is_exclusive
@@ -39,6 +40,8 @@ class Converter(Protocol):
 class ClaimPlan:
     name: str
     storage_class: str
+    replaced_class: str = ""
+    """The class that it was converted from."""
     omitted: str = ""
     """Why no backup has it."""
     is_local_copy: bool = False
@@ -79,6 +82,7 @@ async def plan_claims(member: ApiClient, application: Application) -> list[Claim
         ClaimPlan(
             name=name,
             storage_class=class_of_claim(claim),
+            replaced_class=annotations_of(claim).get(REPLACED_CLASS, ""),
             omitted=omitted.get(name, ""),
             is_local_copy=name in found.local or future.get(name) == "",
             snapshot_bytes=requested_bytes(claim) if name in cloned else 0,

@@ -5,7 +5,10 @@ import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
+from cluster.api.resources import NAMESPACES
+from cluster.api.storage.classes import INSTANT_CLASS
 from cluster.backups.drills.schedule import WITHOUT_DRILLS, failure_of
+from cluster.backups.instant.conversion import converted_classes
 from cluster.backups.kinds import DRILLS, SCHEDULES
 from cluster.backups.selection import list_all
 from cluster.client.rest import get_or_none
@@ -65,6 +68,7 @@ class Progress:
             return False
         for part in parts:
             await part._until(part._why_not_copied)
+            await part._until(part._why_conversion_unknown)
         drilled = [
             (part, each) for part, each in zip(parts, digests, strict=True) if "drill" in part.plan.schedule["spec"]
         ]
@@ -132,6 +136,16 @@ class Progress:
         if self.plan.is_warm and self.plan.claims and not standby.get("time"):
             return f"First copy: {standby.get('message') or 'the standby is being prepared'}"
         return ""
+
+    async def _why_conversion_unknown(self) -> str:
+        """A claim that is created before its cluster knows of the conversion keeps the old class for good."""
+        if why := await self._why_nowhere():
+            return why
+        own, cluster = {claim["name"] for claim in self.summary["claims"]}, self.plan.primary
+        instant = (claim for claim in self.plan.claims if claim.name in own and claim.storage_class == INSTANT_CLASS)
+        if classes := {claim.replaced_class for claim in instant} - {"", INSTANT_CLASS}:
+            classes -= converted_classes(await self.federation.members[cluster].get(NAMESPACES, self._name))
+        return f"{_WAITING}: new claims in {cluster} do not get the class {INSTANT_CLASS} yet" if classes else ""
 
     async def _why_not_protected(self) -> str:
         if why := await self._why_nowhere():

@@ -18,6 +18,7 @@ from cluster.machinery.status_errors import Forbidden, Invalid
 from federation.api.resources import PLACEMENTS, PROPAGATION_POLICIES
 from federation.errors import WrongInputError
 from federation.failover.definition.settings import BASIS
+from federation.failover.upkeep.conversions import RecordConversions
 from federation.host.protection.options import Options
 from federation.membership.storage_classes import provide_class
 from tests.fakes.member.controllers import STATEFUL_SETS
@@ -118,6 +119,8 @@ async def test_an_unchanged_chart_gets_instant_copies_in_both_sites(tmp_path, st
         if is_federated:
             await protect(app.history, drills=False)
         await convert(app, marks=marks)
+        if not marks:  # the federation finds a conversion by 0.4.0 after its upgrade, and no command waits for that
+            await app.until(lambda _: converted_classes(app.east.member.get(NAMESPACES, NAMESPACE)))
         await upgrade(app, chart("files", "a", replicas=2, storage_class=storage_class))
         before = await is_warm_with(app, CLAIM, "data-db-1", "files", "a")
 
@@ -133,6 +136,21 @@ async def test_an_unchanged_chart_gets_instant_copies_in_both_sites(tmp_path, st
         await is_warm_with(app, *(f"data-db-{number}" for number in range(4)), "files", "a")
         assert nodes_of_web(app.east) == [app.east.node_of("files")] * 2
         assert app.east.numbers("files")[0] == app.west.numbers("files")[0]
+
+
+async def test_a_conversion_ends_only_when_new_claims_get_instant_copies(tmp_path, monkeypatch):
+    record = RecordConversions.run
+
+    async def record_late(*arguments):
+        await asyncio.sleep(30)
+        return await record(*arguments)
+
+    monkeypatch.setattr(RecordConversions, "run", record_late)
+    async with installed(tmp_path, chart("files")[1:]) as app:
+        await protect(app.history, drills=False)
+        await convert(app)
+        await upgrade(app, chart("files", "a")[1:])
+        assert app.east.claim("a")["spec"]["storageClassName"] == INSTANT_CLASS
 
 
 async def test_a_plain_claim_that_an_earlier_release_has_converted_can_name_either_class(tmp_path):
