@@ -465,7 +465,8 @@ async def test_a_source_that_was_started_again_is_stopped_and_reported(sites):
     sites.may_run_twice = False
     await sites.check_runs_in("west")
     assert any("may have writes that were not moved" in line for line in sites.lines)
-    [stored] = (await sites.federation.list(DATA_OPERATIONS))["items"]
+    operations = (await sites.federation.list(DATA_OPERATIONS))["items"]  # the module's tests share the federation
+    [stored] = [each for each in operations if each["spec"].get("move", {}).get("namespace") == sites.namespace]
     assert stored["status"]["hasSourceRestarted"]
     assert not has_moved_all_writes(operation_of(stored))
 
