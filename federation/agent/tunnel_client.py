@@ -15,6 +15,7 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
+from cluster.apiserver import responses
 from cluster.apiserver.proxy import headers as proxied
 from cluster.apiserver.proxy.forwarding import ProxyOptions, Target, forward, new_session
 from cluster.backups import privileges
@@ -93,7 +94,10 @@ async def _serve_tunnel(
     """Serve one tunnel until it closes."""
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
-        return await _forward_request(request, member, onward)
+        try:
+            return await _forward_request(request, member, onward)
+        except ApiError as error:  # aiohttp would log a traceback, and send a 500 without the reason
+            return responses.error(error)
 
     answering = web.Server(
         handle,

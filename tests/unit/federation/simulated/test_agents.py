@@ -12,7 +12,7 @@ from cluster.backups.creation import Author
 from cluster.backups.privileges import USER
 from cluster.client.certificate_requests import REQUESTS
 from cluster.client.rest import ApiClient
-from cluster.machinery.status_errors import ApiError
+from cluster.machinery.status_errors import ApiError, ServiceUnavailable
 from federation.agent.credentials import load
 from federation.api.kinds import SYSTEM_NAMESPACE, VERSION
 from federation.api.resources import CLUSTERS, PLACEMENTS
@@ -203,6 +203,23 @@ async def test_pull_mode_member_leaves_and_rejoins_under_another_name(installed,
             await installed.wait_phase("again")
         await members.leave(installed.home, "again", force=True)
         assert await federation.lacks(CLUSTERS, "again")
+
+
+async def test_agent_responds_with_503_and_the_reason_while_its_api_server_is_down(installed, federation, caplog):
+    caplog.set_level(logging.INFO)
+    invited = await installed.invite("one")
+    async with FakeMember("member", Peculiarities(nodes=2)) as fake, agent(fake.config, invited.arguments):
+        await installed.wait_phase("one")
+        async with ApiClient(tunnel_config(await federation.get(CLUSTERS, "one"), installed.config)) as tunnel:
+            await until(lambda: "is open" in caplog.text, "the tunnel to open")
+            await fake.crash()
+
+            with pytest.raises(ServiceUnavailable, match=r"the member's API server is unreachable: .*refused"):
+                await tunnel.list(NAMESPACES)
+
+            await fake.come_back()
+            assert (await tunnel.list(NAMESPACES))["items"]
+    assert [record.getMessage() for record in caplog.records if record.levelno >= logging.ERROR] == []
 
 
 async def test_member_reached_by_a_peer_agent_stays_suspect(installed, federation, member):
