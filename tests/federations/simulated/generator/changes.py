@@ -97,7 +97,7 @@ async def expand(world: World) -> None:
         await world.run(f"kubectl delete statefulset {NAME} --cascade=orphan", deletion)
         await asyncio.sleep(1)
         await _apply(world, f"expand the volumes of {NAME} to {shape.size}")
-        world.is_database_replaced = True
+        world.replaced.add(f"StatefulSet {NAME}")
         await asyncio.sleep(10)
     elif claim := world.owner.claim():
         world.tell(f"$ kubectl patch pvc: expand {CLAIM}")
@@ -131,6 +131,8 @@ async def publish(world: World, way: str) -> None:
     await asyncio.sleep(2)
     for kind, manifest in (each for each in new if each not in old):
         await api.apply(kind, in_namespace(kind, manifest), field_manager="helm")
+        if any((other, name_of(each)) == (kind, name_of(manifest)) for other, each in old):
+            world.replaced.add(f"{kind.kind} {name_of(manifest)}")
         if twin:
             twin.member.put(kind, in_namespace(kind, manifest))
     await world.until(lambda: all(world.owner.member.get(kind, name_of(each), NAMESPACE) for kind, each in new), 60)
@@ -245,10 +247,9 @@ async def undo_deletion(world: World, what: str, seconds: str) -> None:
     await asyncio.wait([command], timeout=RESTORE_SECONDS)
     world.expect(command.done(), "the restore has not ended")
     story.check()
-    is_left = world.is_database_replaced and what == "policy"
-    notes = set(command.result()) - {f"StatefulSet {NAME} was created again, and is left as it is" * is_left}
+    notes = set(command.result()) - {f"{title} was created again, and is left as it is" for title in world.replaced}
     world.expect(not notes, f"the restore has notes: {notes}")
-    world.is_database_replaced = False
+    world.replaced.clear()
     world.expect(not await list_deletions(api), "the deletion is still kept")
     await asyncio.sleep(3)
     story.is_deleted = False
@@ -263,6 +264,7 @@ async def _delete(world: World, what: str) -> None:
     api, tenant = world.stack.api, world.stack.tenant
     if what == "namespace":
         await api.delete(NAMESPACES, NAMESPACE)
+        world.replaced.clear()
         return
     manifests = [manifest for manifest in world.history.manifests if manifest[0].namespaced]
     workloads = [each for each in manifests if each[0] not in (PROPAGATION_POLICIES, SECRETS, SCHEDULES)]
@@ -279,6 +281,7 @@ async def _delete(world: World, what: str) -> None:
             # The tenant may not delete the policy of `federate protect`, which acts on all kinds.
             name = manifest.get("metadata", {}).get("name", NAME)
             await (api if what == "policy" else tenant).delete(kind, name, namespace=NAMESPACE)
+            world.replaced.discard(f"{kind.kind} {name}")
         await asyncio.sleep(world.chance.choice((0, 0, 0.3, 2)))
 
 

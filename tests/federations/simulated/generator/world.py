@@ -58,8 +58,8 @@ class World:
         self.has_api = True
         """Whether the federation's API server runs."""
         self.is_secret_missing = self.has_snapshot = self.has_drills = False
-        self.is_database_replaced = False
-        """Whether the owner has orphaned its StatefulSet and applied another. That joins the next deletion."""
+        self.replaced: set[str] = set()
+        """The objects that the owner has deleted and created with another spec. The old ones join the next deletion."""
         self.outcome: dict[str, object] = {}
         """That of the disaster."""
 
