@@ -54,6 +54,9 @@ HISTORIES = {
         seed=1030017,
     ),
     "a move to a pool that is too small ends after its timeout": History(["move third 1000", "repair"], TOO_LARGE),
+    "an undone deletion leaves a Service that an upgrade has just replaced": History(
+        ["publish service", "undo_deletion policy 3", "repair"], Shape(deployed="before", accepted_loss=180)
+    ),
     "a Service with handwritten Endpoints fails over": History(
         ["switch_over", "wait 20", "lose_site"], Shape(deployed="in a member", has_outside_service=True)
     ),
@@ -173,6 +176,12 @@ def told(lines, shape):
 
 def test_a_move_that_waits_for_a_node_does_not_delay_the_failover_of_its_source():
     assert "failed over from east" in told(["move third 1000", "wait 13", "lose_site"], TOO_LARGE)
+
+
+def test_a_failover_to_a_pool_that_is_too_small_names_the_pod_that_does_not_fit():
+    story = told(["leave west no lasting", "wait 30", "lose_site"], TOO_LARGE)
+    assert "$ federate status: Protected" in story
+    assert "in standby north, Pod db-0 cannot be scheduled" in story
 
 
 def test_an_application_whose_object_was_deleted_survives_its_site():
