@@ -70,12 +70,17 @@ def _is_cleaned_up(obj: Object) -> bool:
     return is_finished_job(obj) and ("ttlSecondsAfterFinished" in obj["spec"] or "helm.sh/hook" in annotations_of(obj))
 
 
+def stateful_set_claims(obj: Object) -> tuple[str, ...]:
+    """Return the patterns of the claims that a StatefulSet creates, or none for another object."""
+    return tuple(pattern for pattern in claims_of(obj) if pattern.endswith("*")) if has_claims(obj) else ()
+
+
 def destroyed_claims(obj: Object, applications: Iterable[Application]) -> tuple[str, ...]:
     """Return the patterns of the claims that the members may delete with the object."""
     if obj["kind"] == CLAIMS.kind:
         return (name_of(obj),)
     if has_claims(obj) and (obj["spec"].get(POLICY_FIELD) or {}).get("whenDeleted") == DELETE:
-        return tuple(pattern for pattern in claims_of(obj) if pattern.endswith("*"))
+        return stateful_set_claims(obj)
     return (
         tuple(claim for each in applications for claim in each.claims)
         if is_opaque(obj) and not is_shared_part(obj)

@@ -23,8 +23,15 @@ from federation.api.refs import group_of
 from federation.api.resources import DATA_OPERATIONS
 from federation.failover.applications.data import ApplicationData
 from federation.failover.choice.availability import why_not_started
-from federation.failover.deletions.objects import in_restore_order, is_policy, later_metadata, to_create
-from federation.failover.deletions.record import Application, Deletion, Entry
+from federation.failover.deletions.objects import (
+    in_restore_order,
+    is_policy,
+    later_metadata,
+    stateful_set_claims,
+    to_create,
+)
+from federation.failover.deletions.record import Application, Deletion, Entry, Role
+from federation.failover.inventory.patterns import matches
 from federation.failover.members.access import FAILURES, Members, describe_failure
 from federation.failover.members.volumes import end_pods_of, rebind, restore_kept
 from federation.failover.operations.context import Refusal
@@ -91,7 +98,6 @@ class Restoring:
     async def check_clusters(self) -> str:
         if self.spec.target and self.spec.target not in self.data.fleet.members:
             raise Refusal(f"cluster {self.spec.target} is not a member")
-        has_claims = any(entry.destroys for entry in self.deletion.entries)
         for application in self.deletion.applications:
             state = self.data.state_of(self._key(application))
             if state is None or not state.cluster:
@@ -99,12 +105,28 @@ class Restoring:
             where = f"the data of BackupSchedule {application.schedule} is in {state.cluster}"
             if self.spec.target not in ("", state.cluster) and self._is_settled(state):
                 raise Refusal(f"{where}; leave out --cluster, and move it afterwards")
-            if has_claims and application.cluster not in ("", state.cluster) and not self.spec.force:
+            if self.spec.force or not application.cluster or not await self._has_left_claims(application):
+                continue
+            if state.operation and state.operation.type == Type.MOVE:  # it was planned without those claims
+                return f"waiting until DataOperation {state.operation.name} has finished"
+            if application.cluster != state.cluster:
                 raise Refusal(
-                    f"{where} now, and the deleted claims were in {application.cluster}; move it back first, or add "
-                    "--force to get them back as retained claims there"
+                    f"{where} now, and the claims of this deletion were in {application.cluster}; move it back first, "
+                    "or add --force to continue without them, and have them as retained claims there"
                 )
         return ""
+
+    async def _has_left_claims(self, application: Application) -> bool:
+        """Return whether claims were deleted, or retained without their StatefulSet. No move takes either along."""
+        if any(entry.destroys for entry in self.deletion.entries):
+            return True
+        for entry, obj in self.objects:
+            patterns = stateful_set_claims(obj) if obj and entry.role == Role.DATA else ()
+            if any(matches(claim, patterns) for claim in application.claims) and not await get_or_none(
+                self.federation, entry.resource, entry.name, entry.namespace
+            ):
+                return True
+        return False
 
     def _is_settled(self, state: DataState) -> bool:
         """Return whether a cluster has the data and keeps it. One that is down gives it up to the chosen cluster."""

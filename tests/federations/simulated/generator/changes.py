@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import datetime as dt
+from collections.abc import Sequence
+from functools import partial
 
 from cluster.api.resources import NAMESPACES, PODS, SECRETS
 from cluster.backups.kinds import CLAIMS, RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
@@ -14,17 +16,21 @@ from cluster.machinery.objects import Key, annotations_of, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time
 from federation.api.resources import PROPAGATION_POLICIES, PROTECTED_APPLICATIONS
+from federation.errors import FederateError
+from federation.failover.deletions.record import Deletion
 from federation.host.data import operate
 from federation.host.deletions import find_deletion, list_deletions, restore
 from federation.host.protection.keys.holders import encoded, read_holders
 from federation.host.protection.keys.replacement import KeyReplacer
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import in_namespace
-from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE, QUORUM, workload_of
+from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE, QUORUM, Site, workload_of
 from tests.federations.simulated.generator.shapes import MAX_REPLICAS
 from tests.federations.simulated.generator.world import World
 
 RESTORE_SECONDS = 300
+RETURN_SECONDS = 150
+"""How long the owner waits for the end of a turn."""
 KEEP_SECONDS = 40
 """How long the deletion of a reinstall is kept."""
 
@@ -239,7 +245,7 @@ async def undo_deletion(world: World, what: str, seconds: str) -> None:
     await asyncio.sleep(int(seconds))
     deletion = await find_deletion(api, NAMESPACE)
     world.tell(f"$ federate retained restore {NAMESPACE}: {deletion.what}")
-    world.commands.append(command := asyncio.create_task(restore(api, deletion, lambda line: world.tell(f"  {line}"))))
+    world.commands.append(command := asyncio.create_task(_restore(world, deletion, owner)))
     for _ in range(world.chance.choice((0, 1, 3))):
         await asyncio.sleep(world.chance.uniform(0, 4))
         world.tell("* the federation crashes")
@@ -258,6 +264,22 @@ async def undo_deletion(world: World, what: str, seconds: str) -> None:
     world.predictions.check_all_writes("after the deletion is undone")
     shorter = {name for name, count in before.items() if len(owner.numbers(name)) < count}
     world.expect(shorter <= world.predictions.given_up, f"these claims have not come back: {sorted(shorter)}")
+
+
+async def _restore(world: World, deletion: Deletion, owner: Site) -> Sequence[str]:
+    """If a turn has moved the rest of the application, follow the advice to bring that back first."""
+    undo = partial(restore, world.stack.api, deletion, lambda line: world.tell(f"  {line}"))
+    try:
+        return await undo()
+    except FederateError as error:
+        if world.owner is owner or "move it back first" not in error.why:
+            raise
+        world.tell(f"  {error.why}")
+    if not await world.until(lambda: world.owner is owner and not world.story.status["operation"], RETURN_SECONDS):
+        title = f"federate data restore --cluster {owner.name}"
+        await start_operation(world, title, NAMESPACE, {"type": "Restore", "to": owner.name})
+    world.tell(f"$ federate retained restore {NAMESPACE}")
+    return await undo()
 
 
 async def _delete(world: World, what: str) -> None:

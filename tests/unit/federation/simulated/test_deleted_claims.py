@@ -7,6 +7,7 @@ import pytest
 from cluster.api.resources import DEPLOYMENTS, NAMESPACES
 from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import name_of
+from federation.errors import FederateError
 from federation.failover.deletions.controller import DeletionController
 from federation.host.deletions import discard, find_deletion, list_deletions, restore
 from federation.host.retained import choose_all, delete_retained
@@ -118,6 +119,38 @@ async def test_a_retained_claim_is_protected_again_unless_the_user_has_deleted_i
 
     await app.runs_in(app.east, before)
     assert app.east.volume[0] == first
+
+
+async def assert_undo_needs_the_move_back(app, *, is_moving):
+    def move(source, target):
+        objects = (f"{SCHEDULES.qualified}/{app.history.schedule}",)
+        return app.history.commands.command(source, target, objects=objects).move()
+
+    await delete(app, (STATEFUL_SETS, NAME))
+    written, moving = app.east.volume, asyncio.create_task(move("east", "west"))
+    await (app.until(lambda status: status["operation"]) if is_moving else moving)
+
+    with pytest.raises(FederateError) as refusal:
+        await undo(app)
+
+    await moving
+    assert "move it back first" in refusal.value.why
+    assert app.writers() == []
+    await move("west", "east")
+    assert not await undo(app)
+    await app.until(lambda _: app.writers() == ["east"] and len(app.east.volume) > len(written))
+    assert app.east.volume == tuple(write.number for write in app.history.writes if write.claim == CLAIM)
+
+
+@protected(*WITH_BOTH)
+async def test_a_deleted_stateful_set_does_not_start_empty_where_the_rest_has_moved(app, before):
+    await assert_undo_needs_the_move_back(app, is_moving=False)
+
+
+@long_run
+@protected(*WITH_BOTH)
+async def test_a_deleted_stateful_set_does_not_start_empty_if_it_is_restored_during_a_move(app, before):
+    await assert_undo_needs_the_move_back(app, is_moving=True)
 
 
 @long_run
