@@ -10,6 +10,7 @@ from aiohttp import web
 from cluster.api.resources import CONFIG_MAPS
 from cluster.api.storage import replicas
 from cluster.apiserver.registry.bootstrap_objects import TABLES
+from cluster.backups.placing import can_add_nodes
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.controller_manager import credentials
@@ -86,4 +87,11 @@ async def test_a_maintenance_window_may_read_the_replicated_claims():
     await api.create(CONFIG_MAPS, {"metadata": metadata, "data": data})
     client = MemoryClient(api, user=f"system:serviceaccount:kube-system:{account_of('maintenance-window-controller')}")
     await read_replicated_claims(client)
+    assert client.refused == []
+
+
+async def test_the_backup_controller_may_ask_whether_the_cluster_can_grow():
+    """A restore or a drill asks only if its Pods do not fit. A refusal would fail it, and hide that reason."""
+    client = MemoryClient(MemoryApi(), user=f"system:serviceaccount:kube-system:{account_of('backup-controller')}")
+    assert not await can_add_nodes(client)
     assert client.refused == []
