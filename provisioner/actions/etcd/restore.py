@@ -147,7 +147,7 @@ async def restore_etcd(
         restore: From `resume_or_start_restore`.
         release: A release to install at the same time, if any.
         lacks_addons: Whether the snapshot is of a store that these hosts' services have never used.
-        whole: The spec with the excluded hosts, unless the caller goes on to apply the inventory itself.
+        whole: The cluster's spec, including the excluded hosts. Omit it if the caller applies the inventory afterwards.
     """
     await asyncio.to_thread(check_snapshot, run.home, snapshot)
     hosts = [host for host in run.spec.hosts if release or host.has(Role.ETCD) or host.serves_api]
@@ -168,7 +168,7 @@ async def restore_etcd(
 
 async def _reapply_addons(run: Run, whole: ClusterSpec) -> None:
     """
-    The snapshot has the objects of the settings of its time, such as the maintenance window.
+    Apply the inventory's objects again, because the snapshot has earlier settings, such as an old maintenance window.
 
     An error does not fail the restore, because a restored webhook may reject writes until its Pods run.
     """
