@@ -8,10 +8,7 @@ import datetime
 from collections.abc import Mapping
 from typing import Any, TypeGuard
 
-import jwt
-from cryptography.hazmat.primitives import serialization
-
-from cluster.pki.service_account_keys import VerificationKey
+from cluster.pki.service_account_keys import SigningKey
 
 ISSUER = "kubernetes/serviceaccount"
 CLAIM_PREFIX = "kubernetes.io/serviceaccount/"
@@ -38,8 +35,7 @@ class LegacyTokenSigner:
     """Signs legacy tokens. The constructor raises ValueError for an invalid private key."""
 
     def __init__(self, signing_key_pem: bytes) -> None:
-        self._key = serialization.load_pem_private_key(signing_key_pem, password=None)
-        self._public = VerificationKey.from_public_key(self._key.public_key())
+        self._key = SigningKey(signing_key_pem)
 
     def sign(self, account: Mapping[str, Any], secret_name: str) -> str:
         metadata = account["metadata"]
@@ -51,5 +47,4 @@ class LegacyTokenSigner:
             f"{CLAIM_PREFIX}service-account.uid": metadata["uid"],
             "sub": f"system:serviceaccount:{metadata['namespace']}:{metadata['name']}",
         }
-        headers = {"kid": self._public.key_id, "typ": None}
-        return jwt.encode(claims, jwt.Key.load(self._key, self._public.algorithm), headers=headers)  # type: ignore[arg-type]  # from_public_key rejects other key types
+        return self._key.sign(claims)

@@ -1,4 +1,4 @@
-"""Load ServiceAccount token verification keys, select their algorithms, and publish them at /openid/v1/jwks."""
+"""Load the keys of ServiceAccount tokens, select their algorithms, and publish them at /openid/v1/jwks."""
 
 import base64
 import hashlib
@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+import jwt
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
@@ -35,6 +36,19 @@ class VerificationKey:
             raise ValueError(f"ServiceAccount key is a {type(key).__name__}; use ECDSA P-256 or RSA")
         der = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
         return cls(key, algorithm, _base64url(hashlib.sha256(der).digest()))
+
+
+class SigningKey:
+    """A private key that signs tokens. The constructor raises ValueError if the PEM text is not such a key."""
+
+    def __init__(self, pem: bytes) -> None:
+        private = serialization.load_pem_private_key(pem, password=None)
+        public = VerificationKey.from_public_key(private.public_key())
+        self._key = jwt.Key.load(private, public.algorithm)  # type: ignore[arg-type]  # from_public_key rejects other types
+        self._key_id = public.key_id
+
+    def sign(self, claims: dict[str, Any]) -> str:
+        return jwt.encode(claims, self._key, headers={"kid": self._key_id, "typ": None})
 
 
 def load_verification_keys(pem: bytes) -> list[VerificationKey]:

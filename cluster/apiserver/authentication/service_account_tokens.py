@@ -18,7 +18,6 @@ from dataclasses import dataclass
 from typing import Any, TypeGuard
 
 import jwt
-from cryptography.hazmat.primitives import serialization
 
 from cluster.api import resources
 from cluster.apiserver.requests import ObjectReader, UserInfo
@@ -29,7 +28,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest, conflict, not_found
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.pki.legacy_tokens import CLAIM_PREFIX, INVALID_SINCE, ISSUER as LEGACY_ISSUER
-from cluster.pki.service_account_keys import VerificationKey
+from cluster.pki.service_account_keys import SigningKey, VerificationKey
 
 DEFAULT_EXPIRATION = 3600  # seconds
 MIN_EXPIRATION = 600  # seconds
@@ -328,9 +327,7 @@ class TokenIssuer:
 
     def use_key(self, signing_key_pem: bytes) -> None:
         """Replace the signing key. Raises ValueError if it is not a valid private key."""
-        key = serialization.load_pem_private_key(signing_key_pem, password=None)
-        self._verification = VerificationKey.from_public_key(key.public_key())
-        self._key = key
+        self._key = SigningKey(signing_key_pem)
 
     async def create_token(self, request: Object, namespace: str, name: str) -> Object:
         """
@@ -392,7 +389,7 @@ class TokenIssuer:
                 "expirationSeconds": seconds,
                 "boundObjectRef": spec.get("boundObjectRef"),
             },
-            "status": {"token": self._sign(claims), "expirationTimestamp": format_time(expires)},
+            "status": {"token": self._key.sign(claims), "expirationTimestamp": format_time(expires)},
         }
 
     def openid_configuration(self, jwks_uri: str, keys: Sequence[VerificationKey]) -> Object:
@@ -404,11 +401,6 @@ class TokenIssuer:
             "subject_types_supported": ["public"],
             "id_token_signing_alg_values_supported": sorted({key.algorithm for key in keys}),
         }
-
-    def _sign(self, claims: Object) -> str:
-        headers = {"kid": self._verification.key_id, "typ": None}
-        # from_public_key rejects other key types
-        return jwt.encode(claims, jwt.Key.load(self._key, self._verification.algorithm), headers=headers)  # type: ignore[arg-type]
 
     async def _bound_object(self, reference: Object | None, namespace: str, account_name: str) -> Object:
         """Return the private claims for a boundObjectRef."""
