@@ -29,15 +29,23 @@ class Pull(NamedTuple):
     policy: str = "IfNotPresent"
 
 
-def pull_for(spec: Object, *, never: bool = False) -> Pull:
-    """With `never`, it has the images with that pull policy instead, and only checks that the node has them."""
+def pulls_for(spec: Object) -> tuple[Pull, Pull]:
+    """Return the pull of a Pod's images, and one that only checks that the node has those with the policy Never."""
     containers = (*(spec.get("initContainers") or ()), *(spec.get("containers") or ()))
-    images = {
-        each["image"] for each in containers if each.get("image") and (each.get("imagePullPolicy") == "Never") == never
-    }
+    images = sorted(
+        {(each["image"], each.get("imagePullPolicy") == "Never") for each in containers if each.get("image")}
+    )
     secrets = tuple(entry["name"] for entry in spec.get("imagePullSecrets") or () if entry.get("name"))
-    pull = Pull(tuple(sorted(images)), secrets, spec.get("serviceAccountName") or "default")
-    return pull._replace(policy="Never") if never else pull
+    account = spec.get("serviceAccountName") or "default"
+    return (
+        Pull(tuple(image for image, never in images if not never), secrets, account),
+        Pull(tuple(image for image, never in images if never), secrets, account, "Never"),
+    )
+
+
+def pull_for(spec: Object) -> Pull:
+    """Return the pull of a Pod's images, without those with the policy Never."""
+    return pulls_for(spec)[0]
 
 
 def missing_images(node: Object, images: Iterable[str]) -> list[str]:

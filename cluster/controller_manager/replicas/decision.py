@@ -91,21 +91,27 @@ def _refreshed(member: Member, group: Group, facts: Facts) -> Record:
 
 
 def _without_claim(group: Group, facts: Facts) -> Decision:
-    """
-    Leave the replica of a retained volume alone, and delete that of a deleted one once the volume's node responds.
-
-    A deleted volume may have had the policy Retain, and its replica may have the only files that are left.
-    """
-    member, host = group.members[0], facts.node(group.node)
-    if member.volume is None and not host.exists and group.replica:  # its kubelet then reports an unknown volume
-        others = tuple(node for node in group.others if node != group.replica)
-        return Decision(records={member.name: replace(member.record, replica="", others=others)})
-    if member.volume is not None or (host.exists and not host.has_answered):
-        named = (term.node for term in member.record.terms if term.claim)
-        nodes = tuple(node for node in named if node in group.given_up and facts.node(node).has_answered)
-        return Decision(records=group.records, to_settle=nodes)
+    """A deleted volume may have had the policy Retain, so its replica stays until the volume's node responds."""
+    host, is_deleted = facts.node(group.node), group.members[0].volume is None
+    if not is_deleted or (host.exists and not host.has_answered):
+        return _keep_replica(group, facts)
+    if not host.exists and group.replica:
+        return _forget_replica(group)
     nodes = tuple(node for node in group.others if facts.node(node).has_answered)
     return Decision(records=group.records, to_settle=nodes, to_clear=nodes)
+
+
+def _keep_replica(group: Group, facts: Facts) -> Decision:
+    """Delete nothing, and only settle the nodes that have returned after a promotion."""
+    named = (term.node for term in group.members[0].record.terms if term.claim)
+    nodes = tuple(node for node in named if node in group.given_up and facts.node(node).has_answered)
+    return Decision(records=group.records, to_settle=nodes)
+
+
+def _forget_replica(group: Group) -> Decision:
+    """The replica may have the only files that are left. Its kubelet then reports them as an unknown volume."""
+    member, others = group.members[0], tuple(node for node in group.others if node != group.replica)
+    return Decision(records={member.name: replace(member.record, replica="", others=others)})
 
 
 def _without_source(group: Group, facts: Facts, silence: float, *, is_lost: bool) -> Decision:

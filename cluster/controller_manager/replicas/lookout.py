@@ -56,8 +56,9 @@ class Lookout:
         self._unusable: dict[str, float] = {}
         self._known: dict[str, NodeFacts] = {}
         """Those of this round."""
-        self._masters, self._outage = 0, -math.inf
-        self._living_masters: set[str] = set()
+        self._masters: dict[str, bool] = {}
+        """Whether each one is up."""
+        self._outage = -math.inf
         self.are_most_nodes_silent = False
 
     def look(self, tasks: asyncio.TaskGroup, sources: Collection[str], others: Collection[str]) -> None:
@@ -65,8 +66,7 @@ class Lookout:
         now, self._known = monotonic(), {}
         nodes = {name_of(node): node for node in self._nodes.list() if has_kubelet(node)}
         masters = [node for node in self._nodes.list() if CONTROL_PLANE_LABEL in labels_of(node)]
-        self._masters = len(masters)
-        self._living_masters = {name_of(node) for node in masters if is_ready(node) and not is_shutting_down(node)}
+        self._masters = {name_of(node): is_ready(node) and not is_shutting_down(node) for node in masters}
         has_doubt = not all(self._has_answered(name, now) for name in sources)
         sample = sorted(nodes)[:: math.ceil(len(nodes) / _SAMPLE) or 1] if has_doubt else []
         involved = {*sources, *others}
@@ -112,6 +112,7 @@ class Lookout:
         if self._boots.setdefault(name, (boot_id, -math.inf))[0] != boot_id:
             self._boots[name] = boot_id, now
         is_master = CONTROL_PLANE_LABEL in labels_of(node)
+        others_up = sum(is_up for other, is_up in self._masters.items() if other != name)
         return NodeFacts(
             name=name,
             host=hostname_of(node),
@@ -124,8 +125,8 @@ class Lookout:
             is_in_maintenance=is_cordoned and CORDONED_FOR in annotations_of(node),
             is_leaving=is_cordoned and LEAVING in annotations_of(node),
             is_out_of_service=any(taint["key"] == OUT_OF_SERVICE for taint in spec.get("taints") or ()),
-            is_needed_by_api=is_master and self._masters < 3,
-            is_needed_for_quorum=is_master and 2 * len(self._living_masters - {name}) <= self._masters,
+            is_needed_by_api=is_master and len(self._masters) < 3,
+            is_needed_for_quorum=is_master and 2 * others_up <= len(self._masters),
             has_answered=has_answered,
             unanswered=unanswered,
             mark_age=now - max(self._note_mark(node)[1], self._boots[name][1]),

@@ -23,7 +23,7 @@ from cluster.api.storage.replicas import (
 from cluster.backups.claims import VOLUMES
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import CLAIMS
-from cluster.backups.standby.images import missing_images, pull_for, pull_images
+from cluster.backups.standby.images import missing_images, pull_images, pulls_for
 from cluster.controller_manager.pods import condition
 from cluster.controller_manager.replicas.condition import IMAGES
 from cluster.controller_manager.replicas.facts import Facts
@@ -153,7 +153,7 @@ async def write_conditions(work: Work, conditions: dict[str, Object]) -> None:
 
 def images_to_pull(group: Group, node: Object) -> tuple[str, ...]:
     """Return the images of the group's Pods that the replica's node lacks. Pure."""
-    pulls = (pull_for(pod["spec"], never=never) for pod in group.wanted_pods for never in (False, True))
+    pulls = (each for pod in group.wanted_pods for each in pulls_for(pod["spec"]))
     return tuple(sorted({image for each in pulls for image in missing_images(node, each.images)}))
 
 
@@ -162,7 +162,7 @@ async def pull(work: Work, images: tuple[str, ...]) -> None:
     group, pulls = work.group, set()
     for pod in group.wanted_pods:  # the cache lacks their pull policies
         whole = await work.client.get(PODS, name_of(pod), namespace=group.key.namespace)
-        for own in (pull_for(whole["spec"]), pull_for(whole["spec"], never=True)):
+        for own in pulls_for(whole["spec"]):
             pulls.add(own._replace(images=tuple(image for image in own.images if image in images)))
     for each in pulls:
         try:
