@@ -49,10 +49,11 @@ _BY_HOME, _BY_HOST, _BY_DIRECTORY = "by-home", "by-hostname", "by-directory"
 
 
 def published_capacity(disk: DiskCapacity, backing: str = Backing.DIRECTORY) -> int:
-    """Return the available bytes, rounded down to a step. An overcommitted disk reports zero."""
+    """Return the available bytes, rounded down to a step, or to MiB below one step. An overcommitted disk has none."""
     step = max(disk.capacity // STEPS // MIB, 1) * MIB
     by_backing: dict[str, int] = {Backing.BTRFS: disk.available_for_btrfs, Backing.IMAGE: disk.available_for_images}
-    return max(by_backing.get(backing, disk.available), 0) // step * step
+    available = max(by_backing.get(backing, disk.available), 0)
+    return available - available % (step if available >= step else MIB)
 
 
 def capacity_of(storage_class: str, node: Object, available: int) -> Object:

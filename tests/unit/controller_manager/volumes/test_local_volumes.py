@@ -10,13 +10,14 @@ from cluster.api import resources
 from cluster.api.resources import CONFIG_MAPS
 from cluster.api.storage import annotations
 from cluster.api.storage.classes import LOCAL_PROVISIONER, STORAGE_CLASSES, local_class
+from cluster.api.storage.local_volumes import Backing
 from cluster.backups.history.contents import lost_patch
 from cluster.backups.instant.conversion import REPLACED_CLASS
 from cluster.client.metrics import exposition
-from cluster.controller_manager.volumes.local_capacity import CAPACITIES
+from cluster.controller_manager.volumes.local_capacity import CAPACITIES, MIB, published_capacity
 from cluster.controller_manager.volumes.local_class import DRIVERS
 from cluster.controller_manager.volumes.local_expectation import expected_snapshots
-from cluster.controller_manager.volumes.local_volumes import NodeDisks
+from cluster.controller_manager.volumes.local_volumes import DiskCapacity, NodeDisks
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ServiceUnavailable
@@ -410,6 +411,16 @@ def test_overcommitted_disk_reports_zero_capacity() -> None:
         assert [reported["capacity"] for reported in capacities(api, "local")] == ["0"]
 
     virtual_time.run(play())
+
+
+@pytest.mark.parametrize("backing", list(Backing))
+@pytest.mark.parametrize(("available", "published"), [(-5, 0), (0, 0), (64, 64), (2579, 2579), (13000, 12900)])
+def test_last_hundredth_of_a_disk_is_published(backing: Backing, available: int, published: int) -> None:
+    """The scheduler and a standby do not ask the kubelet of a node that publishes no room. The sizes are in MiB."""
+    room = available * MIB + 4096
+    disk = DiskCapacity(258000 * MIB, room, {}, available_for_btrfs=room, available_for_images=room)
+
+    assert published_capacity(disk, backing) == published * MIB
 
 
 def test_expanded_claim_reports_its_allocated_resources() -> None:
