@@ -98,23 +98,45 @@ class Restoring:
     async def check_clusters(self) -> str:
         if self.spec.target and self.spec.target not in self.data.fleet.members:
             raise Refusal(f"cluster {self.spec.target} is not a member")
-        for application in self.deletion.applications:
-            state = self.data.state_of(self._key(application))
-            if state is None or not state.cluster:
-                continue
-            where = f"the data of BackupSchedule {application.schedule} is in {state.cluster}"
+        for application, state in self._placed_applications():
             if self.spec.target not in ("", state.cluster) and self._is_settled(state):
-                raise Refusal(f"{where}; leave out --cluster, and move it afterwards")
+                raise Refusal(f"{_where(application, state)}; leave out --cluster, and move it afterwards")
+        return await self._check_left_claims()
+
+    def _placed_applications(self) -> list[tuple[Application, DataState]]:
+        states = ((each, self.data.state_of(self._key(each))) for each in self.deletion.applications)
+        return [(application, state) for application, state in states if state is not None and state.cluster]
+
+    async def _check_left_claims(self) -> str:
+        """Refuse if an application has left the cluster with the claims, and wait while it may be leaving."""
+        for application, _ in self._placed_applications():
             if self.spec.force or not application.cluster or not await self._has_left_claims(application):
                 continue
-            if state.operation and state.operation.type == Type.MOVE:  # it was planned without those claims
-                return f"waiting until DataOperation {state.operation.name} has finished"
-            if application.cluster != state.cluster:
+            if leaving := self._leaving_operation(application):  # it was planned without those claims
+                return f"waiting until {leaving.title} has finished"
+            state = self.data.state_of(self._key(application))  # an operation may have ended during the requests
+            if state is not None and state.cluster not in ("", application.cluster):
                 raise Refusal(
-                    f"{where} now, and the claims of this deletion were in {application.cluster}; move it back first, "
-                    "or add --force to continue without them, and have them as retained claims there"
+                    f"{_where(application, state)} now, and the claims of this deletion were in {application.cluster}; "
+                    "move it back first, or add --force to continue without them, and have them as retained claims "
+                    "there"
                 )
         return ""
+
+    def _leaving_operation(self, application: Application) -> Operation | None:
+        """
+        Return an unfinished move in the namespace, or a switchover, even if it has not locked the data yet.
+
+        With `spec.target`, the cluster is down, and this restore replaces one that may wait for it.
+        """
+        unfinished = (each for each in self.data.operations.stored_in("") if "result" not in (each.get("status") or {}))
+        for part in (part for each in unfinished for part in operation_of(each).parts()):
+            spec = part.spec
+            is_restore = (spec.type, spec.schedule) == (Type.RESTORE, application.schedule) and not self.spec.target
+            is_leaving = spec.type == Type.MOVE or (is_restore and spec.target not in ("", application.cluster))
+            if is_leaving and part.namespace == self.deletion.namespace:
+                return part
+        return None
 
     async def _has_left_claims(self, application: Application) -> bool:
         """Return whether claims were deleted, or retained without their StatefulSet. No move takes either along."""
@@ -143,6 +165,8 @@ class Restoring:
 
     async def restore_volumes(self) -> str:
         """Give the kept volumes their claims. Only the application's cluster is waited for without limit."""
+        if wait := await self._check_left_claims():  # an Undelete excludes moves, but no failover or restore
+            return wait
         needed = self._needed_clusters()
         if why := next(filter(None, map(self._why_unusable, sorted(needed))), ""):
             other = "" if self.spec.target else "; to use another cluster's copy or a backup, add --cluster"
@@ -356,6 +380,10 @@ class Restoring:
         if not await get_or_none(self.members.client(target), SECRETS, application.secret, key.namespace):
             return f"waiting for Secret {application.secret} in {target}"
         return {"type": Type.RESTORE, "to": target}
+
+
+def _where(application: Application, state: DataState) -> str:
+    return f"the data of BackupSchedule {application.schedule} is in {state.cluster}"
 
 
 def _progress_of(operation: Operation) -> str:

@@ -19,7 +19,7 @@ from federation.api.resources import DATA_OPERATIONS
 from federation.failover.operations.context import Context, Environment, OpenSteps, Step, Superseded
 from federation.failover.operations.parts import MAX_MESSAGE, run_with_retries
 from federation.failover.operations.table import TABLE, Event, Outcome, advanced
-from federation.failover.records.operation import Stage, Type
+from federation.failover.records.operation import Operation, Stage, Type
 
 log = logging.getLogger(__name__)
 
@@ -89,15 +89,11 @@ class OperationController:
                 await _advance(context, await _run_until_canceled(context, stage, steps[stage]))
 
     def _conflict(self, context: Context) -> str:
-        """Return why it must not begin: a namespace has one move and one preview at a time, a deletion one Undelete."""
+        """Return why it must not begin."""
         own, is_earlier = context.operation, True
         for other in (running.operation for running, _ in self._running.values()):
             is_earlier = is_earlier and other.uid != own.uid
-            has_same_subject = other.spec.deletion == own.spec.deletion and not other.namespaces.isdisjoint(
-                own.namespaces
-            )
-            is_rival = other.spec.type == own.spec.type in _EXCLUSIVE and has_same_subject
-            if is_rival and other.status.result is None and (is_earlier or other.status.stage is not None):
+            if _excludes(other, own) and other.status.result is None and (is_earlier or other.status.stage is not None):
                 return f"{other.title} has not finished"
         return ""
 
@@ -111,6 +107,18 @@ class OperationController:
                 patch = {"metadata": {"finalizers": finalizers, "resourceVersion": metadata["resourceVersion"]}}
                 if not (present and context.operation.is_deleted):
                     await client.patch(DATA_OPERATIONS, key.name, patch, namespace=key.namespace)
+
+
+def _excludes(first: Operation, second: Operation) -> bool:
+    """
+    A namespace has one move and one preview at a time, and a deletion one Undelete.
+
+    A move would leave behind the claims that an Undelete brings back. The Undelete waits for an earlier move. It does
+    not lock the data, because that would delay failovers.
+    """
+    is_same = first.spec.type == second.spec.type in _EXCLUSIVE and first.spec.deletion == second.spec.deletion
+    is_rival = is_same or (first.spec.type, second.spec.type) == (Type.UNDELETE, Type.MOVE)
+    return is_rival and not first.namespaces.isdisjoint(second.namespaces)
 
 
 def _needs_work(stored: Object) -> bool:

@@ -1,6 +1,8 @@
 """A deletion that a user requested is not a loss, and takes no protection from what remains."""
 
 import asyncio
+import contextlib
+from unittest import mock
 
 import pytest
 
@@ -9,6 +11,8 @@ from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import name_of
 from federation.errors import FederateError
 from federation.failover.deletions.controller import DeletionController
+from federation.failover.deletions.restoring import Restoring
+from federation.failover.operations.context import Context
 from federation.host.deletions import discard, find_deletion, list_deletions, restore
 from federation.host.retained import choose_all, delete_retained
 from federation.membership.retention.unmerged import is_unmerged
@@ -121,13 +125,18 @@ async def test_a_retained_claim_is_protected_again_unless_the_user_has_deleted_i
     assert app.east.volume[0] == first
 
 
-async def assert_undo_needs_the_move_back(app, *, is_moving):
-    def move(source, target):
-        objects = (f"{SCHEDULES.qualified}/{app.history.schedule}",)
-        return app.history.commands.command(source, target, objects=objects).move()
+def move(app, source, target):
+    objects = (f"{SCHEDULES.qualified}/{app.history.schedule}",)
+    return app.history.commands.command(source, target, objects=objects).move()
 
+
+def assert_has_every_write(app, site):
+    assert site.volume == tuple(write.number for write in app.history.writes if write.claim == CLAIM)
+
+
+async def assert_undo_needs_the_move_back(app, *, is_moving):
     await delete(app, (STATEFUL_SETS, NAME))
-    written, moving = app.east.volume, asyncio.create_task(move("east", "west"))
+    written, moving = app.east.volume, asyncio.create_task(move(app, "east", "west"))
     await (app.until(lambda status: status["operation"]) if is_moving else moving)
 
     with pytest.raises(FederateError) as refusal:
@@ -136,10 +145,10 @@ async def assert_undo_needs_the_move_back(app, *, is_moving):
     await moving
     assert "move it back first" in refusal.value.why
     assert app.writers() == []
-    await move("west", "east")
+    await move(app, "west", "east")
     assert not await undo(app)
     await app.until(lambda _: app.writers() == ["east"] and len(app.east.volume) > len(written))
-    assert app.east.volume == tuple(write.number for write in app.history.writes if write.claim == CLAIM)
+    assert_has_every_write(app, app.east)
 
 
 @protected(*WITH_BOTH)
@@ -151,6 +160,78 @@ async def test_a_deleted_stateful_set_does_not_start_empty_where_the_rest_has_mo
 @protected(*WITH_BOTH)
 async def test_a_deleted_stateful_set_does_not_start_empty_if_it_is_restored_during_a_move(app, before):
     await assert_undo_needs_the_move_back(app, is_moving=True)
+
+
+@contextlib.asynccontextmanager
+async def slow_undo(app):
+    """Delete the StatefulSet, and yield the task of an undo that waits for its volumes until the block ends."""
+    await delete(app, (STATEFUL_SETS, NAME))
+    deletion = await find_deletion(app.api, NAMESPACE)
+    with mock.patch.object(Restoring, "_restore_in", return_value="a slow member") as attempt:
+        undoing = asyncio.create_task(restore(app.api, deletion, lambda _: None))
+        await app.until(lambda _: attempt.called)
+        yield undoing
+    await asyncio.wait([undoing], timeout=200)
+
+
+@protected(*WITH_BOTH)
+async def test_a_move_is_rejected_until_an_undo_has_finished(app, before):
+    async with slow_undo(app) as undoing:
+        (refusal,) = await asyncio.gather(move(app, "east", "west"), return_exceptions=True)
+
+    assert (undoing.result(), app.writers()) == ((), ["east"])
+    assert "DataOperation undelete-" in str(refusal)
+    await move(app, "east", "west")
+    assert_has_every_write(app, app.west)
+
+
+@long_run
+@protected(*WITH_BOTH)
+async def test_an_undo_waits_for_a_move_that_has_not_locked_the_data_yet(app, before):
+    async def lock_late(*args):
+        await asyncio.sleep(20)
+        await lock_data(*args)
+
+    lock_data = Context.lock_data
+    await delete(app, (STATEFUL_SETS, NAME))
+    with mock.patch.object(Context, "lock_data", autospec=True, side_effect=lock_late) as locking:
+        moving = asyncio.create_task(move(app, "east", "west"))
+        await app.until(lambda _: locking.called)
+        with pytest.raises(FederateError) as refusal:
+            await undo(app)
+
+    await moving
+    assert ("move it back first" in refusal.value.why, app.writers()) == (True, [])
+
+
+def assert_has_failed_without_a_start(undoing, app):
+    assert ("move it back first" in undoing.exception().why, app.writers()) == (True, [])
+
+
+@long_run
+@protected(*WITH_BOTH)
+async def test_an_undo_fails_if_a_switchover_overtakes_it(app, before):
+    async with slow_undo(app) as undoing:
+        switching = asyncio.create_task(app.operate("Restore", to="west"))
+        await app.until(lambda status: status["operation"])
+
+    await switching
+    assert_has_failed_without_a_start(undoing, app)
+    await app.operate("Restore", to="east")
+    await undo(app)
+    await app.until(lambda _: app.writers() == ["east"])
+    assert_has_every_write(app, app.east)
+
+
+@long_run
+@protected(*WITH_BOTH)
+async def test_an_undo_does_not_delay_a_failover(app, before):
+    async with slow_undo(app) as undoing:
+        await app.history.lose_power()
+        await app.until(lambda status: status["cluster"] == "west" and not status["operation"], 120)
+        await app.east.change(power=True)
+
+    assert_has_failed_without_a_start(undoing, app)
 
 
 @long_run
