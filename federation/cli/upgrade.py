@@ -16,6 +16,7 @@ from federation.host.lifecycle import upgrades
 from federation.host.lifecycle.fleet_upgrade import FleetPlan, plan_fleet, upgrade_fleet
 from federation.host.lifecycle.guard_checks import guard_warnings
 from federation.host.lifecycle.member_upgrade import Pace
+from federation.host.lifecycle.new_defaults.adopt import find_changes, record_after_restart
 
 _MEMBER_OPTIONS = ("drain_seconds", "soak_seconds", "timeout_seconds", "allow_undrained")
 _SECONDS = click.IntRange(0, 86400)
@@ -97,13 +98,20 @@ def upgrade(
             else:
                 is_skipped = dry_run and not upgrades.needs_upgrade(home, options, report)
                 plan = FleetPlan(None if is_skipped else options, is_federation_last=False)
-            warnings = asyncio.run(_warnings(home)) if plan.federation and not back else []
+            warnings, changes = ([], []) if back else asyncio.run(_check(home, restarts=bool(plan.federation)))
             for warning in () if as_json and dry_run else warnings:
                 report(f"warning: {warning}")
             if dry_run:
-                _print_plan(home.name, plan, warnings, as_json)
-            else:
-                _print_result(home.name, plan, upgrade_fleet(home, plan, report), as_json)
+                _print_plan(home.name, plan, warnings, changes, as_json)
+                return
+            for change in changes:
+                report(f"new default: {change}")
+            done = upgrade_fleet(home, plan, report)
+            for change in () if back else record_after_restart(home):
+                if change not in changes:
+                    changes.append(change)
+                    report(f"new default: {change}")
+            _print_result(home.name, plan, done, changes, as_json)
 
 
 def _check_options(options: upgrades.UpgradeOptions, *, has_members: bool) -> None:
@@ -117,37 +125,40 @@ def _check_options(options: upgrades.UpgradeOptions, *, has_members: bool) -> No
             raise WrongInputError("nothing was upgraded", why=why, next_step="Remove it, or add --members.")
 
 
-async def _warnings(home: homes.Home) -> list[str]:
-    """An upgrade can be the repair of a federation that does not respond."""
+async def _check(home: homes.Home, *, restarts: bool) -> tuple[list[str], list[str]]:
+    """Return the warnings and what the new defaults change. An upgrade can repair a federation that is down."""
     try:
         async with fleet(home) as members:
-            return await guard_warnings(members, home.require().dns_zone)
+            warnings = await guard_warnings(members, home.require().dns_zone) if restarts else []
+            return warnings, [change.text for change in await find_changes(members)]
     except (FederateError, ApiError) as error:
-        return [f"the federation's objects were not checked: {error}"]
+        return [f"the federation's objects were not checked: {error}"], []
 
 
-def _print_plan(name: str, plan: FleetPlan, warnings: list[str], as_json: bool) -> None:
+def _print_plan(name: str, plan: FleetPlan, warnings: list[str], changes: list[str], as_json: bool) -> None:
     own = [f"upgrade federation {name}"] if plan.federation else []
     members = [f"drain, upgrade and check cluster {member}" for member in plan.members]
     steps = [*members, *own] if plan.is_federation_last else [*own, *members]
     if as_json:
-        print_json(
-            {"federation": name, "steps": steps, "members": plan.members, "skipped": plan.skipped, "warnings": warnings}
-        )
+        fields = {"steps": steps, "members": plan.members, "skipped": plan.skipped}
+        print_json({"federation": name, **fields, "warnings": warnings, "new_defaults": changes})
         return
+    steps += (f"new default: {change}" for change in changes)
     for line in (*(steps or ["Nothing to do."]), *_skipped(plan)):
         click.echo(line)
 
 
-def _print_result(name: str, plan: FleetPlan, done: upgrades.Upgraded, as_json: bool) -> None:
+def _print_result(name: str, plan: FleetPlan, done: upgrades.Upgraded, changes: list[str], as_json: bool) -> None:
     if as_json:
         fields = {"backup": str(done.backup or ""), "restarted": list(done.restarted), "release": done.release}
-        print_json({"federation": name, **fields, "members": plan.members, "skipped": plan.skipped})
+        print_json(
+            {"federation": name, **fields, "members": plan.members, "skipped": plan.skipped, "new_defaults": changes}
+        )
         return
     if done.backup:
         click.echo(f"Federation {name} was backed up to {done.backup}")
         click.echo(f"It runs release {done.release}." if done.release else f"Restarted {', '.join(done.restarted)}.")
-    elif not plan.members:
+    elif not plan.members and not changes:
         click.echo(f"Nothing to do: federation {name} runs the installed version.")
     for line in (*(f"Cluster {member} was upgraded." for member in plan.members), *_skipped(plan)):
         click.echo(line)

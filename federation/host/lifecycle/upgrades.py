@@ -1,9 +1,12 @@
 """Upgrades a federation's control plane. The caller holds the lock."""
 
+from pathlib import Path
+
 from federation.host.home import Home
 from federation.host.lifecycle.backups import backup
 from federation.host.lifecycle.choose import deployment_of
 from federation.host.lifecycle.deployment import Upgraded as Upgraded, UpgradeOptions as UpgradeOptions
+from federation.host.lifecycle.new_defaults.adopt import record_before_restart
 from federation.host.provisioning import ProgressCallback
 
 
@@ -14,4 +17,11 @@ def needs_upgrade(home: Home, options: UpgradeOptions, report: ProgressCallback)
 
 def upgrade(home: Home, options: UpgradeOptions, report: ProgressCallback) -> Upgraded:
     """Back the federation up, then move it to the installed version of Hanse. Raises FederateError."""
-    return deployment_of(home, report).upgrade(options, lambda: backup(home, None, report, options.password))
+
+    def prepare() -> Path:
+        file = backup(home, None, report, options.password)
+        if not options.back:
+            record_before_restart(home)
+        return file
+
+    return deployment_of(home, report).upgrade(options, prepare)
