@@ -108,7 +108,6 @@ class _Wording:
             **{name: () for name, setting in KUBELET.items() if setting.kind == "words"},
             **{name: {} for name, setting in KUBELET.items() if setting.kind == "values"},
             "podPidsLimit": -1,
-            "seccompDefault": False,
             VERIFICATION_POLICY: spec.defaults.image_verification,
             SHUTDOWN_PERIOD: spec.defaults.shutdown_grace_period,
             **hardened.settings.kubelet,

@@ -9,7 +9,7 @@ from inventory.hardening.policy import hardened_cluster, policy_of
 from inventory.load_machines import MASTERS, WORKERS
 from inventory.model import ClusterSpec, Role
 from inventory.service_options.kubelet import SHUTDOWN_PERIOD
-from inventory.settings.control_plane import audit_of, feature_gates_of
+from inventory.settings.control_plane import audit_of, feature_gates_of, pod_security_of
 from inventory.settings.export import VERIFICATION_POLICY
 
 _COMPLETED = ("ssh", "etcd", "network", "control_plane", "bgp", "monitoring")
@@ -31,8 +31,9 @@ def resolved_inventory(document: Mapping[str, Any], spec: ClusterSpec, machines:
     is_audited = audit_of(hardened_cluster(spec, policy)) is not None
     if plane.get("audit") is None and (is_audited or not has_audit_flags):  # `false` would reject those flags
         plane["audit"] = is_audited
-    if plane.get("pod_security") is None and (levels := hardened_cluster(spec, policy).settings.pod_security):
-        plane["pod_security"] = {"enforce": levels.enforce, "warn": levels.warn}
+    has_admission_file = "admission-control-config-file" in spec.settings.extra_args.get("apiserver", {})
+    if plane.get("pod_security") is None and not has_admission_file and (levels := pod_security_of(spec)):
+        plane["pod_security"] = levels.enforce
     kubelet = values.get("kubelet", {})
     values |= {
         "name": spec.name,

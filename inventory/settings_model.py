@@ -168,7 +168,7 @@ class Admission:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PodSecurity:
-    enforce: Annotated[str, setting("Reject Pods that violate it.", choices=_LEVELS)] = "privileged"
+    enforce: Annotated[str, setting("Reject Pods that violate it.", choices=_LEVELS)] = "baseline"
     audit: Annotated[str, setting("Annotate violations in the log.", choices=_LEVELS)] = "privileged"
     warn: Annotated[str, setting("Warn the client of violations.", choices=_LEVELS)] = "privileged"
     exempt_namespaces: Annotated[
@@ -309,7 +309,7 @@ class ClusterSettings:
     pod_security: Annotated[
         PodSecurity | None,
         setting(
-            "Pod Security Standards for namespaces without labels: the level to enforce, or a section.",
+            "Pod Security for namespaces without labels: the level to enforce, or a section. Defaults to `baseline`.",
             shorthand="enforce",
             within=PLANE,
         ),

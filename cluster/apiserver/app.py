@@ -121,7 +121,10 @@ class Apiserver:
         authorizer = self.security.authorizer
         self.services = ServiceResolver(self.registry, to_endpoints=options.enable_aggregator_routing)
         self.webhooks: WebhookClient | None = None
-        configurations = admission_configuration.load(options.access.admission_config)
+        configurations = {
+            **admission_configuration.load(options.access.default_admission_config),
+            **admission_configuration.load(options.access.admission_config),
+        }
         static = StaticManifests(configurations, self.files)
         plugin_context = PluginContext(static.added_to(self.registry), self.registry, authorizer)
         extensions = profile.extensions(self.registry)

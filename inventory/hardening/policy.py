@@ -5,7 +5,7 @@ from typing import Final
 
 from inventory.hardening_model import Profile
 from inventory.model import ClusterSpec, HostSpec
-from inventory.settings_model import Audit, PodSecurity
+from inventory.settings_model import Audit
 
 POD_PIDS_LIMIT: Final = 4096
 SIGNING_KEY_COPY: Final = "controller-manager-sa.key"
@@ -51,9 +51,6 @@ def hardened_cluster(spec: ClusterSpec, policy: Policy) -> ClusterSpec:
         if "admission-control-config-file" not in settings.extra_args.get("apiserver", {}):
             settings = replace(settings, limits_event_rate=True)
             plugins.append("EventRateLimit")
-            level = spec.defaults.cis_pod_security
-            if level and not settings.pod_security and "PodSecurity" not in settings.disabled_admission_plugins:
-                settings = replace(settings, pod_security=PodSecurity(enforce=level, warn=level))
         flags["apiserver"]["service-account-extend-token-expiration"] = "false"
         flags["controller_manager"] |= {"terminated-pod-gc-threshold": "12500"}
         flags["controller_manager"] |= _kubeconfig_flags("kube-controller-manager")
@@ -70,8 +67,6 @@ def hardened_cluster(spec: ClusterSpec, policy: Policy) -> ClusterSpec:
 def hardened_host(host: HostSpec, policy: Policy) -> HostSpec:
     """Add the policy's kubelet settings. The operator's own take precedence."""
     kubelet = {} if policy.profile is Profile.NONE else {"podPidsLimit": POD_PIDS_LIMIT}
-    if policy.profile is Profile.CIS:
-        kubelet["seccompDefault"] = True
     return replace(host, settings=replace(host.settings, kubelet={**kubelet, **host.settings.kubelet}))
 
 

@@ -57,7 +57,9 @@ def _integer(minimum: int, maximum: int, description: str, default: int | None =
 KUBELET: Final[Mapping[str, Field]] = {
     "maxPods": _integer(1, 10_000, "Maximum number of Pods.", 110),
     "podPidsLimit": _integer(-1, 4_194_304, "Maximum processes and threads per Pod; -1 for no limit. See `hardening`."),
-    "seccompDefault": Field(kind="boolean", description="Whether Pods get the runtime's seccomp profile by default."),
+    "seccompDefault": Field(
+        kind="boolean", description="Whether containers without a seccomp profile get the runtime's.", default=True
+    ),
     "systemReserved": _amounts(_RESOURCES, "Resources reserved for the system."),
     "kubeReserved": _amounts(_RESOURCES, "Resources reserved for Kubernetes services."),
     "reservedSystemCPUs": Field(

@@ -9,12 +9,13 @@ from inventory.model import ClusterSpec
 from inventory.service_options.flags import FEATURE_GATES
 from inventory.settings.host_file import HEADER, HostFile, stored_name
 from inventory.settings.service_accounts import service_account_flags
-from inventory.settings_model import Audit, ClusterSettings, Oidc, PodSecurity
+from inventory.settings_model import Audit, Oidc, PodSecurity
 
 AUDIT_LOG = "/var/log/hanse/audit/audit.log"
 _AUDIT_POLICY = "/etc/kubernetes/audit-policy.yaml"
 _ABAC_POLICY = "/etc/kubernetes/abac-policy.jsonl"
 _ADMISSION = "/etc/kubernetes/admission.yaml"
+_ADMISSION_FLAG = "admission-control-config-file"
 _OIDC_CA = "/etc/kubernetes/oidc-ca.crt"
 
 _DEFAULT_POLICY = f"""{HEADER}\
@@ -53,6 +54,13 @@ def audit_of(spec: ClusterSpec) -> Audit | None:
     return audit if audit.enabled else None
 
 
+def pod_security_of(spec: ClusterSpec) -> PodSecurity | None:
+    """Return the levels of namespaces without labels, or None if the API server has no Pods or does not check them."""
+    if spec.federation or "PodSecurity" in spec.settings.disabled_admission_plugins:
+        return None
+    return spec.settings.pod_security or PodSecurity()
+
+
 def feature_gates_of(spec: ClusterSpec) -> dict[str, bool]:
     return dict.fromkeys(FEATURE_GATES, spec.defaults.feature_gates) | dict(spec.settings.feature_gates)
 
@@ -75,9 +83,11 @@ def apiserver_flags(spec: ClusterSpec) -> dict[str, str]:
     if settings.disabled_admission_plugins:
         disabled = ("NetworkPoliciesUnenforced", *settings.disabled_admission_plugins)
         flags["disable-admission-plugins"] = ",".join(disabled)
-    if settings.pod_security or settings.limits_event_rate:
-        flags["admission-control-config-file"] = _ADMISSION
-    return flags | dict(settings.extra_args.get("apiserver", {}))
+    own = dict(settings.extra_args.get("apiserver", {}))
+    if pod_security_of(spec) or settings.limits_event_rate:
+        # The operator's own file replaces only the settings of the plugins that it names.
+        flags[f"default-{_ADMISSION_FLAG}" if _ADMISSION_FLAG in own else _ADMISSION_FLAG] = _ADMISSION
+    return flags | own
 
 
 def apiserver_files(spec: ClusterSpec) -> list[HostFile]:
@@ -89,8 +99,8 @@ def apiserver_files(spec: ClusterSpec) -> list[HostFile]:
         files.append(HostFile(_ABAC_POLICY, source=stored_name(settings.abac_policy)))
     if settings.oidc and settings.oidc.ca:
         files.append(HostFile(_OIDC_CA, source=stored_name(settings.oidc.ca)))
-    if settings.pod_security or settings.limits_event_rate:
-        files.append(HostFile(_ADMISSION, _admission_configuration(settings)))
+    if pod_security_of(spec) or settings.limits_event_rate:
+        files.append(HostFile(_ADMISSION, _admission_configuration(spec)))
     return files
 
 
@@ -108,9 +118,10 @@ def _pod_security_configuration(levels: PodSecurity) -> dict[str, object]:
     }
 
 
-def _admission_configuration(settings: ClusterSettings) -> str:
-    plugins = {"PodSecurity": _pod_security_configuration(settings.pod_security)} if settings.pod_security else {}
-    if settings.limits_event_rate:
+def _admission_configuration(spec: ClusterSpec) -> str:
+    levels = pod_security_of(spec)
+    plugins = {"PodSecurity": _pod_security_configuration(levels)} if levels else {}
+    if spec.settings.limits_event_rate:
         plugins["EventRateLimit"] = {
             "apiVersion": "eventratelimit.admission.k8s.io/v1alpha1",
             "kind": "Configuration",

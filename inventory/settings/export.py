@@ -108,6 +108,7 @@ def _kubelet_fields(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
     fields: dict[str, Any] = {VERIFICATION_POLICY: spec.defaults.image_verification, **host.settings.kubelet}
     if fields.setdefault(SHUTDOWN_PERIOD, spec.defaults.shutdown_grace_period) == "0s":  # the kubelet's own default
         del fields[SHUTDOWN_PERIOD]
+    fields.setdefault("seccompDefault", True)
     if fields[VERIFICATION_POLICY] == "NeverVerifyPreloadedImages":  # the kubelet's own default
         del fields[VERIFICATION_POLICY]
     elif fields[VERIFICATION_POLICY] in ("AlwaysVerify", ALLOWLISTED):

@@ -38,6 +38,8 @@ class AccessOptions:
     authorization_config: str
     authorization_webhook: WebhookFlags
     admission_config: str
+    default_admission_config: str
+    """Configures the plugins that `admission_config` does not name."""
 
 
 def _comma_list(text: str) -> tuple[str, ...]:
@@ -51,6 +53,7 @@ def add_flags(parser: argparse.ArgumentParser, duration: Callable[[str], float])
         "authentication-config", "authorization-config", "admission-control-config-file", "oidc-issuer-url",
         "oidc-client-id", "oidc-ca-file", "oidc-username-prefix", "oidc-groups-claim", "oidc-groups-prefix",
         "authentication-token-webhook-config-file", "authorization-webhook-config-file",
+        "default-admission-control-config-file",
     ):  # fmt: skip
         add(f"--{name}", default="")
     add("--oidc-username-claim", default="sub")
@@ -98,4 +101,5 @@ def pop_options(values: dict[str, Any]) -> AccessOptions:
             pop("authorization_webhook_cache_unauthorized_ttl"),
         ),
         pop("admission_control_config_file"),
+        pop("default_admission_control_config_file"),
     )

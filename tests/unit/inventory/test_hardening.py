@@ -50,26 +50,9 @@ def test_old_release_gets_no_flags_and_no_directives() -> None:
     spec = cluster("hardening: cis", defaults.OLDEST)
     old = policy_of(spec, is_old_release=True)
 
-    assert apiserver_flags(hardened_cluster(spec, old)).keys() == {"feature-gates"}  # which old releases ignore
+    assert apiserver_flags(hardened_cluster(spec, old)) == apiserver_flags(spec)
     assert hardened_host(spec.hosts[0], old) == spec.hosts[0]
     assert hardening_variable(spec.hosts[0], old)["units"] == {}
-
-
-@pytest.mark.parametrize(
-    ("text", "version", "level"),
-    [
-        ("hardening: cis", defaults.CURRENT, "baseline"),
-        ("hardening: cis", defaults.OLDEST, None),
-        ("hardening: standard", defaults.CURRENT, None),
-        ("hardening: cis\ncontrol_plane: {pod_security: privileged}", defaults.CURRENT, "privileged"),
-        ("hardening: cis\ncontrol_plane: {admission: {disable: [PodSecurity]}}", defaults.CURRENT, None),
-    ],
-)
-def test_cis_enforces_a_pod_security_level_in_new_clusters(text, version, level):
-    spec = cluster(text, version)
-    levels = hardened_cluster(spec, policy(spec)).settings.pod_security
-
-    assert (levels and levels.enforce) == level
 
 
 def test_operators_settings_are_kept() -> None:
@@ -84,7 +67,7 @@ def test_operators_settings_are_kept() -> None:
 
     assert flags["enable-admission-plugins"] == "NodeRestriction,AlwaysPullImages,DenyServiceExternalIPs,EventRateLimit"
     assert [plugin["name"] for plugin in admission["plugins"]] == ["PodSecurity", "EventRateLimit"]
-    assert hardened_host(spec.hosts[0], policy(spec)).settings.kubelet == {"podPidsLimit": 100, "seccompDefault": True}
+    assert hardened_host(spec.hosts[0], policy(spec)).settings.kubelet == {"podPidsLimit": 100}
 
 
 def test_directives_and_owners_replace_those_of_the_roles() -> None:

@@ -159,7 +159,8 @@ def test_file_that_a_flag_names_restarts_the_service() -> None:
     )
 
     assert {unit: paths for unit, paths in exported(spec)["inputs"].items() if paths} == {
-        "scheduler": ["/etc/scheduler.yaml"]
+        "apiserver": ["/etc/kubernetes/admission.yaml"],
+        "scheduler": ["/etc/scheduler.yaml"],
     }
 
 
