@@ -138,6 +138,7 @@ def test_user_namespaces_strict_groups_and_recursive_read_only_mounts_work(site)
     groups = {"runAsUser": 1000, "runAsGroup": 1000, "supplementalGroups": [77], "supplementalGroupsPolicy": "Strict"}
 
     site.start("own-users", hostUsers=False)
+    site.allow_privileged_pods()
     site.start(
         "strict",
         {"command": ["sleep", "3600"], "volumeMounts": [mount]},

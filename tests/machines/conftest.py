@@ -118,6 +118,12 @@ class KubectlUser:
     def get(self, *args: str) -> Any:
         return json.loads(self.kubectl("get", *args, "-o", "json"))
 
+    def allow_privileged_pods(self, namespace: str = "default") -> None:
+        """Label the namespace, and wait until the API server admits such a Pod there."""
+        self.kubectl("label", "--overwrite", "namespace", namespace, "pod-security.kubernetes.io/enforce=privileged")
+        trial = ("run", "privileged", "-n", namespace, f"--image={WEB}", "--privileged", "--dry-run=server")
+        eventually(lambda: self.try_kubectl(*trial).code == 0, f"{namespace} admits privileged Pods")
+
 
 @dataclasses.dataclass
 class Kubectl(KubectlUser):

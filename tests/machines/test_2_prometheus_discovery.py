@@ -15,6 +15,7 @@ MANIFESTS = pathlib.Path(__file__).with_name("prometheus_discovery.yaml").read_t
 @pytest.fixture
 def prometheus(cluster):
     with application(cluster, "prometheus") as installed:
+        cluster.allow_privileged_pods(installed.namespace)  # the Pod takes the program from its node
         installed.apply(MANIFESTS)
         installed.wait_for_rollout("deployment/exporter")
         installed.kubectl("wait", "pod/prometheus", "--for=condition=Ready", "--timeout=120s")

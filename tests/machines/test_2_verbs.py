@@ -42,7 +42,7 @@ def test_wait_succeeds_or_times_out(person: Operator, namespace: str, pod: str) 
 
 def test_a_debug_container_joins_a_running_pod(person: Operator, namespace: str, pod: str) -> None:
     person.kubectl("debug", pod, "-n", namespace, f"--image={WEB}", "--target=ticker", "--container=looker",
-                   "--profile=general", "--attach=false", "--",
+                   "--profile=baseline", "--attach=false", "--",
                    "sh", "-c", "echo processes: $(ps | grep -c tick)")  # fmt: skip
 
     def ended() -> bool:
@@ -57,7 +57,7 @@ def test_a_debug_container_joins_a_running_pod(person: Operator, namespace: str,
 
 def test_a_copy_of_a_pod_is_debugged(person: Operator, namespace: str, pod: str) -> None:
     person.kubectl("debug", pod, "-n", namespace, "--copy-to=copied", "--container=ticker", "--attach=false",
-                   "--profile=general", "--", "sh", "-c", "echo copied; sleep 60")  # fmt: skip
+                   "--profile=baseline", "--", "sh", "-c", "echo copied; sleep 60")  # fmt: skip
     person.kubectl("wait", "--for=condition=Ready", "pod/copied", "-n", namespace, "--timeout=30s")
 
     logs = ("logs", "copied", "-n", namespace, "-c", "ticker")
@@ -67,6 +67,7 @@ def test_a_copy_of_a_pod_is_debugged(person: Operator, namespace: str, pod: str)
 
 def test_a_node_is_debugged_from_a_pod(person: Operator, namespace: str) -> None:
     node = person.get("pod", "ticker", "-n", namespace)["spec"]["nodeName"]
+    person.allow_privileged_pods(namespace)
     person.kubectl("debug", f"node/{node}", "-n", namespace, f"--image={WEB}", "--attach=false", "--profile=sysadmin",
                    "--", "cat", "/host/etc/hostname")  # fmt: skip
 

@@ -24,6 +24,7 @@ def test_each_item_returns_while_the_pods_keep_running(operator, tmp_path):
         virtual, balanced = (f"{site.address(0).rpartition('.')[0]}.{last}" for last in (200, 201))
         network = {"load_balancer_addresses": [balanced], "ingress": False}
         site.provision({"hosts": [{}, {}], "network": network, "control_plane": {"virtual_address": virtual}})
+        site.allow_privileged_pods()
         containers = [{"name": "main", "image": WEB, "ports": [{"containerPort": 8080, "hostPort": 5001}]}]
         pod = site.create_pod(WEB, node="n0", containers=containers)
         assert site.outcome(pod) == "Running"

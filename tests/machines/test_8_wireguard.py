@@ -56,6 +56,7 @@ def site(operator, tmp_path_factory):
         _connect(site)
         hosts = [{"address": address, "ssh": {"address": site.address(n)}} for n, address in enumerate(PRIVATE)]
         site.provision({"hosts": hosts, "network": {"ingress": True}})
+        site.allow_privileged_pods()
         site.kubectl("create", "-f", "-", stdin=OBJECTS)
         site.kubectl("wait", "pod/web", "--for=condition=Ready", "--timeout=120s")
         yield site

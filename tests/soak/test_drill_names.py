@@ -132,6 +132,7 @@ def cluster(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Ite
         url = f"s3:{stack.enter_context(seaweedfs(folder, stack.enter_context(new_address())))}/{BUCKET}"
         cluster = Kubectl(operator.home / "clusters" / NAME / "kubeconfig")
         cluster.kubectl("create", "namespace", NAMESPACE)
+        cluster.allow_privileged_pods(NAMESPACE)
         keys = [f"--from-literal={name}={value}" for name, value in {**ENVIRONMENT, "RESTIC_PASSWORD": "a"}.items()]
         cluster.kubectl("create", "secret", "generic", "repository", IN_NAMESPACE, *keys)
         cluster.kubectl("apply", IN_NAMESPACE, "--filename=-", stdin=APPLICATION)

@@ -61,6 +61,7 @@ def start_client(site: Site) -> None:
     spec = {"containers": [{"name": "client", "image": IMAGE, "command": command, "volumeMounts": [mount]}]}
     spec |= {"nodeName": f"{site.name}-1", "tolerations": [{"operator": "Exists"}], "volumes": [volume]}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "client"}, "spec": spec}
+    site.allow_privileged_pods()
     site.kubectl("apply", "--filename=-", stdin=json.dumps(pod))
     site.kubectl("wait", "pod/client", "--for=condition=Ready", "--timeout=120s")
 

@@ -236,6 +236,8 @@ class _Case:
         stopped = database.manifests("local", self._gigabytes).replace("replicas: 1", "replicas: 0")
         stopped = stopped.replace("port: 5432}", f"port: 5432, nodePort: {_RSYNC_NODE_PORT}}}")
         wait_for(lambda: west.try_kubectl("get", "serviceaccount/default", there).code == 0, "the namespace is ready")
+        west.allow_privileged_pods("rsync")
+        east.allow_privileged_pods(self._namespace)
         west.kubectl("apply", there, "-f", "-", stdin=f"{_RSYNC_CLAIM % (self._gigabytes + 1)}{pod}---\n{stopped}")
         east.kubectl("apply", here, "-f", "-", stdin=pod)
         for site, namespace in ((east, here), (west, there)):
