@@ -24,7 +24,7 @@ from federation.cli.frame import (
 from federation.errors import FederateError, WrongInputError
 from federation.host import home as homes
 from federation.host.fleet import Fleet, fleet
-from federation.host.lifecycle import backups
+from federation.host.lifecycle import backup_key, backups
 from federation.host.lifecycle.choose import deployment_of
 from federation.membership.ownership.mark import hold_of
 from federation.migration.recovery import run
@@ -50,13 +50,14 @@ def _password(ask: bool) -> list[str]:
 @ASK_BECOME_PASS
 @JSON
 def backup(name: str | None, output: Path | None, ask_become_pass: bool, as_json: bool) -> None:
-    """Back up a federation while it runs. The file contains its Secrets and the members' credentials."""
+    """Back up a federation while it runs. The file is encrypted, so keep a copy of its key too."""
     with report_errors(as_json):
         home = homes.select_home(name)
         with home.lock():
             file = backups.backup(home, output, progress_printer(as_json), _password(ask_become_pass))
         if as_json:
-            print_json({"federation": home.name, "backup": str(file)})
+            key = {} if home.require().on_hosts else {"key": str(backup_key.key_file(home))}
+            print_json({"federation": home.name, "backup": str(file), **key})
         else:
             click.echo(f"Federation {home.name} was backed up to {file}")
 
@@ -64,17 +65,22 @@ def backup(name: str | None, output: Path | None, ask_become_pass: bool, as_json
 @click.command()
 @click.argument("name")
 @click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@click.option(
+    "--key-file",
+    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    help="Key of the backup (default: $HANSE_HOME/federation-keys/NAME.key).",
+)
 @YES
 @ASK_BECOME_PASS
 @JSON
-def restore(name: str, file: Path, sure: bool, ask_become_pass: bool, as_json: bool) -> None:
+def restore(name: str, file: Path, key_file: Path | None, sure: bool, ask_become_pass: bool, as_json: bool) -> None:
     """Restore a federation from a backup. Nothing is written to its members until you run `federate recover`."""
     with report_errors(as_json):
         home = homes.select_home(name)
         if home.read() is not None and not (sure or as_json):
             confirm(f"Replace all objects of federation {name} with those in {file}?")
         with home.lock():
-            backups.restore(home, file, progress_printer(as_json), _password(ask_become_pass))
+            backups.restore(home, file, progress_printer(as_json), _password(ask_become_pass), key_file)
             no_boot = deployment_of(home).start_at_boot()
         if as_json:
             print_json({"federation": name, "restored": str(file), "kubeconfig": str(home.kubeconfig)})

@@ -36,6 +36,8 @@ def backup(home: Home, output: Path | None, report: ProgressCallback, more: Sequ
     return file.absolute()
 
 
-def restore(home: Home, file: Path, report: ProgressCallback, more: Sequence[str] = ()) -> FederationConfig:
+def restore(
+    home: Home, file: Path, report: ProgressCallback, more: Sequence[str] = (), key_file: Path | None = None
+) -> FederationConfig:
     """Restore the federation with writes held. A local one need not exist any more. Raises FederateError."""
-    return deployment_of(home, report, more).restore(file)
+    return deployment_of(home, report, more).restore(file, key_file)

@@ -89,7 +89,7 @@ class Deployment(ABC):
         """Also raises OSError."""
 
     @abstractmethod
-    def restore(self, file: Path) -> FederationConfig:
+    def restore(self, file: Path, key_file: Path | None) -> FederationConfig:
         """Restore the store, and hold the writes to the members."""
 
     @abstractmethod

@@ -62,7 +62,13 @@ class HostedDeployment(Deployment):
             sync_path(file := Path(shutil.copy(file, output)))
         return file
 
-    def restore(self, file: Path) -> FederationConfig:
+    def restore(self, file: Path, key_file: Path | None) -> FederationConfig:
+        if key_file is not None:
+            raise WrongInputError(
+                "--key-file applies only to a federation on this host",
+                why=f"federation {self.home.name} runs on dedicated hosts, whose state directory has the key",
+                next_step="Run the command without the option.",
+            )
         self._provision("restore", str(file.absolute()))
         asyncio.run(hold_writes(self.home))
         return self.home.require()

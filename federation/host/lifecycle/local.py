@@ -19,7 +19,7 @@ from federation.errors import FederateError, UnfitHostError, WrongInputError
 from federation.host import control_plane
 from federation.host.home import FederationConfig, Home
 from federation.host.host_problems import ControlPlaneState, state_of_services
-from federation.host.lifecycle import archive, boot
+from federation.host.lifecycle import archive, backup_key, boot
 from federation.host.lifecycle.deployment import Deployment, Upgraded, UpgradeOptions
 from federation.host.lifecycle.sequences import hold_writes
 from federation.host.provisioning import ProgressCallback
@@ -58,18 +58,24 @@ class LocalDeployment(Deployment):
     def write_backup(self, output: Path | None) -> Path:
         file = output or _default_file(self.home)
         archive.pack(self.home, self.home.require(), file)
+        self.report(
+            f"The backup is encrypted, and cannot be restored without {backup_key.key_file(self.home)}. "
+            "Keep a copy of that key outside this machine, and apart from the backups."
+        )
         return file
 
-    def restore(self, file: Path) -> FederationConfig:
+    def restore(self, file: Path, key_file: Path | None) -> FederationConfig:
         home, present = self.home, self.home.read()
         with tempfile.TemporaryDirectory(dir=home.path.parent, prefix=f".{home.name}.") as scratch:
-            unpacked = archive.unpack(home, file, Path(scratch))
+            unpacked = archive.unpack(home, file, Path(scratch), key_file)
             config = unpacked.config
             if present is not None:  # keep this host's addresses and directories
                 kept = ("data_dir", "bind_address", "secure_port", "dns_port", "metrics_port", "dns_metrics_port")
                 config = dataclasses.replace(config, **{name: getattr(present, name) for name in kept})
                 control_plane.stop(home)
             try:
+                if unpacked.key:  # so that the user's copy also opens the next backups
+                    backup_key.ensure_key(home, unpacked.key)
                 _install(home, config, unpacked.folder)
             except OSError as error:
                 raise UnfitHostError(
@@ -119,7 +125,7 @@ def _default_file(home: Home) -> Path:
     """Return a new path outside the state directory, so that the backup outlasts `destroy`."""
     folder = state_folder() / "federation-backups"
     folder.mkdir(mode=0o700, exist_ok=True)
-    return folder / f"{home.name}-{utc_now():%Y%m%dT%H%M%S.%fZ}.tar.gz"
+    return folder / f"{home.name}-{utc_now():%Y%m%dT%H%M%S.%fZ}.backup"
 
 
 def _install(home: Home, config: FederationConfig, folder: Path) -> None:

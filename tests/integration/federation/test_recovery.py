@@ -195,7 +195,9 @@ def test_second_federation_needs_take_over_and_a_backup_moves_to_another_host(pr
     prod.run("stop", "prod")
     elsewhere = type(prod)(tmp_path / "other host")
     try:
-        elsewhere.run("restore", "prod", file)
+        assert "--key-file" in elsewhere.run("restore", "prod", file, code=2)
+        elsewhere.run("restore", "prod", file, "--key-file", key := prod.home / "federation-keys" / "prod.key")
+        assert (elsewhere.home / "federation-keys" / "prod.key").read_text() == key.read_text()
         assert elsewhere.json("recover", "--adopt")["differences"] == []
         with operated(tmp_path / "stage", "stage") as stage:
             assert "is a member of federation prod" in stage.join("east", east, code=1)

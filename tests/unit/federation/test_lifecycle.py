@@ -2,7 +2,9 @@
 
 import json
 import sqlite3
+import stat
 import sys
+import tarfile
 import threading
 
 import pytest
@@ -13,7 +15,7 @@ from cluster.store.embedded.database import Database
 from cluster.store.embedded.file import open_file
 from federation.errors import WrongInputError
 from federation.host.home import FederationConfig, Home
-from federation.host.lifecycle import archive, backups
+from federation.host.lifecycle import archive, backup_key, backups
 from federation.host.processes import Processes, Service
 from federation.host.services import prepare
 
@@ -90,7 +92,39 @@ def test_a_backup_is_never_overwritten_and_belongs_to_one_name(home, tmp_path):
     with pytest.raises(WrongInputError, match="already exists"):
         backups.backup(home, file, print)
     with pytest.raises(WrongInputError, match="taken from federation prod"):
-        archive.unpack(Home("stage"), file, tmp_path)
+        archive.unpack(Home("stage"), file, tmp_path, backup_key.key_file(home))
+
+
+def test_only_its_key_opens_a_backup(home, tmp_path):
+    lines = []
+    file, key = backups.backup(home, None, lines.append), backup_key.key_file(home)
+    assert str(key) in lines[0]
+    assert (stat.S_IMODE(key.stat().st_mode), list(file.parent.iterdir())) == (0o600, [file])
+    assert not tarfile.is_tarfile(file)
+    assert (home.path / "pki/ca.key").read_bytes()[40:80] not in file.read_bytes()
+    assert not list(home.path.glob(".*"))
+
+    saved = key.rename(tmp_path / "saved.key")
+    with pytest.raises(WrongInputError, match="cannot read the key"):
+        backups.restore(home, file, print)
+    backups.backup(home, None, print)
+    with pytest.raises(WrongInputError, match="is not its key"):
+        backups.restore(home, file, print)
+    with pytest.raises(WrongInputError, match="64 hexadecimal digits"):
+        backups.restore(home, file, print, key_file=file)
+    archive.unpack(home, file, tmp_path, saved)
+    assert (tmp_path / "pki/ca.key").read_bytes() == (home.path / "pki/ca.key").read_bytes()
+
+
+def test_a_backup_that_is_not_encrypted_needs_no_key(home, tmp_path):
+    archive.unpack(home, backups.backup(home, None, print), tmp_path)
+    backup_key.key_file(home).unlink()
+    with tarfile.open(file := tmp_path / "prod.tar.gz", "w:gz") as plain:
+        for name in (archive.CONFIG, *archive.KEYS, archive.ORIGIN, archive.STORE):
+            plain.add(tmp_path / name, name)
+    (folder := tmp_path / "unpacked").mkdir()
+    assert archive.unpack(home, file, folder).config == home.require()
+    assert (folder / "pki/ca.key").read_bytes() == (home.path / "pki/ca.key").read_bytes()
 
 
 def test_a_service_that_an_earlier_version_started_is_restarted(tmp_path):
