@@ -16,7 +16,7 @@ _ACTIONS = for_releases_until("0.3.0")(("enable", "disable", "status"))
 
 @click.command("service-gateway")
 @click.argument("clusters", nargs=-1, metavar="[CLUSTER...]")
-@click.option("--disable", is_flag=True, help="Remove the gateway from these members, and close its connections.")
+@click.option("--disable", is_flag=True, help="Remove the gateway from these members, and keep it from starting.")
 @click.option("--replicas", type=int, help="Number of gateway Pods (default: 2).")
 @click.option(
     "--service-type",
@@ -48,8 +48,9 @@ def service_gateway(
     """
     Carry exported Services between members over mutual TLS.
 
-    Runs a gateway in these members, or changes its settings. Options that are not given keep their values. Without a
-    CLUSTER, shows the state and the addresses of each member's gateway.
+    A gateway starts by itself when an exported Service needs it. This command starts it in these members, or changes
+    its settings. Options that are not given keep their values. Without a CLUSTER, it shows the state and the addresses
+    of each member's gateway.
     """
     given = {"replicas": replicas, "serviceType": service_type, "port": port}
     settings: dict[str, object] = {name: value for name, value in given.items() if value is not None}

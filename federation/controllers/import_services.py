@@ -6,6 +6,7 @@ isolated. Pull-mode members are reached through their tunnels. The logic is in f
 """
 
 import asyncio
+import itertools
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -209,7 +210,9 @@ class ServiceImportController:
             if not self._allows(key, view.name)
         ]
         work = [self._sync_import(view, key, merged, unknown, topology) for view in reachable if view.synced.is_set()]
-        done = await asyncio.gather(*reported, *work)
+        pairs = itertools.product(merged.members, importers)
+        missing = {name for export, view in pairs for name in topology.missing_gateways(export, view.name)}
+        done = await asyncio.gather(*reported, *work, *map(self._gateways.start, sorted(missing)))
         waits = [result for result in done if result is not None]
         return Requeue(min(waits)) if waits else None
 
@@ -220,7 +223,8 @@ class ServiceImportController:
         direct = {
             view.name: view.network
             for view in importers
-            if self._allows(key, view.name) and not (carried[view.name] and has_only_tcp(export))
+            if self._allows(key, view.name)
+            if not (has_only_tcp(export) and (carried[view.name] or topology.missing_gateways(export, view.name)))
         }
         closed = {name: why for name in direct if (why := topology.why_only_gateways(export, name))}
         reachability = unreachable_conditions(closed) or overlap_conditions(export, direct, topology.pods)

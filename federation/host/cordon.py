@@ -80,7 +80,7 @@ async def confirm_lost(home: Home, names: Sequence[str]) -> None:
 
     for change in (check, confirmation):
         for name in names:
-            await _change_cluster(home, name, change)
+            await change_cluster(home, name, change)
 
 
 async def patch_spec(home: Home, name: str, change: Callable[[Object], Object]) -> tuple[Object, Object]:
@@ -90,11 +90,11 @@ async def patch_spec(home: Home, name: str, change: Callable[[Object], Object]) 
         patch = change(cluster["spec"])
         return {"spec": patch} if patch else {}
 
-    before, after = await _change_cluster(home, name, change_spec)
+    before, after = await change_cluster(home, name, change_spec)
     return before["spec"], after["spec"]
 
 
-async def _change_cluster(home: Home, name: str, change: Callable[[Object], Object]) -> tuple[Object, Object]:
+async def change_cluster(home: Home, name: str, change: Callable[[Object], Object]) -> tuple[Object, Object]:
     """Apply the merge patch that `change` returns, retrying on conflict. Return the Cluster before and after."""
     home.require()
     async with client(home) as federation:

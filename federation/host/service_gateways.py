@@ -9,10 +9,12 @@ from cluster.machinery.status_errors import ApiError
 from federation.api.resources import CLUSTERS
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.host.control_plane import client
-from federation.host.cordon import patch_spec
+from federation.host.cordon import change_cluster
 from federation.host.home import Home
 from federation.membership import health
 from federation.multicluster.gateway.installation import READY
+from federation.multicluster.gateway.topology import has_gateway, why_no_gateway
+from federation.multicluster.kinds import DISABLED, GATEWAY
 from federation.multicluster.member import phase_of
 
 
@@ -26,16 +28,18 @@ class GatewayState:
 
 
 async def configure(home: Home, names: Sequence[str], settings: Object | None) -> None:
-    """Merge `settings` into the gateways of these members. None disables them. Raises FederateError."""
+    """Merge `settings` into the gateways of these members. None keeps them off. Raises FederateError."""
     if unknown := sorted(set(names) - {state.cluster for state in await states(home)}):
         raise WrongInputError(
             "nothing was changed",
             why=f"the federation has no member named {' or '.join(unknown)}",
             next_step="List the members with `federate status`.",
         )
+    annotations = {GATEWAY: DISABLED if settings is None else None}
+    patch = {"metadata": {"annotations": annotations}, "spec": {"serviceGateway": settings}}
     for name in names:
-        _, spec = await patch_spec(home, name, lambda _: {"serviceGateway": settings})
-        if settings is not None and "serviceGateway" not in spec:
+        _, cluster = await change_cluster(home, name, lambda _: patch)
+        if settings is not None and not has_gateway(cluster):
             raise FederateError(
                 "nothing was changed",
                 why="the federation runs a release without Service gateways",
@@ -58,8 +62,9 @@ async def states(home: Home) -> list[GatewayState]:
 def _state(cluster: Object) -> GatewayState:
     name, phase = cluster["metadata"]["name"], phase_of(cluster)
     reported = condition(cluster.get("status") or {}, READY)
-    if "serviceGateway" not in cluster["spec"]:
-        return GatewayState(name, False, False, "Removing" if reported else "Disabled", "")
+    if not has_gateway(cluster):
+        message = why.message if (why := why_no_gateway(cluster)) else "it starts when an exported Service needs it"
+        return GatewayState(name, False, False, "Removing" if reported else "Disabled", message)
     if phase not in (health.READY, health.SUSPECT):
         return GatewayState(name, True, False, "Unknown", f"the member is {phase}")
     if reported is None:

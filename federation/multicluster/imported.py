@@ -52,7 +52,7 @@ class Carried:
     family: str
     is_connected: bool
     is_switching: bool
-    """The import predates the gateway, and keeps its earlier endpoints until the gateway works."""
+    """The gateway does not work yet, and the import keeps the other endpoints that it may have."""
     full: str = ""
     """Why the gateway accepts no further ports of the namespace."""
 

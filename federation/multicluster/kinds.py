@@ -24,8 +24,12 @@ SERVICE_NAME = "kubernetes.io/service-name"
 NETWORK = "federation.hanse.io/network"
 """Cluster label. Pods can reach each other only across clusters with the same value."""
 UNENCRYPTED = "federation.hanse.io/unencrypted-imports"
-"""Annotation of the federation's Namespace `federation-system`."""
+"""Annotation of a ServiceExport, or for all of them, of the federation's Namespace `federation-system`."""
 ALLOW, FORBID = "Allow", "Forbid"
+UPGRADING = "Upgrading"
+"""The value that `federate upgrade` gives a ServiceExport until its gateways work. It has the effect of `ALLOW`."""
+GATEWAY, DISABLED = "federation.hanse.io/service-gateway", "Disabled"
+"""Annotation of a Cluster, and the value that keeps its gateway from starting by itself."""
 
 __all__ = ["CLUSTER_LABEL", "SERVICE_LABEL"]
 

@@ -102,6 +102,10 @@ def on_entry_host(trial: Trial) -> list[str]:
     return ["nsenter", f"--target={init}", "--net"]
 
 
+def has_one_gateway_pod(trial: Trial, region: Region) -> bool:
+    return len(member(trial, region).kubectl("get", "pods", "-oname", *GATEWAY_PODS).split()) == 1
+
+
 def print_gateways(trial: Trial) -> None:
     print(federate(trial, "service-gateway", "status"))
     for region in (EAST, WEST):
@@ -116,13 +120,16 @@ def print_gateways(trial: Trial) -> None:
 @pytest.fixture(scope="module")
 def gateways(trial: Trial) -> Iterator[None]:
     try:
-        federate(trial, "service-gateway", "enable", EAST.name, "--replicas=1", f"--address={entry_address(trial)}")
-        federate(trial, "service-gateway", "enable", WEST.name, "--replicas=1")
         for region in (EAST, WEST):
             kubectl(trial, region, "create", "namespace", NAMESPACE)
             kubectl(trial, region, "wait", "--for=create", "serviceaccount/default")
             kubectl(trial, region, "apply", "-f-", stdin=APPLICATION.replace("REGION", region.name))
         kubectl(trial, EAST, "apply", "-f-", stdin=f"{EXPORT}\n---\n{ONLY_THE_GATEWAY}")
+        eventually(lambda: reason(trial) == "Connected" and is_served(trial), "the gateways start by themselves", 180)
+        federate(trial, "service-gateway", "enable", EAST.name, "--replicas=1", f"--address={entry_address(trial)}")
+        federate(trial, "service-gateway", "enable", WEST.name, "--replicas=1")
+        for region in (EAST, WEST):
+            eventually(lambda region=region: has_one_gateway_pod(trial, region), "the second Pod has ended", 120)
         yield
     finally:
         federate(trial, "service-gateway", "disable", EAST.name, WEST.name)

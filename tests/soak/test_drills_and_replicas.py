@@ -144,8 +144,7 @@ def sites(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Itera
     manifest = (ROOT / "docs/examples/patroni.yaml").read_text().replace("registry.example.com/patroni:3", IMAGE)
     (folder / "patroni.yaml").write_text(manifest.replace("[east", f"[{EAST}").replace("west]", f"{WEST}]"))
     replacements = {
-        r"federate (join|data \w+|service-gateway)": r"\g<0> --federation prod",  # the machine may have several
-        "prod east west": r"\g<0> --replicas 1",
+        r"federate (join|data \w+)": r"\g<0> --federation prod",  # the machine may have several
         r"\b(east|west)\b": rf"{NAME}-\1",
         r"\bprod\b": NAME,
     }

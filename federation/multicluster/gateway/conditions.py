@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from federation.dns.addresses import facts_of
-from federation.multicluster.gateway.topology import Obstacle, Topology
+from federation.multicluster.gateway.topology import Obstacle, Topology, unsupported_ports
 from federation.multicluster.imported import Carried, cluster_list
 from federation.multicluster.merge import Condition, Export, tcp_ports
 
@@ -11,8 +11,8 @@ _TYPE = "GatewayReady"
 
 
 def gateway_conditions(export: Export, importers: Mapping[str, Carried | None], topology: Topology) -> list[Condition]:
-    """Return a condition if the exporter and some of the importers use their gateways."""
-    names = sorted(name for name in importers if topology.connects(export.cluster, name))
+    """Return a condition if the export needs gateways for some of the importers."""
+    names = sorted(name for name in importers if topology.needs_gateways(export, name))
     if not names:
         return []
     affected: dict[Obstacle, list[str]] = {}
@@ -27,11 +27,8 @@ def gateway_conditions(export: Export, importers: Mapping[str, Carried | None], 
 
 
 def _port_obstacles(export: Export, carried: Carried | None) -> list[Obstacle]:
-    service, obstacles = export.service or {}, []
+    service, obstacles = export.service or {}, list(filter(None, [unsupported_ports(export)]))
     supported = tcp_ports(service)
-    others = [f"{port['port']}/{port['protocol']}" for port in service["spec"]["ports"] if port not in supported]
-    if others:
-        obstacles.append(Obstacle("UnsupportedProtocol", f"the gateways carry only TCP, not {', '.join(others)}"))
     if carried and carried.full and len(carried.ports) < len(supported):
         return [*obstacles, Obstacle("GatewayFull", carried.full)]
     if not supported or (carried and carried.is_connected):

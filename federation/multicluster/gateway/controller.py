@@ -1,8 +1,8 @@
 """
 Installs and configures the Service gateway in each member whose Cluster has `spec.serviceGateway`.
 
-A member whose state is unknown stays configured in the other gateways. Only leaving, or disabling its gateway,
-removes it.
+`start` sets that field when an export needs it. A member whose state is unknown stays configured in the other
+gateways. Only leaving, or disabling its gateway, removes it.
 """
 
 import asyncio
@@ -26,9 +26,9 @@ from federation.multicluster.gateway.certificates import AUTHORITY, ensure_autho
 from federation.multicluster.gateway.installation import READY, Installation, uninstall
 from federation.multicluster.gateway.manifest import gateway_objects
 from federation.multicluster.gateway.settings import Peer, credentials_of
-from federation.multicluster.gateway.topology import Topology, gateway_full, links_to
+from federation.multicluster.gateway.topology import Topology, gateway_full, has_gateway, links_to, why_no_gateway
 from federation.multicluster.imported import Carried
-from federation.multicluster.kinds import CLUSTER_LABEL, THROUGH_GATEWAY
+from federation.multicluster.kinds import ALLOW, CLUSTER_LABEL, THROUGH_GATEWAY
 from federation.multicluster.member import MulticlusterMember, on_any_change, phase_of
 from federation.multicluster.merge import Condition, Export, is_tcp
 from federation.multicluster.pod_networks import PodNetworks
@@ -63,7 +63,9 @@ class GatewayController:
         self._federation, self._clusters, self._secrets = federation, clusters, secrets
         self._pods, self._resync = pods, resync
         self._namespaces = namespaces
+        self._present: dict[str, Object] = {}
         self._enabled: dict[str, Object] = {}
+        self._without: object = None
         self._writable: dict[str, MulticlusterMember] = {}
         self._installations: dict[str, Installation] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
@@ -82,11 +84,12 @@ class GatewayController:
     ) -> None:
         clusters = {cluster["metadata"]["name"]: cluster for cluster in self._clusters.list()}
         self._writable = {name: members[name] for name in writable}
-        self._enabled = {
-            name: cluster
-            for name, cluster in clusters.items()
-            if "serviceGateway" in cluster["spec"] and phase_of(cluster) != LEAVING
-        }
+        self._present = {name: cluster for name, cluster in clusters.items() if phase_of(cluster) != LEAVING}
+        self._enabled = {name: cluster for name, cluster in self._present.items() if has_gateway(cluster)}
+        without = {name: why for name, cluster in self._present.items() if (why := why_no_gateway(cluster))}
+        if without != self._without:
+            self._without = without
+            self._resync("")
         for name, installation in list(self._installations.items()):
             if name not in self._enabled or members.get(name) is not installation.member:
                 del self._installations[name]
@@ -112,12 +115,33 @@ class GatewayController:
                 self._is_used.set()
                 self._controller.queue.add(Key("", name))
 
+    async def start(self, name: str) -> float | None:
+        """Give a member a gateway with the default settings. Return the seconds until a retry, or None."""
+        cluster = self._present.get(name)
+        if cluster is None or name not in self._writable or has_gateway(cluster) or why_no_gateway(cluster):
+            return None
+        # The version keeps this from undoing a `federate service-gateway --disable` that has just run.
+        patch = {
+            "metadata": {"resourceVersion": cluster["metadata"]["resourceVersion"]},
+            "spec": {"serviceGateway": {}},
+        }
+        try:
+            async with asyncio.timeout(WRITE_SECONDS):
+                await self._federation.patch(CLUSTERS, name, patch)
+        except Conflict:
+            return BATCH_SECONDS
+        except (ApiError, TimeoutError) as error:
+            log.warning("cluster %s: cannot start the gateway: %s", name, str(error) or "timed out")
+            return RETRY_SECONDS
+        log.info("cluster %s: starting a Service gateway, because an exported Service needs it", name)
+        return None
+
     def enqueue_all(self) -> None:
         for name in self._enabled:
             self._controller.queue.add_after(Key("", name), BATCH_SECONDS)
 
     def topology(self) -> Topology:
-        return Topology(self._enabled, self._pods(), self._namespaces.get)
+        return Topology(self._present, self._pods(), self._namespaces.get)
 
     def is_known(self, name: str) -> bool:
         """Return whether `carried` is reliable for this importer. A resync follows when it is."""
@@ -142,7 +166,8 @@ class GatewayController:
         families = (service["spec"].get("ipFamilies") if service else None) or ["IPv4"]
         ports = {link.port: link.listen for link in installation.links.get((export.cluster, key), ())}
         full = gateway_full(installation.links_by_namespace.total(), installation.links_by_namespace[key.namespace])
-        return Carried(ports, families[0], is_connected, is_switching=has_earlier_path and not is_connected, full=full)
+        is_switching = not is_connected and (has_earlier_path or topology.choice(export) == ALLOW)
+        return Carried(ports, families[0], is_connected, is_switching=is_switching, full=full)
 
     async def _reconcile(self, key: Key) -> Requeue | None:
         cluster, member = self._clusters.get(key), self._writable.get(key.name)

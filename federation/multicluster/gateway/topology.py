@@ -6,12 +6,13 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from cluster.machinery.names import dns_label
-from cluster.machinery.objects import Key, Object, annotations_of, key_of
+from cluster.machinery.objects import Key, Object, annotations_of, key_of, labels_of, name_of
 from cluster.shares.limits import GATEWAY_IMPORTS, REASON
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.membership.abilities import is_upstream_member
 from federation.multicluster.gateway.settings import Link
-from federation.multicluster.kinds import ALLOW, UNENCRYPTED
-from federation.multicluster.merge import Export, tcp_ports
+from federation.multicluster.kinds import ALLOW, DISABLED, FORBID, GATEWAY, NETWORK, UNENCRYPTED, UPGRADING
+from federation.multicluster.merge import Export, is_tcp, tcp_ports
 from federation.multicluster.pod_networks import PodNetworks
 from federation.multicluster.port_limits import MAX_PORTS
 from federation.placement.rendering.node_ports import free_port
@@ -25,6 +26,7 @@ MAX_LINKS = 1500
 MAX_CLIENTS_LENGTH = 253
 _REFUSALS = ("ClusterNotAllowed", "TooManyPorts", REASON)
 """The obstacles that are decisions. The others are things that a gateway cannot do."""
+_NOT_ENCRYPTED = f"no other path is encrypted; to accept that, annotate the ServiceExport with {UNENCRYPTED}={ALLOW}"
 
 
 class Obstacle(NamedTuple):
@@ -37,41 +39,65 @@ class Obstacle(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class Topology:
     clusters: Mapping[str, Object]
-    """The Clusters that have a gateway, by name."""
+    """The Clusters that are not leaving, by name."""
     pods: PodNetworks
     namespace: Callable[[Key], Object | None]
     """Looks up a Namespace of the federation."""
 
-    def connects(self, exporter: str, importer: str) -> bool:
-        """Return whether these members use their gateways. Those that share a network do only if they must."""
-        have_gateways = exporter != importer and exporter in self.clusters and importer in self.clusters
-        return have_gateways and (self.requires_encryption or not self.pods.is_routed(exporter, importer))
+    def needs_gateways(self, export: Export, importer: str) -> bool:
+        """Return whether the export's path is through gateways. On a shared network, it is only if it must be."""
+        if export.cluster == importer or not {export.cluster, importer} <= self.clusters.keys():
+            return False
+        return self.choice(export) == FORBID or not self.pods.is_routed(export.cluster, importer)
 
-    @property
-    def requires_encryption(self) -> bool:
-        return annotations_of(self.namespace(Key("", SYSTEM_NAMESPACE)) or {}).get(UNENCRYPTED, ALLOW) != ALLOW
+    def connects(self, export: Export, importer: str) -> bool:
+        """Return whether the export needs gateways, and both members have one."""
+        names = (export.cluster, importer)
+        return self.needs_gateways(export, importer) and all(has_gateway(self.clusters[name]) for name in names)
+
+    def missing_gateways(self, export: Export, importer: str) -> list[str]:
+        """Return the members that must start a gateway, if the gateways would then carry a port of the export."""
+        names = (export.cluster, importer)
+        is_known = all(name in self.pods.by_cluster for name in names)
+        if not (is_known and self.needs_gateways(export, importer) and tcp_ports(export.service)):
+            return []
+        missing = [name for name in names if not has_gateway(self.clusters[name])]
+        return missing if missing and self.obstacle(export, importer) is None else []
+
+    def choice(self, export: Export) -> str:
+        """Return what the user has chosen for unencrypted paths: FORBID, ALLOW or an empty string."""
+        owners = (self.namespace(Key("", SYSTEM_NAMESPACE)) or {}, export.export)
+        values = {annotations_of(owner).get(UNENCRYPTED) for owner in owners}
+        return FORBID if FORBID in values else ALLOW if values & {ALLOW, UPGRADING} else ""
+
+    def lacks_consent(self, export: Export, importer: str) -> bool:
+        """Return whether the members are in different networks, and the user has made no choice for that."""
+        is_near = bool(export.network) and export.network == labels_of(self.clusters.get(importer) or {}).get(NETWORK)
+        return export.cluster != importer and not is_near and not self.choice(export)
 
     def allows(self, namespace: str, *clusters: str) -> bool:
-        """Return whether a namespace may use all of these clusters, which have gateways."""
+        """Return whether a namespace may use all of these clusters."""
         return all(may_use(self.namespace(Key("", namespace)), self.clusters[name]) for name in clusters)
 
     def why_only_gateways(self, export: Export, importer: str) -> str:
         """Return why the export must not take an unencrypted path to another member, or an empty string."""
         if export.cluster == importer:
             return ""
-        if self.requires_encryption:
-            return "the federation forbids unencrypted imports"
+        if self.choice(export) == FORBID:
+            return f"the annotation {UNENCRYPTED} forbids unencrypted imports"
         if why := why_clients_need_gateways(export.export, self.pods.is_routed(export.cluster, importer)):
             return why
-        obstacle = self.obstacle(export, importer) if self.connects(export.cluster, importer) else None
-        return obstacle.message if obstacle and obstacle.reason in _REFUSALS else ""
+        obstacle = self.obstacle(export, importer) if self.connects(export, importer) else None
+        if obstacle and obstacle.reason in _REFUSALS:
+            return obstacle.message
+        return _NOT_ENCRYPTED if self.lacks_consent(export, importer) else ""
 
     def obstacle(self, export: Export, importer: str) -> Obstacle | None:
-        """Return why the gateways of two connected members carry no port of this export."""
+        """Return why gateways carry no port of an export that needs them, even after they have started."""
         if not self.allows(export.export["metadata"]["namespace"], export.cluster, importer):
             return Obstacle("ClusterNotAllowed", "the annotations of the namespace do not allow both clusters")
-        spec = self.clusters[export.cluster]["spec"]["serviceGateway"]
-        if spec["serviceType"] == "ClusterIP" and not spec.get("addresses"):
+        spec = self.clusters[export.cluster]["spec"].get("serviceGateway") or {}
+        if spec.get("serviceType") == "ClusterIP" and not spec.get("addresses"):
             return Obstacle("ImportOnly", f"the gateway of cluster {export.cluster} has no external address")
         if len(tcp_ports(export.service)) > MAX_PORTS:
             return Obstacle("TooManyPorts", f"the Service has more than {MAX_PORTS} TCP ports")
@@ -87,10 +113,33 @@ class Topology:
                 f"of at most {MAX_CLIENTS_LENGTH} characters"
             )
             return Obstacle("InvalidClientNamespaces", message)
-        return None
+        return why_no_gateway(self.clusters[export.cluster]) or why_no_gateway(self.clusters[importer])
 
     def carries(self, export: Export, importer: str) -> bool:
-        return self.connects(export.cluster, importer) and self.obstacle(export, importer) is None
+        return self.connects(export, importer) and self.obstacle(export, importer) is None
+
+
+def has_gateway(cluster: Object) -> bool:
+    return "serviceGateway" in cluster["spec"]
+
+
+def why_no_gateway(cluster: Object) -> Obstacle | None:
+    """Return why the member has no gateway, and starts none by itself."""
+    if has_gateway(cluster):
+        return None
+    command = f"federate service-gateway {(name := name_of(cluster))}"
+    if is_upstream_member(cluster):
+        why = f"cluster {name} was not created by Hanse, so its gateway needs the agent's image"
+        return Obstacle("NoGatewayImage", f"{why}; run `{command} --image IMAGE`")
+    if annotations_of(cluster).get(GATEWAY) == DISABLED:
+        return Obstacle("GatewayDisabled", f"the gateway of cluster {name} is disabled; run `{command}`")
+    return None
+
+
+def unsupported_ports(export: Export) -> Obstacle | None:
+    ports = export.service["spec"].get("ports") or () if export.service else ()
+    others = ", ".join(f"{port['port']}/{port['protocol']}" for port in ports if not is_tcp(port))
+    return Obstacle("UnsupportedProtocol", f"the gateways carry only TCP, not {others}") if others else None
 
 
 def why_clients_need_gateways(service_export: Object, is_routed: bool) -> str:

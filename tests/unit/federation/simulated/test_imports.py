@@ -10,12 +10,22 @@ import pytest_asyncio
 
 from cluster.api import resources
 from cluster.machinery.objects import copy_object
+from federation.api.resources import CLUSTERS
 from federation.membership.leave import leave
-from federation.multicluster.kinds import EXPORTS, IMPORTS, SERVICE_LABEL, definitions, schema_of
+from federation.multicluster.kinds import (
+    DISABLED,
+    EXPORTS,
+    GATEWAY,
+    IMPORTS,
+    NETWORK,
+    SERVICE_LABEL,
+    definitions,
+    schema_of,
+)
 from federation.multicluster.member import DEFINITIONS
 from tests.federations.simulated.exports import Lab, Member, with_namespace
 from tests.federations.simulated.settling import settle
-from tests.federations.simulated.stack import real_member, running_apiserver
+from tests.federations.simulated.stack import Stack, real_member, running_apiserver
 from tests.waiting import until, until_equal, until_passes
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -24,7 +34,14 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def federation(tmp_path_factory):
     async with running_apiserver(tmp_path_factory.mktemp("imports")) as stack:
-        yield stack, await stack.add_real_members("a", "b", scheduler=False)
+        clients = await stack.add_real_members("a", "b", scheduler=False)
+        for name in clients:
+            await share_network(stack, name)
+        yield stack, clients
+
+
+async def share_network(stack: Stack, name: str) -> None:
+    await stack.api.patch(CLUSTERS, name, {"metadata": {"labels": {NETWORK: "lab"}}})
 
 
 @pytest_asyncio.fixture(loop_scope="module")
@@ -177,7 +194,8 @@ async def test_endpoints_are_updated_and_removed_when_a_cluster_leaves(lab: Lab)
     await leave(lab.stack.api, "b")
     await until_equal(lambda: lab.a.addresses("api"), ["10.1.0.3"])
     await lab.b.client.delete(EXPORTS, "api", namespace=lab.b.namespace)
-    await lab.stack.join({"b": lab.b.client})  # it imports the earlier exports
+    await lab.stack.join({"b": lab.b.client})
+    await share_network(lab.stack, "b")  # it imports the earlier exports
     await until_equal(lambda: lab.b.addresses("api"), ["10.1.0.3"])
 
 
@@ -195,6 +213,7 @@ async def test_endpoints_of_a_lost_member_are_removed(lab: Lab) -> None:
     await lab.b.serve("cart", "10.2.0.9")
     async with real_member(controllers="", scheduler=False) as client:
         await lab.stack.join({"lost": client})
+        await share_network(lab.stack, "lost")
         await (await with_namespace(client, "lost", lab.b.namespace)).serve("cart", "10.1.0.9")
         await until_equal(lambda: lab.b.addresses("cart"), ["10.1.0.9", "10.2.0.9"])
     await until_equal(lambda: lab.b.addresses("cart"), ["10.2.0.9"])
@@ -202,6 +221,8 @@ async def test_endpoints_of_a_lost_member_are_removed(lab: Lab) -> None:
 
 
 async def test_endpoints_are_withdrawn_while_pod_networks_overlap(lab: Lab) -> None:
+    disabled = {"metadata": {"annotations": {GATEWAY: DISABLED}}, "spec": {"serviceGateway": None}}
+    await lab.stack.api.patch(CLUSTERS, "b", disabled)
     await lab.a.serve("web", "10.244.0.5")
     await until_equal(lambda: lab.b.addresses("web"), ["10.244.0.5"])
     for member in (lab.a, lab.b):

@@ -17,7 +17,7 @@ from federation.dns.cluster_problems import problems_in
 from federation.dns.recordsets import from_spec
 from federation.dns_server.service import DnsServerSettings, serve
 from federation.membership.remedies import restarts_only_services
-from federation.multicluster.kinds import EXPORTS, SERVICE_LABEL
+from federation.multicluster.kinds import ALLOW, EXPORTS, SERVICE_LABEL, UNENCRYPTED
 from federation.placement.rendering.node_ports import NODE_PORTS, PER_MEMBER
 from federation.problems.find import Observed, find_problems
 from tests.federations.names import Names
@@ -359,6 +359,7 @@ async def test_export_of_a_pull_mode_member_is_imported_with_its_load_balancer(s
     await shop.balance("one", "cart", "192.0.2.77")
     await shop.serve("one", "cart")
     export = obj(EXPORTS.api_version, EXPORTS.kind, "cart", "shop")
+    export["metadata"]["annotations"] = {UNENCRYPTED: ALLOW}
     await until_passes(lambda: shop.members["one"].client.create(EXPORTS, export), "ServiceExports to be served")
 
     async def imported():

@@ -13,11 +13,12 @@ import pytest_asyncio
 from cluster.api import resources
 from cluster.api.printers.formats import condition
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of, key_of
 from cluster.machinery.status_errors import Forbidden, Invalid
 from federation.api.resources import CLUSTERS
 from federation.host.fleet import Fleet
 from federation.host.lifecycle.guard_checks import guard_warnings
+from federation.host.lifecycle.new_defaults import exported_services
 from federation.membership.leave import leave
 from federation.multicluster.gateway import controller, topology
 from federation.multicluster.gateway.certificates import AUTHORITY
@@ -25,7 +26,16 @@ from federation.multicluster.gateway.installation import READY
 from federation.multicluster.gateway.manifest import KINDS, NETWORK_POLICIES
 from federation.multicluster.gateway.settings import KEY, NAME, Link, Peer, credentials_of, peers_of
 from federation.multicluster.gateway.topology import CLIENT_NAMESPACES
-from federation.multicluster.kinds import EXPORTS, IMPORTED, THROUGH_GATEWAY, UNENCRYPTED
+from federation.multicluster.kinds import (
+    ALLOW,
+    DISABLED,
+    EXPORTS,
+    FORBID,
+    GATEWAY,
+    IMPORTED,
+    THROUGH_GATEWAY,
+    UNENCRYPTED,
+)
 from federation.multicluster.writing import delete
 from federation.placement.tenancy.allowed_clusters import NAMES
 from tests.federations.simulated.exports import PORT, Lab, Member, with_namespace
@@ -65,7 +75,29 @@ async def lab(federation) -> Lab:
 
 
 async def configure(stack: Stack, name: str, settings: Object | None) -> None:
-    await stack.api.patch(CLUSTERS, name, {"spec": {"serviceGateway": settings}})
+    """Do what `federate service-gateway` does."""
+    metadata = {"annotations": {GATEWAY: DISABLED if settings is None else None}}
+    await stack.api.patch(CLUSTERS, name, {"metadata": metadata, "spec": {"serviceGateway": settings}})
+
+
+async def without_gateways(lab: Lab) -> None:
+    """Return to the state of a new federation, in which nothing is exported."""
+    for member in (lab.a, lab.b):
+        for export in (await member.client.list(EXPORTS))["items"]:
+            await delete(member, EXPORTS, key_of(export))
+    await settle()
+    for name in NODES:
+        await lab.stack.api.patch(CLUSTERS, name, {"spec": {"serviceGateway": None}})
+        await until_equal(partial(state, lab.stack, name), "")
+
+
+async def choose(member: Member, name: str, value: str | None) -> None:
+    patch = {"metadata": {"annotations": {UNENCRYPTED: value}}}
+    await member.client.patch(EXPORTS, name, patch, namespace=member.namespace)
+
+
+async def choose_for_all(lab: Lab, value: str | None) -> None:
+    await lab.stack.api.patch(resources.NAMESPACES, KEY.namespace, {"metadata": {"annotations": {UNENCRYPTED: value}}})
 
 
 async def state(stack: Stack, name: str) -> str:
@@ -94,8 +126,8 @@ async def slices(member: Member, label: str = THROUGH_GATEWAY) -> list[Object]:
     ]
 
 
-async def connect(member: Member) -> Object:
-    (endpoint_slice,) = await until(partial(slices, member), "the slice for the gateway")
+async def connect(member: Member, label: str = THROUGH_GATEWAY) -> Object:
+    (endpoint_slice,) = await until(partial(slices, member, label), "the slice for the gateway")
     name, endpoints = endpoint_slice["metadata"]["name"], {"endpoints": [{"addresses": [GATEWAY_POD]}]}
     return await member.client.patch(resources.ENDPOINT_SLICES, name, endpoints, namespace=member.namespace)
 
@@ -132,11 +164,80 @@ async def test_export_gets_a_link_that_survives_a_restart_of_the_federation(lab:
     ],
 )
 async def test_service_that_no_gateway_can_carry_says_why(lab: Lab, spec: Object, reason: str) -> None:
-    await lab.a.serve("web", POD, **spec)
+    await lab.a.serve("web", POD, **spec, **({} if "clusterIP" in spec else {"type": "NodePort"}))
     await until_equal(lambda: lab.a.condition("web", "GatewayReady"), ("False", reason))
-    why = "GatewayRequired" if reason == "TooManyPorts" else "OverlappingPodNetworks"
-    assert await lab.a.condition("web", "EndpointsReachable") == ("False", why)
+    assert await lab.a.condition("web", "EndpointsReachable") == ("False", "GatewayRequired")
+    await settle()
     assert (await lab.b.addresses("web"), await links(lab.b)) == ([], [])
+    await choose(lab.a, "web", ALLOW)
+    await settle()
+    assert await lab.b.addresses("web") == ([] if reason in ("HeadlessService", "TooManyPorts") else [NODES["a"]])
+
+
+async def test_gateways_start_for_an_export_that_they_can_carry_and_no_other_path_is_taken(lab: Lab) -> None:
+    await without_gateways(lab)
+    await lab.a.serve("dns", POD, type="NodePort", ports=[{**PORT, "protocol": "UDP"}])
+    await until_equal(lambda: lab.a.condition("dns", "GatewayReady"), ("False", "UnsupportedProtocol"))
+    await settle()
+    assert [await state(lab.stack, name) for name in NODES] == ["", ""]
+
+    await lab.a.serve("web", POD, type="NodePort")
+    await until(partial(slices, lab.b), "the slice for the gateway")
+    await settle()
+    assert (await lab.b.addresses("web"), await lab.b.addresses("dns")) == ([], [])
+    await connect(lab.b)
+    await until_equal(lambda: lab.a.condition("web", "GatewayReady"), ("True", "Connected"))
+
+    await configure(lab.stack, "b", None)
+    await until_equal(lambda: lab.a.condition("web", "GatewayReady"), ("False", "GatewayDisabled"))
+    await settle()
+    assert (await lab.b.addresses("web"), await state(lab.stack, "b")) == ([], "")
+
+
+async def test_member_of_another_distribution_needs_an_image() -> None:
+    cluster = {"metadata": {"name": "eks"}, "spec": {}, "status": {"upstream": True}}
+    assert "`federate service-gateway eks --image IMAGE`" in topology.why_no_gateway(cluster).message
+    assert topology.why_no_gateway({**cluster, "spec": {"serviceGateway": {"image": "agent"}}}) is None
+
+
+async def test_upgrade_keeps_each_path_until_a_gateway_replaces_it(lab: Lab, monkeypatch) -> None:
+    async def record(*, is_upgraded: bool) -> dict[str, str]:
+        clusters = {name: await lab.stack.api.get(CLUSTERS, name) for name in NODES}
+        changes = await exported_services.check(Fleet(lab.stack.api, clusters, {"a": lab.a, "b": lab.b}))
+        for change in changes:
+            if is_upgraded or not change.needs_release:
+                await change.record()
+        return {re.search(r"/(\w+)", change.text)[1]: change.text for change in changes}
+
+    async def addresses() -> list[list[str]]:
+        return [await lab.b.addresses(name) for name in names]
+
+    await without_gateways(lab)
+    names = ("web", "blocked", "dns")
+    with monkeypatch.context() as earlier:
+        earlier.setattr(topology.Topology, "lacks_consent", lambda *_: False)
+        earlier.setattr(topology.Topology, "missing_gateways", lambda *_: [])
+        for name in names:
+            await lab.a.serve(
+                name, POD, type="NodePort", ports=[{**PORT, "protocol": "UDP"} if name == "dns" else PORT]
+            )
+        await until_equal(addresses, [[NODES["a"]]] * 3)
+        await lab.stack.stop_manager()
+    plan = await record(is_upgraded=False)
+    assert "until Service gateways have started" in plan["web"]
+    assert re.search("stays unencrypted for b, .*only TCP, not 80/UDP", plan["dns"])
+
+    await lab.stack.start_manager()
+    await settle()
+    assert await addresses() == [[NODES["a"]]] * 3
+    await connect(lab.b, f"{THROUGH_GATEWAY},{IMPORTED}=web")
+    result = await record(is_upgraded=True)
+    assert ("only through the gateways" in result["web"], "have not connected" in result["blocked"]) == (True, True)
+    await settle()
+    assert await addresses() == [[GATEWAY_POD], [NODES["a"]], [NODES["a"]]]
+    exports = [await lab.a.client.get(EXPORTS, name, namespace=lab.a.namespace) for name in names]
+    assert [annotations_of(each).get(UNENCRYPTED) for each in exports] == [None, ALLOW, ALLOW]
+    assert await record(is_upgraded=True) == {}
 
 
 async def test_full_gateway_is_reported_and_still_configured(lab: Lab, monkeypatch) -> None:
@@ -177,6 +278,7 @@ async def test_cluster_that_a_namespace_may_not_use_neither_exports_nor_imports(
     await configure(lab.stack, "b", None)
     for member in (lab.b, lab.a):
         await member.serve("web", POD, type="NodePort")
+        await choose(member, "web", ALLOW)
     await until_equal(lambda: lab.a.addresses("web"), sorted([POD, NODES["b"]]))
     await lab.stack.stop_manager()
     metadata = {"name": lab.a.namespace, "annotations": {NAMES: "a"}}
@@ -196,6 +298,7 @@ async def test_cluster_that_a_namespace_may_not_use_neither_exports_nor_imports(
 async def test_restricted_export_takes_no_open_path(lab: Lab, clients: str, gateway: Object | None) -> None:
     await configure(lab.stack, "b", None)
     await lab.a.serve("web", POD, type="NodePort")
+    await choose(lab.a, "web", ALLOW)
     await until_equal(lambda: lab.b.addresses("web"), [NODES["a"]])
     await lab.stack.stop_manager()
     await configure(lab.stack, "b", gateway)
@@ -207,17 +310,19 @@ async def test_restricted_export_takes_no_open_path(lab: Lab, clients: str, gate
     await until_equal(lambda: lab.b.addresses("web"), [])
 
 
-async def test_federation_can_forbid_unencrypted_imports(lab: Lab) -> None:
-    async def annotate(value: str | None) -> None:
-        patch = {"metadata": {"annotations": {UNENCRYPTED: value}}}
-        await lab.stack.api.patch(resources.NAMESPACES, KEY.namespace, patch)
-
+async def test_federation_can_allow_or_forbid_unencrypted_imports(lab: Lab) -> None:
+    annotate = partial(choose_for_all, lab)
+    await annotate(ALLOW)
     await lab.a.serve("web", POD, type="NodePort", ports=[PORT, {"name": "udp", "port": 53, "protocol": "UDP"}])
     await connect(lab.b)
     await until_equal(lambda: lab.b.addresses("web"), [GATEWAY_POD, NODES["a"]])
     with pytest.raises(Forbidden, match="must be Allow or Forbid"):
         await annotate("forbid")
-    await annotate("Forbid")
+    await choose(lab.a, "web", FORBID)
+    await until_equal(lambda: lab.b.addresses("web"), [GATEWAY_POD])
+    await choose(lab.a, "web", ALLOW)
+    await until_equal(lambda: lab.b.addresses("web"), [GATEWAY_POD, NODES["a"]])
+    await annotate(FORBID)
     await until_equal(lambda: lab.b.addresses("web"), [GATEWAY_POD])
     await until_equal(lambda: lab.a.condition("web", "EndpointsReachable"), ("False", "GatewayRequired"))
     await configure(lab.stack, "b", None)
@@ -233,6 +338,7 @@ async def test_disabling_removes_everything_and_an_import_keeps_its_path_until_t
     for kind in KINDS:
         assert (await lab.b.client.list(kind, field_selector=f"metadata.name={NAME}"))["items"] == []
     await lab.a.serve("web", POD, type="NodePort")
+    await choose(lab.a, "web", ALLOW)
     await until_equal(lambda: lab.b.addresses("web"), [NODES["a"]])
     await configure(lab.stack, "b", {})
     await until(partial(slices, lab.b), "the slice for the gateway")
