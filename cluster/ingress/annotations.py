@@ -1,8 +1,8 @@
 """
 Parse Ingress annotations: Hanse's own and those of ingress-nginx. No I/O.
 
-An annotation either behaves as in ingress-nginx or is reported. If a reported one restricts access, the route denies
-all requests instead of serving them without the restriction.
+An annotation either behaves as in ingress-nginx or is reported. Unless a reported one is known to be harmless, the
+route denies all requests instead of serving them without a restriction. That includes other controllers' annotations.
 """
 
 import re
@@ -13,10 +13,11 @@ from cluster.ingress.limits import MAX_PROBLEMS, shortened
 from cluster.ingress.nginx import access, catalog, values, variables
 from cluster.ingress.nginx.access import Given, Secret
 from cluster.ingress.options import DEFAULT_TIMEOUT, MAX_HEADER_BYTES, Cors, Options
+from cluster.ingress.restrictions.catalog import applies_to_host, is_harmless
+from cluster.ingress.restrictions.review import NGINX as NGINX, UNSUPPORTED, Denial, effective, review
 from cluster.ingress.routes import Filter, Header, HeaderFilter, NewPath, PathChange, Redirect, Rewrite
 from cluster.machinery.names import dns_subdomain
 
-NGINX = "nginx.ingress.kubernetes.io/"
 OWN = "hanse.io/"
 MAX_ORIGINS = 200
 MAX_ALIASES = 100
@@ -58,9 +59,20 @@ class AnnotationSettings:
     aliases: tuple[str, ...] = ()
     """More names for the hosts of the Ingress."""
     canary: Canary | None = None
-    closed: bool = False
-    """Deny all requests, because an access restriction is invalid or unsupported."""
+    denials: tuple[Denial, ...] = ()
+    """The access restrictions that are invalid or unsupported. If there are any, all requests are denied."""
+    restrictions: tuple[str, ...] = ()
+    """The annotations that ask for an access restriction that Hanse has."""
     problems: tuple[str, ...] = ()
+    """The other annotations that do not have their effect."""
+
+    @property
+    def restricts_access(self) -> bool:
+        return bool(self.denials) or self.options.restricts_access
+
+
+class UnknownSecret(Exception):
+    """Raised instead of returning a Secret by a caller that cannot read it. Its annotation is then skipped."""
 
 
 Reader = Callable[[AnnotationSettings, Given, Secret], AnnotationSettings]
@@ -68,20 +80,26 @@ Reader = Callable[[AnnotationSettings, Given, Secret], AnnotationSettings]
 
 def read_annotations(annotations: Mapping[str, str], secret: Secret) -> AnnotationSettings:
     """Parse the annotations. `secret` returns the data of a Secret in the same namespace, empty if it is missing."""
-    by_name = {name.removeprefix(NGINX): value for name, value in annotations.items() if name.startswith(NGINX)}
+    annotations = effective(annotations)
+    reviewed = review(annotations)
+    by_name, denials = reviewed.given, reviewed.denials
     settings = AnnotationSettings()
-    denials: list[str] = []
     problems: list[str] = []
     for name in sorted(by_name):
         try:
             settings = PARSERS.get(name, _unparsed(name))(settings, by_name, secret)
+        except UnknownSecret:
+            continue
         except ValueError as why:
-            if name in _FAIL_CLOSED:
-                denials.append(f"{name}: {why}, so all requests are denied")
+            if _fails_closed(name, by_name[name]):
+                denials.append(Denial(reviewed.sources[name], str(why), applies_to_host(name)))
             else:
-                problems.append(f"{name}: {why}")
+                problems.append(f"{reviewed.sources[name].removeprefix(NGINX)}: {why}")
             if name == "canary":  # an invalid canary gets no traffic instead of all of it
                 settings = replace(settings, canary=Canary())
+    authenticated = settings.options.external_auth.headers if settings.options.external_auth else ()
+    if forged := reviewed.replaced_headers.difference(map(str.lower, authenticated)):
+        settings = _with_filters(settings, HeaderFilter(remove=tuple(sorted(forged))))
     for name, on_response in ((f"{OWN}request-headers", False), (f"{OWN}response-headers", True)):
         if text := annotations.get(name):
             try:
@@ -89,12 +107,25 @@ def read_annotations(annotations: Mapping[str, str], secret: Secret) -> Annotati
             except ValueError as why:
                 problems.append(f"{name}: {why}")
     problems += [
-        f"{name}: this prefix is ignored; use {NGINX}"
-        for name in sorted(annotations)
-        if name.startswith(catalog.OTHER_PREFIXES) and name.partition("/")[2] not in by_name
+        f"{key.removeprefix(NGINX)}: snippets are not run; see {OWN}request-headers and {OWN}response-headers"
+        if "snippet" in key
+        else f"{key}: this prefix is ignored; use {NGINX}"
+        for key in reviewed.ignored
     ]
-    reported = [*denials, *settings.problems, *problems][:MAX_PROBLEMS]
-    return replace(settings, closed=bool(denials), problems=tuple(map(shortened, reported)))
+    return replace(
+        settings,
+        denials=tuple(denials),
+        restrictions=tuple(sorted({reviewed.sources[name] for name in by_name.keys() & _RESTRICTIONS})),
+        problems=tuple(map(shortened, [*settings.problems, *problems][:MAX_PROBLEMS])),
+    )
+
+
+def _fails_closed(name: str, value: str) -> bool:
+    """Return whether requests are denied if the annotation cannot be applied."""
+    if name in PARSERS:
+        return name in _RESTRICTIONS or name in ("permanent-redirect", "temporal-redirect")
+    is_known = name in catalog.BUILT_IN or name in catalog.MAIN_OF
+    return not (is_harmless(name, value) or (is_known and name not in catalog.ACCESS_CONTROLS))
 
 
 def _unparsed(name: str) -> Reader:
@@ -105,11 +136,11 @@ def _unparsed(name: str) -> Reader:
         if name in catalog.MAIN_OF:
             if catalog.MAIN_OF[name] not in annotations:
                 raise ValueError(f"has no effect without {catalog.MAIN_OF[name]}")
-        elif name in catalog.SNIPPETS:
-            raise ValueError(f"configuration snippets are not allowed; see {OWN}request-headers")
         elif name not in catalog.BUFFER_TUNING and annotations[name].strip().lower() not in built_in:
-            message = f"only {' or '.join(map(repr, built_in))} is supported" if built_in else "not supported"
-            raise ValueError(message if name in catalog.ACCESS_CONTROLS else f"{message}; the annotation is ignored")
+            supported = f"only {' or '.join(map(repr, built_in))} is supported" if built_in else ""
+            if _fails_closed(name, annotations[name]):
+                raise ValueError(supported or UNSUPPORTED)
+            raise ValueError(f"{supported or 'not supported'}; the annotation is ignored")
         return settings
 
     return read
@@ -329,12 +360,14 @@ PARSERS: Mapping[str, Reader] = {
     ),
 }
 """Parsers run in the alphabetical order of their annotations."""
-_FAIL_CLOSED = catalog.ACCESS_CONTROLS | {
-    "auth-tls-secret",
-    "auth-type",
-    "auth-url",
-    "whitelist-source-range",
-    "allowlist-source-range",
-    "denylist-source-range",
-}
-"""Annotations whose invalid value makes the route deny all requests."""
+_RESTRICTIONS = frozenset(
+    {
+        "auth-tls-secret",
+        "auth-type",
+        "auth-url",
+        "whitelist-source-range",
+        "allowlist-source-range",
+        "denylist-source-range",
+    }
+)
+"""The access restrictions that have a parser."""

@@ -7,6 +7,9 @@ from dataclasses import replace
 from cluster.ingress.annotations import Canary
 from cluster.ingress.routes import Host, PathKind, Route, ServicePort, Share, ValueMatch, in_order
 
+WEAKER_PRIMARY = "its primary does not have its access restrictions"
+"""The problem of a canary route that denies its share of the requests."""
+
 
 def with_canaries(
     routes: Iterable[Route], canaries: Iterable[tuple[Canary, tuple[Route, ...]]]
@@ -17,8 +20,8 @@ def with_canaries(
     used: set[int] = set()
     problems = []
     for canary, own in canaries:
-        for part in own:
-            number = primaries.get(_route_key(part))
+        for requested in own:
+            part, number = requested, primaries.get(_route_key(requested))
             if number is None:
                 problems.append((part, f"no Ingress serves {part.location} in this namespace"))
                 continue
@@ -29,6 +32,10 @@ def with_canaries(
                 problems.append((part, f"{primary.owner} does not forward requests for {part.location}"))
             else:
                 used.add(number)
+                pairs = zip(part.options.restrictions, primary.options.restrictions, strict=True)
+                if any(wanted and wanted != applied for wanted, applied in pairs):
+                    part = part.denied()
+                    problems.append((part, WEAKER_PRIMARY))
                 if _balancing(part) not in (_balancing(primary), ("", "", "")):
                     problems.append((part, f"the affinity and load balancing of {primary.owner} apply instead"))
                 all_routes += _by_request(canary, part, primary)

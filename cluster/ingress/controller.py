@@ -17,6 +17,7 @@ from cluster.ingress.external_addresses import Verdict
 from cluster.ingress.haproxy.configuration import Refusal
 from cluster.ingress.haproxy.manager import HaproxyManager, ReloadFailed
 from cluster.ingress.merging import is_external_name, joined, services_of
+from cluster.ingress.restrictions.review import denied_service
 from cluster.ingress.routes import Endpoint, ServicePort, Traffic
 from cluster.machinery.objects import Key, Object, key_of
 
@@ -173,6 +174,8 @@ class IngressController:
     def _endpoints(self, target: ServicePort, silent: Collection[str] | None = None) -> tuple[Endpoint, ...]:
         key = Key(target.namespace, target.service)
         service = self._services.get(key)
+        if denied_service(service):  # its routes are closed too, but endpoints are applied sooner
+            return ()
         if service is not None and is_external_name(service):
             verdict = self._external(key)
             endpoints = external_endpoints(target, service, verdict.addresses)

@@ -11,11 +11,11 @@ from dataclasses import dataclass, replace
 from itertools import chain
 
 from cluster.api.acme.http_challenges import ACME_PATH
-from cluster.ingress.canaries import with_canaries
+from cluster.ingress.canaries import WEAKER_PRIMARY, with_canaries
 from cluster.ingress.certificates import names_in
 from cluster.ingress.ingresses import TABLE, ParsedIngress, as_regex, read_host
 from cluster.ingress.limits import MAX_PROBLEMS, Cost, shortened
-from cluster.ingress.merging import Note
+from cluster.ingress.merging import Note, denial_notes
 from cluster.ingress.nginx.passwords import milliseconds_to_check
 from cluster.ingress.options import BasicAuth, ClientAuth
 from cluster.ingress.reservations import holder_of, reserve
@@ -88,6 +88,7 @@ def merge_ingresses(
         for host in ingress.hosts | _served_aliases(ingress, named)
     }
     routes, default = _routes(primary, named, held)
+    routes = _with_denied_hosts(routes, primary, named, notes)
     ordered = in_order(_secured(route, client_auth, unprotected) for route in routes)
     for lost, winner in shadowed(ordered):
         notes.append(Note(lost.owner, "Shadowed", f"{lost.location} is served by {winner.owner}, which is older"))
@@ -95,7 +96,12 @@ def merge_ingresses(
         (ingress.canary, (*ingress.routes, *_alias_routes(ingress, named))) for ingress in by_age if ingress.canary
     ]
     ordered, problems = with_canaries(ordered, canaries)
-    notes += [Note(route.owner, "NotHonoured", f"canary: {problem}") for route, problem in problems]
+    restricted = {ingress.owner: ingress.own_restrictions for ingress in by_age}
+    for route, problem in problems:
+        if problem == WEAKER_PRIMARY and (denied := restricted[route.owner]):
+            notes += denial_notes(route.owner, denied)
+        else:
+            notes.append(Note(route.owner, "NotHonoured", f"canary: {problem}"))
     certificates = (own_certificate, *_certificates(primary, certificate_of, held, client_auth, notes))
     listeners = (
         Listener("http", ports[0], Protocol.HTTP, TABLE),
@@ -230,6 +236,31 @@ def _routes(
     return routes, default
 
 
+def _with_denied_hosts(
+    routes: Sequence[Route], ingresses: Iterable[ParsedIngress], named: Collection[Host], notes: list[Note]
+) -> list[Route]:
+    """Deny all paths of the hosts whose restriction cannot be enforced, except for ACME challenges."""
+    causes = {
+        host: ingress.owner
+        for ingress in ingresses
+        if ingress.denies_hosts
+        for host in ingress.hosts | _served_aliases(ingress, named)
+    }
+    result, has_root = [], set()
+    for route in routes:
+        if route.host not in causes or route.match.path.startswith(ACME_PATH):
+            result.append(route)
+            continue
+        result.append(route.denied())
+        if route.match == Match():
+            has_root.add(route.host)
+        if route.owner != (cause := causes[route.host]):
+            message = f"All requests for {route.host} are denied, because of an annotation of {cause}; see its Events"
+            notes.append(Note(route.owner, "HostDenied", message))
+    # The cluster's default backend would get the remaining paths.
+    return result + [Route(TABLE, cause, host).denied() for host, cause in causes.items() if host not in has_root]
+
+
 def _secured(route: Route, client_auth: Mapping[_Site, ClientAuth], unprotected: set[_Site]) -> Route:
     site = route.owner.namespace, route.host
     if site in unprotected:
@@ -270,4 +301,4 @@ def _bounded(notes: Iterable[Note]) -> Iterator[Note]:
     for note in dict.fromkeys(notes):
         counts[note.owner] += 1
         if counts[note.owner] <= MAX_PROBLEMS:
-            yield replace(note, message=shortened(note.message))
+            yield note if note.denied else replace(note, message=shortened(note.message))  # keep its command

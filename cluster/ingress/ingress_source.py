@@ -14,12 +14,14 @@ from cluster.api.ingress_names import HOST_RESERVATIONS
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.ingress.certificates import certificate_in
 from cluster.ingress.ingress_merge import Reservations, merge_ingresses
 from cluster.ingress.ingresses import ParsedIngress, owner_of, read_ingress
 from cluster.ingress.merging import Note
 from cluster.ingress.publication import revision_of
 from cluster.ingress.reservations import holder_of, record_of
+from cluster.ingress.restrictions.review import Denied, denied_service
 from cluster.ingress.routes import Certificate, Host, Revision, Traffic
 from cluster.ingress.writes import write_all
 from cluster.machinery.objects import Key, Object, key_of
@@ -29,6 +31,8 @@ log = logging.getLogger(__name__)
 
 INGRESSES = resources.named("ingresses.networking.k8s.io")
 CLASSES = resources.named("ingressclasses.networking.k8s.io")
+REMINDER_INTERVAL = 1200.0
+"""Seconds after which a denial is reported again, because Events expire after an hour."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +40,8 @@ class _Cached:
     version: str
     secrets: dict[Key, str]
     """The versions of the Secrets that the annotations refer to."""
+    services: dict[Key, Denied | None]
+    """What the annotations of its Services have denied."""
     parsed: ParsedIngress
 
 
@@ -46,6 +52,7 @@ class IngressSource:
         ports: The HTTP and HTTPS ports.
         changed: Called when `traffic` may have changed.
         reserve_hosts: Whether each host belongs to the namespace that used it first.
+        service: Returns a Service, or None if it does not exist.
     """
 
     def __init__(
@@ -57,7 +64,9 @@ class IngressSource:
         ports: tuple[int, int],
         changed: Callable[[], None],
         reserve_hosts: bool = False,
+        service: Callable[[Key], Object | None] = lambda _: None,
     ) -> None:
+        self._service = service
         self._client, self._events, self._secret = client, events, secret
         self._own_certificate, self._ports = own_certificate, ports
         self.ingresses = Informer(client, INGRESSES)
@@ -68,7 +77,8 @@ class IngressSource:
         """The ConfigMap that the last merge read, and the data that it should have."""
         self._read: dict[Key, _Cached] = {}
         self._pem: dict[Key, tuple[str, str]] = {}
-        self._reported: set[Note] = set()
+        self._reported: dict[Note, float] = {}
+        """When each problem was last reported."""
 
         def on_change(_: Object) -> None:
             changed()
@@ -132,18 +142,25 @@ class IngressSource:
             known is not None
             and known.version == version
             and all(_version(self._secret(name)) == seen for name, seen in known.secrets.items())
+            and all(denied_service(self._service(name)) == seen for name, seen in known.services.items())
         ):
             return known
         secrets: dict[Key, str] = {}
+        services: dict[Key, Denied | None] = {}
+
+        def service(name: Key) -> Object | None:
+            services[name] = denied_service(self._service(name))
+            return self._service(name)
+
         try:
-            parsed = read_ingress(ingress, partial(self._content, key.namespace, secrets))
+            parsed = read_ingress(ingress, partial(self._content, key.namespace, secrets), service)
         except Exception as error:  # one Ingress must not stop the others
             log.exception("cannot parse Ingress %s", key)
             note = Note(
                 owner_of(ingress), "Refused", f"The Ingress is not served: {type(error).__name__} while parsing it"
             )
             parsed = ParsedIngress(note.owner, notes=(note,))
-        return _Cached(version, secrets, parsed)
+        return _Cached(version, secrets, services, parsed)
 
     def _content(self, namespace: str, used: dict[Key, str], name: str) -> dict[str, bytes]:
         """Return the data of a Secret. `name` may include a namespace; any but the Ingress's own gives no data."""
@@ -164,13 +181,18 @@ class IngressSource:
     # --- leader only ---
 
     def record_events(self, notes: Iterable[Note]) -> None:
-        """Record a Warning Event for each new problem with an Ingress."""
-        notes = set(notes)
-        for note in sorted(notes - self._reported, key=lambda note: (note.owner, note.reason, note.message)):
+        """Record a Warning Event for each new problem with an Ingress, and repeat those about denied requests."""
+        notes, now = set(notes), monotonic()
+        reported = {
+            note: time
+            for note, time in self._reported.items()
+            if note in notes and (now - time < REMINDER_INTERVAL or not (note.denied or note.reason == "HostDenied"))
+        }
+        for note in sorted(notes - reported.keys(), key=lambda note: (note.owner, note.reason, note.message)):
             ingress = self.ingresses.get(Key(note.owner.namespace, note.owner.name))
             if ingress is not None and note.owner.kind == "Ingress":
                 self._events.record(ingress, "Warning", note.reason, note.message)
-        self._reported = notes
+        self._reported = dict.fromkeys(notes, now) | reported
 
     async def write_reservations(self) -> None:
         """Record the hosts of the last merge. Raises ApiError."""

@@ -1,13 +1,15 @@
 """Translate one networking.k8s.io/v1 Ingress into routes. cluster.ingress.ingress_merge combines them. No I/O."""
 
+import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from cluster.api.acme.http_challenges import ACME_PATH, INGRESS_PORT
 from cluster.ingress.annotations import NGINX, OWN, AnnotationSettings, Canary, read_annotations
 from cluster.ingress.limits import BYTES_PER_ROUTE, Cost
-from cluster.ingress.merging import Note
+from cluster.ingress.merging import Note, denial_notes
 from cluster.ingress.options import ClientAuth, Options
+from cluster.ingress.restrictions.review import Denial, Denied, denied_service
 from cluster.ingress.routes import (
     ANY_HOST,
     FixedResponse,
@@ -25,6 +27,7 @@ from cluster.ingress.routes import (
 from cluster.machinery.objects import Key, Object
 
 TABLE = INGRESS_PORT
+_PLAIN_OR_GLOB = re.compile(r"/[A-Za-z0-9/_~.-]*[A-Za-z0-9_~*-]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +63,10 @@ class ParsedIngress:
     client_auth: ClientAuth | None = None
     regex_hosts: frozenset[Host] = frozenset()
     """The hosts on which the Ingress turns paths into regular expressions."""
+    denies_hosts: bool = False
+    """Whether a restriction that cannot be enforced also concerns the other Ingresses of its hosts."""
+    own_restrictions: Denied | None = None
+    """For a canary that restricts access: the report for the case that its primary restricts it differently."""
 
 
 def owner_of(ingress: Object) -> Owner:
@@ -67,12 +74,17 @@ def owner_of(ingress: Object) -> Owner:
     return Owner(metadata.get("creationTimestamp") or "", metadata.get("namespace") or "", metadata["name"])
 
 
-def read_ingress(ingress: Object, secret: Callable[[str], Mapping[str, bytes]] = lambda _: {}) -> ParsedIngress:
+def read_ingress(
+    ingress: Object,
+    secret: Callable[[str], Mapping[str, bytes]] = lambda _: {},
+    service: Callable[[Key], Object | None] = lambda _: None,
+) -> ParsedIngress:
     """Parse an Ingress. `secret` returns the data of a Secret in the same namespace, empty if it is missing."""
     owner, spec = owner_of(ingress), ingress.get("spec") or {}
     annotations = ingress["metadata"].get("annotations") or {}
     settings = read_annotations(annotations, secret)
-    notes = [Note(owner, "NotHonoured", problem) for problem in settings.problems]
+    notes = denial_notes(owner, Denied.of("Ingress", ingress, settings.denials))
+    notes += [Note(owner, "NotHonoured", problem) for problem in settings.problems]
     options = settings.options
     tls = tuple(_tls(owner, spec, options.client_auth.authorities if options.client_auth else ""))
     rules = [
@@ -81,7 +93,11 @@ def read_ingress(ingress: Object, secret: Callable[[str], Mapping[str, bytes]] =
     ]
     hosts = frozenset(host for host, _ in rules)
     count = sum(len(paths) + 1 for _, paths in rules) + 1
-    size = sum(len(value) for name, value in annotations.items() if name.startswith((NGINX, OWN)))
+    size = sum(
+        len(value)
+        for name, value in annotations.items()
+        if name.startswith((NGINX, OWN)) or name in settings.restrictions or "snippet" in name
+    )
     parsed = ParsedIngress(
         owner,
         hosts=hosts,
@@ -90,13 +106,14 @@ def read_ingress(ingress: Object, secret: Callable[[str], Mapping[str, bytes]] =
             routes=count * (1 + size // BYTES_PER_ROUTE),
             tls_hosts=sum(len(entry.hosts) or 1 for entry in tls),
         ),
-        restricts_access=settings.closed or options.restricts_access,
+        restricts_access=settings.restricts_access,
+        denies_hosts=any(denial.is_for_host for denial in settings.denials),
         client_auth=options.client_auth,
     )
     if parsed.cost.is_excessive:
         return parsed
     secure = {host for entry in tls for host in entry.hosts or (ANY_HOST,)}
-    make = _RouteBuilder(owner, settings, secure, notes)
+    make = _RouteBuilder(owner, settings, secure, notes, service)
     routes: list[Route] = []
     for host, paths in rules:
         if settings.app_root:
@@ -107,6 +124,9 @@ def read_ingress(ingress: Object, secret: Callable[[str], Mapping[str, bytes]] =
     ]
     if settings.canary and spec.get("defaultBackend"):
         notes.append(Note(owner, "NotHonoured", "canary: spec.defaultBackend gets no traffic; use a rule"))
+    if settings.canary and settings.restrictions:
+        denials = (Denial(key, "a canary has the restrictions of its primary") for key in settings.restrictions)
+        parsed = replace(parsed, own_restrictions=Denied.of("Ingress", ingress, denials))
     return replace(
         parsed,
         routes=tuple(routes),
@@ -135,14 +155,22 @@ class _RouteBuilder:
     secure: Collection[Host]
     """The hosts of all TLS entries. An entry without hosts counts as ANY_HOST."""
     notes: list[Note]
+    service: Callable[[Key], Object | None]
 
     def is_regex(self, path: Object) -> bool:
         return self.settings.is_regex or self.settings.rewrite_target not in ("", path.get("path") or "/")
 
+    def _protects_more(self, path: Object) -> bool:
+        """Return whether other controllers restrict more than whole segments: `/admin.php` too, or all of `/a/*`."""
+        is_open_ended = path.get("pathType") == "ImplementationSpecific"
+        return (
+            is_open_ended and self.settings.restricts_access and bool(_PLAIN_OR_GLOB.fullmatch(path.get("path") or ""))
+        )
+
     def match(self, path: Object) -> Match:
         at = path.get("path") or "/"
         if path.get("pathType") != "Exact":
-            return as_regex(Match(at)) if self.is_regex(path) else Match(at)
+            return as_regex(Match(at)) if self.is_regex(path) or self._protects_more(path) else Match(at)
         if self.settings.is_regex:
             self.notes.append(Note(self.owner, "NotHonoured", "use-regex: paths of type Exact are matched exactly"))
         return Match(at, PathKind.EXACT)
@@ -165,8 +193,12 @@ class _RouteBuilder:
         return replace(options, redirect_to_https=secure, cookie_attributes=attributes)
 
     def route(self, host: Host, match: Match, backend: Object) -> Route:
-        if self.settings.closed:
-            return Route(TABLE, self.owner, host, match, (Share(FixedResponse(403)),))
+        name = (backend.get("service") or {}).get("name")
+        denied = denied_service(self.service(Key(self.owner.namespace, name))) if name else None
+        if denied:
+            self.notes.extend(denial_notes(self.owner, denied))
+        if denied or self.settings.denials:
+            return Route(TABLE, self.owner, host, match).denied()
         filters = self.settings.filters
         if match.path == self.settings.rewrite_target or match.path.startswith(ACME_PATH):
             filters = tuple(

@@ -9,7 +9,7 @@ from cluster.api.ingress_names import GATEWAY_MANAGER, INGRESS_MANAGER, MANAGER_
 from cluster.client.informer import Informer
 from cluster.client.leader_election import ElectionSettings, LeaderElector, LeadershipLost
 from cluster.client.rest import ApiClient
-from cluster.ingress.ingress_source import IngressSource
+from cluster.ingress.ingress_source import REMINDER_INTERVAL, IngressSource
 from cluster.ingress.merging import Note
 from cluster.ingress.node_endpoints import addresses
 from cluster.ingress.publication import POLL_INTERVAL, AddressPublication, ready_proxies
@@ -76,7 +76,7 @@ class IngressLeader:
         self._began()
         try:
             while True:
-                await self._trigger.next(POLL_INTERVAL if self._publication.is_waiting else None)
+                await self._trigger.next(POLL_INTERVAL if self._publication.is_waiting else REMINDER_INTERVAL)
                 try:
                     await self._write()
                 except ApiError as error:

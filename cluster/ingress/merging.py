@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
+from cluster.ingress.restrictions.review import Denied
 from cluster.ingress.routes import Endpoint, Owner, ServicePort, Traffic, in_order
 from cluster.machinery.objects import Key, Object, key_of
 
@@ -14,6 +15,12 @@ class Note:
     owner: Owner
     reason: str
     message: str
+    denied: Denied | None = None
+    """The object to correct, if its annotations make the owner's routes deny requests."""
+
+
+def denial_notes(owner: Owner, denied: Denied) -> list[Note]:
+    return [Note(owner, "NotHonoured", message, denied) for message in denied.messages]
 
 
 def services_of(parts: Iterable[Traffic]) -> frozenset[ServicePort]:

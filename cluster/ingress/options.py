@@ -96,8 +96,12 @@ class Options:
     """An HAProxy load balancing algorithm. If empty, the less busy of two random Pods is used."""
 
     @property
+    def restrictions(self) -> tuple[object, ...]:
+        return self.allowed, self.denied, self.login, self.external_auth, self.client_auth
+
+    @property
     def restricts_access(self) -> bool:
-        return bool(self.allowed or self.denied or self.login or self.external_auth or self.client_auth)
+        return any(self.restrictions)
 
 
 DEFAULT_OPTIONS = Options()

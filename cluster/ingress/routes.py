@@ -271,6 +271,10 @@ class Share:
     filters: tuple[Filter, ...] = ()
 
 
+_REFUSALS = ((Share(FixedResponse(403)),), (Share(FixedResponse(500)),))
+"""The shares of an Ingress and of a Gateway's route whose restrictions cannot be enforced."""
+
+
 @dataclass(frozen=True, slots=True)
 class Route:
     table: str
@@ -296,11 +300,15 @@ class Route:
 
         A route that restricts access is replaced by a closed route for the directory that its path starts with.
         """
-        if not self.options.restricts_access and self.shares != (Share(FixedResponse(403)),):
+        if not self.options.restricts_access and self.shares not in _REFUSALS:
             return None
         start = _LITERAL.match(self.match.path[:256])
         directory = start[0].rpartition("/")[0] if start and start[0].startswith("/") else ""
         return replace(self.closed(), match=Match(directory or "/"))
+
+    def denied(self) -> "Route":
+        """Return a copy that responds with 403, in place of an access restriction that cannot be enforced."""
+        return replace(self, shares=(Share(FixedResponse(403)),), filters=(), options=DEFAULT_OPTIONS)
 
     def closed(self) -> "Route":
         """

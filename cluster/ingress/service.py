@@ -34,6 +34,7 @@ from cluster.ingress.leader import IngressLeader
 from cluster.ingress.limits import MAX_PROBLEMS, shortened
 from cluster.ingress.merging import Note, external_name_notes, external_names, is_external_name
 from cluster.ingress.node_endpoints import addresses_for_service, is_node_slice, offer, slice_of
+from cluster.ingress.restrictions.review import denied_service
 from cluster.ingress.routes import Certificate, Owner, Revision, ServicePort, Traffic
 from cluster.ingress.secrets import ReferencedSecrets
 from cluster.machinery.objects import Key, Object, key_of
@@ -100,6 +101,7 @@ class IngressService:
             settings.ports,
             self._trigger_sync,
             settings.reserve_hosts,
+            self._services.get,
         )
         self._gateways = GatewaySource(
             client,
@@ -155,12 +157,12 @@ class IngressService:
         self._gateways.trigger_sync()
 
     def _service_updated(self, old: Object, new: Object) -> None:
-        self._address_changed(old if is_external_name(old) else new)
+        self._address_changed(old if is_external_name(old) or denied_service(old) else new)
 
     def _address_changed(self, service: Object) -> None:
         if key_of(service) == SERVICE:
             self._leader.trigger_sync()
-        elif is_external_name(service):
+        elif is_external_name(service) or denied_service(service):
             self._trigger_sync()
 
     def _node_changed(self, node: Object) -> None:

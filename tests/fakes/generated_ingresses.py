@@ -23,11 +23,13 @@ def generated_text(generator: random.Random) -> str:
 
 
 def generated_ingress(generator: random.Random, name: str, host: str) -> Object:
-    annotations = {"auth-secret": "users"}
+    annotations: dict[str, str] = {}
     for annotation in generator.sample(ANNOTATIONS, 3):
         if MAIN_OF.get(annotation) in _ENABLING:
             annotations[MAIN_OF[annotation]] = _ENABLING[MAIN_OF[annotation]]
         annotations[annotation] = generated_text(generator)
+    if "auth-type" in annotations:
+        annotations.setdefault("auth-secret", "users")
     obj = ingress(name, host, "/", f"/{generated_text(generator)}", spec=None, **annotations)
     if generator.random() < 0.3:
         obj["metadata"]["annotations"][f"{OWN}request-headers"] = f"X-A: {generated_text(generator)}"

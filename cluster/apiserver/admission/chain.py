@@ -15,6 +15,7 @@ from cluster.apiserver.admission import (
     certificates,
     claim_status,
     event_rate_limit,
+    ingress_access,
     ingress_class,
     ingress_restriction,
     limit_ranger,
@@ -64,6 +65,7 @@ PLUGINS: tuple[type[Plugin], ...] = (
     pod_resize.NodeDeclaredFeatureValidator,
     pod_resize.PodResizeValidator,
     services_and_images.DenyServiceExternalIPs,
+    ingress_access.IngressAccess,
     network_policies.NetworkPoliciesUnenforced,
     event_rate_limit.EventRateLimit,
     # Upstream checks these permissions in the resources' storage; here they are plugins that cannot be disabled.

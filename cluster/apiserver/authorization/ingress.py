@@ -11,13 +11,12 @@ from cluster.api import resources
 from cluster.api.gateway_api.kinds import GATEWAY_CLASSES, GATEWAYS, managed_class_names
 from cluster.api.ingress_classes import is_managed_ingress
 from cluster.api.ingress_names import USER
+from cluster.api.ingress_secrets import authentication_secrets
 from cluster.api.resources import Resource
 from cluster.apiserver.requests import Attributes, Decision, ObjectReader, UserInfo
 from cluster.machinery.objects import Key, Object
 
 DEFAULT_CERTIFICATE = Key("kube-system", "ingress-default-certificate")
-AUTH_SECRET_ANNOTATIONS = ("nginx.ingress.kubernetes.io/auth-secret", "nginx.ingress.kubernetes.io/auth-tls-secret")
-"""Annotations that reference Secrets in the Ingress's namespace, optionally as `namespace/name`."""
 INGRESSES = resources.named("ingresses.networking.k8s.io")
 CLASSES = resources.named("ingressclasses.networking.k8s.io")
 
@@ -69,10 +68,7 @@ def _ingress_secrets(ingress: Object) -> Iterator[Key]:
     metadata = ingress["metadata"]
     for entry in (ingress.get("spec") or {}).get("tls") or ():
         yield Key(metadata["namespace"], entry.get("secretName") or "")
-    for annotation in AUTH_SECRET_ANNOTATIONS:
-        namespace, _, name = ((metadata.get("annotations") or {}).get(annotation) or "").rpartition("/")
-        if namespace in ("", metadata["namespace"]):
-            yield Key(metadata["namespace"], name)
+    yield from (Key(metadata["namespace"], name) for name in authentication_secrets(ingress))
 
 
 def _gateway_secrets(gateway: Object) -> Iterator[Key]:

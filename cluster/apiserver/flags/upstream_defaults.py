@@ -7,7 +7,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 SERVICE_CIDR = "10.0.0.0/24"
-_OWN_PLUGIN = "NetworkPoliciesUnenforced"
+_OWN_PLUGINS = ("NetworkPoliciesUnenforced", "IngressAccess")
 _SINGLE_FLAGS = ("--authentication-config", "--authorization-config", "--bind-address", "--service-account-key-file")
 _LIST_FLAGS = ("--authorization-mode", "--enable-admission-plugins", "--disable-admission-plugins")
 
@@ -20,8 +20,7 @@ def with_upstream_defaults(arguments: Sequence[str]) -> list[str]:
     authorizes = flags.authorization_config or "AlwaysAllow" not in modes
     anonymous = authorizes and not _configures_anonymous(flags.authentication_config)
     disabled = flags.disable_admission_plugins.split(",")
-    if _OWN_PLUGIN not in flags.enable_admission_plugins.split(","):
-        disabled.append(_OWN_PLUGIN)
+    disabled += [name for name in _OWN_PLUGINS if name not in flags.enable_admission_plugins.split(",")]
     return [
         *(["--anonymous-auth=true"] if anonymous else []),
         f"--service-cluster-ip-range={SERVICE_CIDR}",

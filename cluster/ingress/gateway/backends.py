@@ -7,6 +7,7 @@ from cluster.ingress.gateway.conditions import Condition
 from cluster.ingress.gateway.references import target_of
 from cluster.ingress.gateway.snapshot import Snapshot
 from cluster.ingress.merging import is_external_name
+from cluster.ingress.restrictions.review import denied_service
 from cluster.ingress.routes import Filter, FixedResponse, Mirror, ServicePort, Share
 from cluster.machinery.objects import Key, Object
 
@@ -83,6 +84,8 @@ def _port_of(route: Object, reference: Object, snapshot: Snapshot) -> tuple[Cond
     service = snapshot.service(target)
     if service is None:
         return unresolved("BackendNotFound", f"Service {target} not found")
+    if denied := denied_service(service):
+        return unresolved("RefNotPermitted", denied.messages[0])
     if is_external_name(service):
         return unresolved(
             "UnsupportedProtocol", f"the Service {target} has the type ExternalName, which is not supported"

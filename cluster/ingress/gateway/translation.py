@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 
 from cluster.api.gateway_api.kinds import managed_class_names
 from cluster.ingress.gateway.attachment import Attachment, attachments
-from cluster.ingress.gateway.backends import RESOLVED
+from cluster.ingress.gateway.backends import BROKEN, RESOLVED
 from cluster.ingress.gateway.conditions import Condition
 from cluster.ingress.gateway.grpc_routes import grpc_rules
 from cluster.ingress.gateway.http_routes import http_rules
@@ -20,6 +20,7 @@ from cluster.ingress.gateway.rules import Rule
 from cluster.ingress.gateway.snapshot import ServiceBinding, Snapshot
 from cluster.ingress.gateway.stream_routes import stream_rules
 from cluster.ingress.limits import BYTES_PER_ROUTE, Cost
+from cluster.ingress.restrictions.review import denied_route
 from cluster.ingress.routes import (
     Filter,
     Host,
@@ -28,6 +29,7 @@ from cluster.ingress.routes import (
     Protocol,
     Redirect,
     Route,
+    Share,
     Traffic,
     in_order,
 )
@@ -113,12 +115,8 @@ def translate(snapshot: Snapshot) -> Translation:
     return Translation(
         Traffic(
             listeners=tuple(_open_listeners(translated)),
-            routes=in_order(
-                route
-                for translated_route in routes
-                if not translated_route.has_no_valid_rules
-                for route in _routes(translated_route)
-            ),
+            # A route without a valid rule stays too: a broader route would serve its paths without its filters.
+            routes=in_order(route for translated_route in routes for route in _routes(translated_route)),
         ),
         translated,
         routes,
@@ -142,12 +140,19 @@ def _translated_routes(
         if not attached:
             continue
         try:
-            translated = TranslatedRoute(route, attached, tuple(RULES[route["kind"]](route, snapshot)))
+            translated = TranslatedRoute(route, attached, _rules(route, snapshot))
             message = budgets.charge(route["metadata"]["namespace"], _cost(translated).amounts)
         except Exception as error:  # one route must not stop the others
             log.exception("cannot translate %s", _owner(route))
             message = f"{type(error).__name__} while translating the route"
         yield TranslatedRoute(route, attached, (Rule((), (), error=message),)) if message else translated
+
+
+def _rules(route: Object, snapshot: Snapshot) -> tuple[Rule, ...]:
+    rules = RULES[route["kind"]](route, snapshot)
+    if denied := denied_route(route):
+        return tuple(Rule(rule.matches, (Share(BROKEN),), error=denied.messages[0]) for rule in rules)
+    return tuple(rules)
 
 
 def _cost(translated: TranslatedRoute) -> Cost:

@@ -19,6 +19,10 @@ local function ask(txn)
   headers["x-original-url"] = { txn.sf:req_fhdr("x-forwarded-proto") .. "://" .. txn.sf:req_fhdr("host") .. uri }
   headers["x-auth-request-redirect"] = { uri }
   headers["x-original-method"] = { txn.sf:method() }
+  -- Some servers decide by these, so a client must not supply them.
+  headers["x-original-uri"] = { uri }
+  headers["x-forwarded-uri"] = { uri }
+  headers["x-forwarded-method"] = { txn.sf:method() }
   local answer = core.httpclient():get({
     url = txn:get_var("txn.auth_url"),
     dst = txn:get_var("txn.auth_server"),

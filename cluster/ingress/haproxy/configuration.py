@@ -72,6 +72,7 @@ MAPS = (EXACT, PREFIXES, CASELESS, PARENTS, AUTHORITIES, SITES, WILDCARDS, CHALL
 _HOSTS_PER_LINE = 100
 """A line of a crt-list has at most 65,535 bytes."""
 _MAX_FILE_NAME = 200
+_DENIED = "Access is denied, because an access rule of the Ingress cannot be enforced. Its Events give the reason."
 SERVER_PROTOCOLS = {
     "HTTP": "",
     "HTTPS": " ssl verify none",
@@ -349,7 +350,8 @@ def _pool(route: Route, share: Share) -> Pool:
         options += " hash-key addr-port"
     if isinstance(share.target, FixedResponse):
         name = f"answer_{share.target.status}"
-        text = "content-type text/plain string 'The backend Service is not available.'"
+        message = _DENIED if share.target.status == 403 else "The backend Service is not available."
+        text = f"content-type text/plain string '{message}'"
         lines = (*lines, f"http-request return status {share.target.status} {text}")
     else:
         name = f"{share.target.namespace}_{share.target.service}_{share.target.port}"

@@ -1,14 +1,11 @@
 """
 The ingress-nginx annotations that have no parser of their own, and what happens to them.
 
-An annotation that is neither parsed nor listed here is reported as unsupported.
-docs/applications/ingress-annotations.md has the complete table.
+An annotation that is neither parsed nor listed here denies requests, unless cluster.ingress.restrictions knows
+that it is harmless. docs/applications/ingress-annotations.md has the complete table.
 """
 
 from collections.abc import Mapping
-
-OTHER_PREFIXES = ("ingress.kubernetes.io/", "nginx.org/", "nginx.com/")
-"""The prefix of ingress-nginx before 0.9, and those of F5's controller. ingress-nginx ignores them too."""
 
 PARAMETERS: Mapping[str, tuple[str, ...]] = {
     "affinity": (
@@ -76,9 +73,10 @@ BUILT_IN: Mapping[str, tuple[str, ...]] = {
 }
 """Annotation -> the values that ask for what HAProxy does anyway. Other values are reported."""
 
-ACCESS_CONTROLS = frozenset({"auth-tls-match-cn", "enable-global-auth", "global-rate-limit", "satisfy"})
-"""Unsupported annotations that restrict access. Unless the value is built in, the route denies all requests."""
-
-SNIPPETS = frozenset(
-    {"configuration-snippet", "server-snippet", "stream-snippet", "auth-snippet", "modsecurity-snippet"}
-)
+ACCESS_CONTROLS = frozenset(
+    {
+        "auth-secret", "auth-signin", "auth-tls-verify-client", "enable-global-auth", "enable-modsecurity",
+        "enable-owasp-core-rules", "proxy-ssl-verify", "satisfy",
+    }
+)  # fmt: skip
+"""The annotations of the tables above that ask for a restriction. If one has no effect, all requests are denied."""

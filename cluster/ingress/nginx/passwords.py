@@ -40,11 +40,12 @@ def milliseconds_to_check(hashed: str) -> int:
 
 
 def users_in(data: Mapping[str, bytes], *, is_map: bool) -> tuple[tuple[str, str], ...]:
-    """Return the names and hashes in a Secret: its keys and values, or the htpasswd file `auth`. Raises ValueError."""
+    """Return the names and hashes in a Secret: its keys and values, or its htpasswd file. Raises ValueError."""
     if is_map:
         users = [(name, hashed.decode(errors="replace").strip()) for name, hashed in sorted(data.items())]
     else:
-        lines = (line.strip() for line in data.get("auth", b"").decode(errors="replace").split("\n"))
+        file = data.get("auth") or data.get("htpasswd", b"")  # the keys of ingress-nginx and of F5's controller
+        lines = (line.strip() for line in file.decode(errors="replace").split("\n"))
         fields = (line.split(":", 2) for line in lines if ":" in line and not line.startswith("#"))
         users = [(parts[0], parts[1]) for parts in fields]
     if len(users) > MAX_USERS:

@@ -195,27 +195,29 @@ OPTIONS = {
 REPORTED = """
     affinity-canary-behavior=sticky affinity-mode=balanced auth-always-set-cookie=true auth-cache-duration=5m
     auth-cache-key=$remote_user auth-keepalive=4 auth-keepalive-requests=9 auth-keepalive-share-vars=true
-    auth-keepalive-timeout=9 auth-proxy-set-headers=a auth-request-redirect=/a auth-snippet=a auth-tls-error-page=/a
-    auth-tls-pass-certificate-to-upstream=true auth-tls-verify-depth=2 backend-protocol=FCGI configuration-snippet=a
+    auth-keepalive-timeout=9 auth-request-redirect=/a auth-snippet=etag auth-tls-error-page=/a
+    auth-tls-pass-certificate-to-upstream=true auth-tls-verify-depth=2 backend-protocol=FCGI configuration-snippet=etag
     connection-proxy-header=close custom-headers=a/b custom-http-errors=404 default-backend=a
-    disable-proxy-intercept-errors=true enable-access-log=true enable-modsecurity=true enable-opentelemetry=true
-    enable-owasp-core-rules=true enable-rewrite-log=true fastcgi-index=a fastcgi-params-configmap=a
+    disable-proxy-intercept-errors=true enable-access-log=true enable-opentelemetry=true
+    enable-rewrite-log=true fastcgi-index=a fastcgi-params-configmap=a
     http2-push-preload=true limit-rate=9 limit-rate-after=9 load-balance=ewma mirror-host=a mirror-request-body=off
-    mirror-target=https://a.test modsecurity-snippet=a modsecurity-transaction-id=$request_id
+    mirror-target=https://a.test modsecurity-transaction-id=$request_id
     opentelemetry-operation-name=a opentelemetry-trust-incoming-span=true preserve-trailing-slash=false
     proxy-buffer-size=128k proxy-buffering=on proxy-cookie-domain=a proxy-cookie-path=/a proxy-http-version=1.0
     proxy-next-upstream=error proxy-next-upstream-timeout=9 proxy-next-upstream-tries=9 proxy-redirect-from=/a
     proxy-redirect-to=/b proxy-request-buffering=on proxy-send-timeout=9 proxy-ssl-ciphers=HIGH proxy-ssl-name=a
-    proxy-ssl-protocols=TLSv1.3 proxy-ssl-secret=a/b proxy-ssl-verify=on proxy-ssl-verify-depth=2
-    relative-redirects=true server-snippet=a service-upstream=true session-cookie-change-on-failure=false
+    proxy-ssl-protocols=TLSv1.3 proxy-ssl-secret=a/b proxy-ssl-verify-depth=2
+    relative-redirects=true server-snippet=etag service-upstream=true session-cookie-change-on-failure=false
     session-cookie-conditional-samesite-none=true ssl-ciphers=HIGH ssl-passthrough=true ssl-prefer-server-ciphers=false
     stream-snippet=a upstream-hash-by-subset=true upstream-hash-by-subset-size=3 use-port-in-redirects=true
-    permanent-redirect=https://a.test/$request_id upstream-vhost=$service_name x-forwarded-prefix=/$1
+    upstream-vhost=$service_name x-forwarded-prefix=/$1
     rewrite-target=/$host app-root=/$namespace upstream-hash-by=$remote_user
 """
 DENIED = """
     auth-tls-match-cn=CN=a auth-type=digest enable-global-auth=true global-rate-limit=9 satisfy=any
-    auth-url=http://a.test/$request_id
+    auth-url=http://a.test/$request_id auth-proxy-set-headers=a auth-snippet=a configuration-snippet=a server-snippet=a
+    enable-modsecurity=true enable-owasp-core-rules=true modsecurity-snippet=a proxy-ssl-verify=on auth-secret=users
+    permanent-redirect=https://a.test/$request_id
 """
 """Reported too, and because they restrict access, the Ingress denies all requests."""
 
@@ -315,7 +317,7 @@ def test_other_values_are_reported() -> None:
         assert bool(services_of([traffic])) == ((name, value) not in pairs(DENIED))
 
 
-@pytest.mark.parametrize("prefix", catalog.OTHER_PREFIXES)
+@pytest.mark.parametrize("prefix", ["ingress.kubernetes.io/", "nginx.org/", "nginx.com/"])
 def test_other_prefixes_are_reported(prefix: str) -> None:
     (problem,) = read_annotations({f"{prefix}rewrite-target": "/"}, DATA.__getitem__).problems
     assert problem.startswith(f"{prefix}rewrite-target: this prefix is ignored")

@@ -12,6 +12,7 @@ from cluster.ingress.haproxy.global_sections import HaproxySettings
 from cluster.ingress.ingress_source import INGRESSES
 from cluster.ingress.service import IngressService, IngressSettings
 from cluster.machinery.objects import Key
+from provisioner.actions.status.ingresses import IGNORE, read_denied_ingresses
 from tests.fakes.ingress_objects import ingress
 from tests.integration.conftest import TOKEN, serving
 from tests.integration.ingress.conftest import IPV4, haproxy_program
@@ -19,6 +20,32 @@ from tests.ports import free_ports
 from tests.waiting import TIMEOUT, until
 
 SHOP, TEAM = "service-shop", "service-team"
+
+
+async def _check_annotations_of_services(client: ApiClient, session: aiohttp.ClientSession, port: int) -> None:
+    """A restriction on the Service closes the route, is reported, and opens it again when it is declared ignorable."""
+
+    async def wait_for(status: int) -> str:
+        async with asyncio.timeout(TIMEOUT):
+            while True:
+                headers = {"Host": "later.test", "Connection": "close"}
+                async with session.get(f"http://{IPV4}:{port}/", headers=headers, allow_redirects=False) as response:
+                    if response.status == status:
+                        return await response.text()
+                await asyncio.sleep(0.1)
+
+    metadata = {"name": "f", "namespace": SHOP, "annotations": {"konghq.com/plugins": "key-auth"}}
+    await client.create(resources.SERVICES, {"metadata": metadata, "spec": {"ports": [{"port": 80}]}})
+    body = await wait_for(403)
+    assert "cannot be enforced" in body
+    assert "kong" not in body
+    found = {
+        (each.kind, each.name): each for each in await read_denied_ingresses(client) if each.namespace in (SHOP, TEAM)
+    }
+    assert found.keys() == {("Ingress", "c"), ("Service", "f")}
+    change = {"metadata": {"annotations": {IGNORE: found["Service", "f"].ignored}}}
+    await client.patch(resources.SERVICES, "f", change, namespace=SHOP)
+    await wait_for(302)
 
 
 async def test_bad_ingresses_get_events_and_later_ones_are_served(store_url: str, tmp_path: pathlib.Path) -> None:
@@ -74,6 +101,7 @@ async def test_bad_ingresses_get_events_and_later_ones_are_served(store_url: str
                 async with asyncio.timeout(TIMEOUT):
                     while await observed() != (reasons, ["/shop", "/later"]):  # noqa: ASYNC110
                         await asyncio.sleep(0.2)
+                await _check_annotations_of_services(client, session, http)
                 assert not running.done()
             finally:
                 running.cancel()

@@ -44,8 +44,9 @@ def test_options(annotations: dict[str, str], options: Options) -> None:
 @pytest.mark.parametrize(
     ("name", "value", "closed"),
     [
-        ("configuration-snippet", "return 200;", False),
-        ("something-else", "1", False),
+        ("configuration-snippet", "return 200;", True),
+        ("configuration-snippet", "add_header A b;", False),
+        ("something-else", "1", True),
         ("proxy-body-size", "much", False),
         ("auth-url", "auth.example.com", True),
         ("auth-tls-secret", "shop/ca", True),
@@ -59,8 +60,8 @@ def test_unsupported_annotations_are_reported_and_access_controls_fail_closed(
     name: str, value: str, closed: bool
 ) -> None:
     settings = read_annotations({f"{NGINX}{name}": value, "unrelated": "x"}, lambda _: NO_SECRET)
-    assert [problem.partition(":")[0] for problem in settings.problems] == [name]
-    assert settings.closed is closed
+    assert [str(problem).partition(":")[0] for problem in (*settings.denials, *settings.problems)] == [name]
+    assert bool(settings.denials) is closed
 
 
 def test_basic_authentication() -> None:

@@ -22,6 +22,7 @@ from cluster.ingress.haproxy.global_sections import HaproxySettings
 from cluster.ingress.haproxy.quoting import HERE, InvalidConfigValue
 from cluster.ingress.limits import MAX_MESSAGE_LENGTH
 from cluster.ingress.nginx import catalog, passwords, values, variables
+from cluster.ingress.restrictions import snippets
 from cluster.ingress.routes import Match, ServicePort
 from tests.fakes.generated_ingresses import ANNOTATIONS, generated_ingress, generated_text
 from tests.fakes.ingress_objects import ingress, merged
@@ -76,7 +77,7 @@ def test_parsed_addresses_contain_only_address_characters() -> None:
 def test_generated_ingress_never_changes_the_configuration_of_another() -> None:
     def configuration_of_shop(*others: dict[str, object]) -> object:
         traffic, notes = merged(ingress("shop/web", "shop.test", proxy_read_timeout="5"), *others)
-        assert all(len(note.message) <= MAX_MESSAGE_LENGTH for note in notes)
+        assert all(len(note.message) <= MAX_MESSAGE_LENGTH * (2 if note.denied else 1) for note in notes)
         config = configure(traffic, SETTINGS)
         lines = render_lines(config, {}, "1")
         assert len("\n".join(line.text for line in lines).splitlines()) == len(lines)
@@ -98,6 +99,9 @@ def _annotation(name: str, text: str) -> object:
 
 SCANNERS: list[Callable[[str], object]] = [
     *(partial(_annotation, name) for name in (*PARSERS, "cors-allow-origin", "session-cookie-path")),
+    snippets.check_nginx_snippet,
+    lambda text: snippets.check_nginx_snippet(f'"{text}'),
+    lambda text: read_annotations({f"nginx.org/{text[:63]}": text, "haproxy.org/allow-list": text}, lambda _: {}),
     variables.parts_of,
     passwords.milliseconds_to_check,
     lambda text: passwords.users_in({"auth": text.encode()}, is_map=False),
@@ -124,7 +128,13 @@ def test_scanning_takes_linear_time(unit: str) -> None:
 
 def test_documentation_lists_every_known_annotation() -> None:
     page = (Path(__file__).parents[3] / "docs/applications/ingress-annotations.md").read_text()
-    known = {*ANNOTATIONS, *catalog.BUILT_IN, *catalog.BUFFER_TUNING, *catalog.SNIPPETS, *catalog.ACCESS_CONTROLS}
+    known = {
+        *ANNOTATIONS,
+        *catalog.BUILT_IN,
+        *catalog.BUFFER_TUNING,
+        *snippets.NGINX_SNIPPETS,
+        *catalog.ACCESS_CONTROLS,
+    }
     assert sorted(name for name in known if f"`{name}`" not in page) == []
 
 
@@ -145,4 +155,4 @@ def test_documentation_lists_every_known_annotation() -> None:
 )
 def test_annotation_that_has_no_effect_is_reported(annotations: dict[str, str]) -> None:
     settings = read_annotations(annotations, lambda _: {})
-    assert (len(settings.problems), settings.filters) == (1, ())
+    assert (len(settings.problems + settings.denials), settings.filters) == (1, ())

@@ -4,6 +4,7 @@ import pytest
 
 from cluster.ingress.gateway.statuses import route_status
 from cluster.ingress.routes import FixedResponse, Header, HeaderFilter, Mirror, Redirect, ServicePort
+from cluster.machinery.objects import Key
 from tests.unit.ingress.gateway.cluster import NOW, Cluster, conditions_of
 
 WEB = """
@@ -407,6 +408,20 @@ def test_rule_with_unsupported_filter_fails_and_is_reported() -> None:
     cluster.apply(route(strict))
     assert accepted(cluster) == "False UnsupportedValue"
     assert cluster.listener("http")["attachedRoutes"] == 0
+    cluster.apply(route(V1, name="broader"))
+    answers(cluster, {"a/": "v1", "a/copied": 500})
+
+
+@pytest.mark.parametrize("annotated", [("HTTPRoute", "route"), ("Service", "v1")])
+def test_restriction_of_another_controller_closes_the_route(annotated: tuple[str, str]) -> None:
+    cluster = Cluster(WEB + route(V1))
+    metadata = cluster.objects[annotated[0], Key("shop", annotated[1])].setdefault("metadata", {})
+    metadata["annotations"] = {"konghq.com/plugins": "key-auth"}
+    answers(cluster, {"a/": 500})
+    (parent,) = cluster.parents("route")
+    assert "hanse.io/ignore-annotations=konghq.com/plugins" in str(parent["conditions"])
+    metadata["annotations"]["hanse.io/ignore-annotations"] = "konghq.com/plugins"
+    answers(cluster, {"a/": "v1"})
 
 
 def test_service_requiring_tls_gets_no_plaintext() -> None:
