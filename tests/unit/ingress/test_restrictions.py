@@ -306,13 +306,22 @@ def test_prediction_reads_services_secrets_and_classes() -> None:
 
 
 async def test_apiserver_warns_with_the_command() -> None:
-    async def warnings(annotations: Mapping[str, str]) -> list[str]:
+    async def warnings(annotations: Mapping[str, str], *controllers: str) -> list[str]:
+        classes = [
+            named("IngressClass", "hanse", api_version="networking.k8s.io/v1", spec={"controller": controller})
+            for controller in controllers
+        ]
         obj = annotated(annotations, "ns/web")
-        return (await admit(world(), request(obj, resource="ingresses.networking.k8s.io"))).warnings
+        if not classes:  # as at a federation
+            del obj["spec"]["ingressClassName"]
+        return (await admit(world(*classes), request(obj, resource="ingresses.networking.k8s.io"))).warnings
 
-    assert await warnings({SNIPPET: "deny all;"}) == [
+    expected = (
         "configuration-snippet: snippets are not run, and the directive 'deny' may restrict access, so all requests "
         "are denied. To serve them without it, run: kubectl annotate ingress web --namespace ns --overwrite "
         f"{IGNORE}={SNIPPET}"
-    ]
+    )
+    assert await warnings({SNIPPET: "deny all;"}, "hanse.io/ingress") == [expected]
+    assert await warnings({SNIPPET: "deny all;"}) == [f"if Hanse serves this Ingress: {expected}"]
+    assert await warnings({SNIPPET: "deny all;"}, "k8s.io/ingress-nginx") == []
     assert await warnings({f"{NGINX}auth-type": "basic", f"{NGINX}auth-secret": "created-later"}) == []
