@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
+from cluster.api.ingress_secrets import authentication_secrets
 from cluster.backups.carrying.table import IN_EVERY_NAMESPACE
 from cluster.machinery.objects import Object
 from federation.placement.workloads import BACKUP_SCHEDULE, group_kind, pod_template
@@ -86,6 +87,7 @@ def _referenced_names(template: Object) -> Iterator[tuple[str, object]]:
     if template.get("kind") == "Ingress":
         for entry in spec.get("tls") or ():
             yield "Secret", entry.get("secretName")
+        yield from (("Secret", name) for name in authentication_secrets(template))
     if group_kind(template) == ("gateway.networking.k8s.io", "Gateway"):
         yield from _listener_secrets(template)
     if group_kind(template) == BACKUP_SCHEDULE:

@@ -1,5 +1,6 @@
 """Find the Ingresses that deny all requests, because an annotation may restrict access and cannot be enforced."""
 
+import asyncio
 import contextlib
 
 from cluster.api import resources
@@ -8,7 +9,28 @@ from cluster.client.rest import ApiClient
 from cluster.ingress.denials import denied_ingresses
 from cluster.ingress.restrictions.review import IGNORE as IGNORE, Denied as Denied
 from cluster.machinery.objects import Key, Object, key_of
-from cluster.machinery.status_errors import NotFound
+from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.wording import printable
+from inventory.model import Role
+from provisioner.actions.admin_client import admin_client
+from provisioner.actions.status.model import DeniedIngress
+from provisioner.run import Run
+
+
+async def check_ingresses(run: Run, seconds: float, problems: list[str]) -> list[DeniedIngress]:
+    """Return the findings for the status. If the check fails, add that to `problems`."""
+    if not run.spec.with_role(Role.INGRESS):
+        return []
+    try:
+        async with asyncio.timeout(seconds), admin_client(run) as client:
+            found = await read_denied_ingresses(client)
+    except (ApiError, OSError) as error:
+        problems.append(f"The annotations of the Ingresses were not checked: {str(error) or 'no response'}")
+        return []
+    return [
+        DeniedIngress(each.kind, each.namespace, each.name, printable("; ".join(map(str, each.denials))), each.command)
+        for each in found
+    ]
 
 
 async def read_denied_ingresses(client: ApiClient) -> list[Denied]:

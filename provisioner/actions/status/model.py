@@ -157,6 +157,18 @@ class ReplicatedClaim:
 
 
 @dataclass(frozen=True, slots=True)
+class DeniedIngress:
+    """An Ingress, or a Service behind one, with an annotation because of which all requests are denied."""
+
+    kind: str
+    namespace: str
+    name: str
+    reason: str
+    command: str
+    """Serves the requests without the restriction."""
+
+
+@dataclass(frozen=True, slots=True)
 class FencedPod:
     """A Pod of a protected application or of a replicated claim that does not run, because its node has no lease."""
 
@@ -248,6 +260,7 @@ class ClusterStatus:
     """For a BackupSchedule's NAMESPACE/NAME: which backups of earlier origins are kept until its owner decides."""
     backup_omissions: dict[str, str] = field(default_factory=dict)
     """For a BackupSchedule's NAMESPACE/NAME: which other APIs it could not read, and which hooks it does not run."""
+    denied_ingresses: list[DeniedIngress] = field(default_factory=list)
     lacks_renewal_timer: bool = False
     """Whether some certificates are renewed only by a command, and this machine has no timer for that."""
     acknowledged: dict[str, str] = field(default_factory=dict)

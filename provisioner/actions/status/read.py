@@ -32,6 +32,7 @@ from provisioner.actions.status.backups import Backups, read_backups
 from provisioner.actions.status.controllers import read_stuck_controllers
 from provisioner.actions.status.end_of_life import unsupported_components
 from provisioner.actions.status.fenced_pods import read_fenced_pods
+from provisioner.actions.status.ingresses import check_ingresses
 from provisioner.actions.status.lost_data import nodes_without_host, read_lost_claims
 from provisioner.actions.status.maintenance import add_patch_status, read_window
 from provisioner.actions.status.model import (
@@ -125,6 +126,7 @@ async def read_status(run: Run) -> ClusterStatus:
     volume_problems = volume_findings(nodes or (), missing, [claim.name for claim in lost_claims])
     fenced_pods = await _fenced_pods(run, nodes, backups.problems) if nodes else []
     replicated, unreplicated = await _local_claims(run, backups.problems) if nodes else ([], [])
+    denied_ingresses = await check_ingresses(run, CHECKS_TIMEOUT, backups.problems) if nodes else []
     firewalls = await _firewalls(run, backups.problems)
     await asyncio.gather(*(transport.close() for transport in run.transports.values()))
     healthy = all(
@@ -208,6 +210,7 @@ async def read_status(run: Run) -> ClusterStatus:
         destructible_backups=backups.destructible,
         undecided_retention=backups.undecided,
         backup_omissions=backups.omissions,
+        denied_ingresses=denied_ingresses,
         lacks_renewal_timer=home.kind == CLUSTER and not run.spec.renews_all_certificates and not is_scheduled(home),
         maintenance_window=await _window(run, has_api=nodes is not None),
         acknowledged=read_acknowledged(home, now.date()),

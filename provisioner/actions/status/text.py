@@ -87,6 +87,14 @@ def left_behind(status: ClusterStatus) -> Iterator[Advice]:
     yield from package_findings(status)
     for name in status.nodes_without_host:
         yield Advice(f"kubectl delete node {name}", f"Node {name} has no host.", finding=f"node.{name}")
+    for denied in status.denied_ingresses:
+        yield Advice(
+            denied.command,
+            f"{denied.kind} {denied.namespace}/{denied.name}: {denied.reason}.",
+            "Correct or replace the annotation; see docs/applications/ingress-annotations.md. Run the command only if "
+            "the routes may be served without it.",
+            finding=f"denied-{denied.kind.lower()}.{denied.namespace}.{denied.name}",
+        )
     for key in status.suspended_schedules:
         namespace, _, name = key.partition("/")
         resume = (

@@ -14,6 +14,7 @@ from cluster.ingress.options import BasicAuth, Options
 from cluster.ingress.restrictions.review import IGNORE
 from cluster.ingress.routes import HeaderFilter
 from cluster.machinery.objects import Object
+from federation.placement.dependencies import dependencies_of
 from tests.fakes.ingress_objects import ADA, ingress, merged
 from tests.unit.apiserver.admission.chain_requests import admit, named, request, world
 from tests.unit.ingress.translation import service
@@ -208,6 +209,7 @@ def test_harmless_annotation_is_served(key: str, value: str) -> None:
 def test_equivalent_restriction_is_enforced(annotations: dict[str, str], options: Options) -> None:
     obj = annotated(annotations)
     readable = {name: SECRETS[name] for name in authentication_secrets(obj)}
+    assert {reference.name for reference in dependencies_of({**obj, "kind": "Ingress"})} == readable.keys()
     traffic, notes = merged(obj, secrets=readable)
     assert (service(traffic, "a/"), traffic.routes[0].options, notes) == ("web", options, [])
 
