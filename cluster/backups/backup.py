@@ -3,13 +3,12 @@
 import contextlib
 import datetime as dt
 import hashlib
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
 import msgspec
 
-from cluster.api.resources import PODS
 from cluster.backups.catalog import (
     Catalog,
     Record,
@@ -39,13 +38,8 @@ from cluster.backups.history.continuity import (
 )
 from cluster.backups.history.lines import Backup, Consistency, CurrentLine, current_line, last_good, numbered
 from cluster.backups.history.repeats import fingerprint_of, repeated_by
-from cluster.backups.hooks import (
-    active_pods,
-    claims_without_hooks,
-    pods_with_hooks,
-    require_same_processes,
-    unrun_hooks,
-)
+from cluster.backups.hook_run import HookRun
+from cluster.backups.hooks import active_pods, unrun_hooks
 from cluster.backups.instant.availability import Availability, availability_of
 from cluster.backups.instant.reading import instant_copies
 from cluster.backups.inventory import InventoryReader, Owner
@@ -58,7 +52,7 @@ from cluster.backups.saved_objects import SavedObjects
 from cluster.backups.selection import Application, list_all, read_application
 from cluster.backups.session import Session, open_session
 from cluster.backups.stopping import wait_until_unused, why_stopping_fails, workloads_using
-from cluster.backups.volumes import Pass, Volumes
+from cluster.backups.volumes import ClaimSnapshot, Pass, Volumes
 from cluster.backups.workloads import effective_pod, is_scaled_away, is_using, replica_claims, wanted_replicas
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
@@ -82,8 +76,8 @@ class BackupRequest:
     namespace: str
     repository: Repository
     selector: Selector = field(default_factory=Selector)
-    consistency: Consistency | None = Consistency.LIVE
-    """None means Instant for the claims where that is available, and Live for the others."""
+    consistency: Consistency | None = None
+    """None means an instant copy of each claim that allows it. Only Live accepts that other claims change meanwhile."""
     image: str = ""
     schedule: str = ""
     origin: str = ""
@@ -142,6 +136,7 @@ class Taken:
     """Which objects could not be read, and why."""
     unrun_hooks: str = ""
     """Which hooks were not run, and why."""
+    hook_failures: Sequence[str] = ()
 
 
 async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> Taken:
@@ -162,7 +157,13 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
         stranded = await claims_on_dead_nodes(client, claims.values()) if request.final else {}
         claims = {name: claim for name, claim in claims.items() if name not in stranded} or claims
         await require_live_nodes(client, claims.values())
-        consistency, available = await _consistency(client, request, claims, application.pods)
+        wanted = Consistency.STOPPED if request.final else request.consistency
+        hooks = HookRun(session, request.selector, claims, wanted, lambda why: report(WARNING + why))
+        await hooks.find()
+        available = await _instant_claims(client, request.namespace, wanted, claims, application.pods)
+        consistency = wanted or (
+            Consistency.INSTANT if not available.problem else Consistency.HOOKS if hooks.pods else Consistency.LIVE
+        )
         backup = Backup(
             name=new_name(request.schedule or request.namespace, utc_now()),
             time=utc_now(),
@@ -174,15 +175,15 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
             request=request.final,
         )
         report(f"Copying {pluralize(len(claims), 'claim')} to {repository.location}")
-        copy = _Copy(session, replace(request, consistency=backup.consistency), application, pods, claims, report)
-        substitutes = await stack.enter_async_context(instant_copies(session, claims, available))
+        copy = _Copy(session, replace(request, consistency=wanted), application, pods, claims, report, hooks)
+        substitutes = await stack.enter_async_context(copy.taking_instant_copies(available))
         if consistency is Consistency.INSTANT:
             backup = msgspec.structs.replace(backup, until=utc_now())
         await stack.enter_async_context(session.watching_nodes())
         await copy.begin(substitutes)
         backup, omission = await copy.keep_unread(backup)
-        hooks = unrun_hooks(active_pods(application.pods, request.selector, claims), consistency is Consistency.HOOKS)
-        for warning in filter(None, (omission, hooks)):
+        unrun = unrun_hooks(active_pods(application.pods, request.selector, claims), wanted is not Consistency.STOPPED)
+        for warning in filter(None, (omission, unrun)):
             report(WARNING + warning)
         backup = msgspec.structs.replace(backup, fingerprint="" if lost else await copy.fingerprint(backup))
         backups = list(copy.catalog.backups)
@@ -202,7 +203,7 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
         except BackupError as error:
             deleted = set()
             report(f"{WARNING}expired backups were not deleted: {error}")
-        if stranded and backup.is_good:
+        if stranded and backup.is_in_line:
             breaks = {name: why for name, why in breaks.items() if name not in stranded}
             unrelated = unrelated if breaks else None
         breaks |= {name: why for name, why in lost.items() if copy.needs(name)}
@@ -211,7 +212,7 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
         line, is_only = current_line(backups, request.schedule), len(backups) == 1 and not repeated
         left = [entry for entry in backups if entry.name not in deleted]
         taken = Taken(backup, unrelated, breaks, line, available.problem, spared, is_only, left, confirmed_at)
-        taken = replace(taken, omission=omission, unrun_hooks=hooks)
+        taken = replace(taken, omission=omission, unrun_hooks=unrun, hook_failures=hooks.failures)
         if request.checks and sum(entry.bytes for entry in left) <= _QUICK_CHECK_BYTES:
             with contextlib.suppress(BackupError):  # the schedule then repeats the check, and reports its error
                 await copy.volumes.restic.run("check", "--no-lock")
@@ -219,16 +220,25 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
         return taken
 
 
-async def _consistency(
-    client: ApiClient, request: BackupRequest, claims: Mapping[str, Object], pods: Sequence[Object]
-) -> tuple[Consistency, Availability]:
-    wanted = Consistency.STOPPED if request.final else request.consistency
-    if wanted is not None and wanted is not Consistency.INSTANT:
-        return wanted, Availability()
-    available = await availability_of(client, request.namespace, claims, pods)
-    if available.problem and wanted:
+async def _instant_claims(
+    client: ApiClient, namespace: str, wanted: Consistency | None, claims: Mapping[str, Object], pods: Sequence[Object]
+) -> Availability:
+    """Return the claims to copy at one instant. Hooks takes no VolumeSnapshots, which can cost money and quota."""
+    if wanted in (Consistency.LIVE, Consistency.STOPPED):
+        return Availability()
+    available = await availability_of(client, namespace, claims, pods)
+    if available.problem and wanted is Consistency.INSTANT:
         raise BackupError(available.problem, "Change that, or choose another consistency.")
-    return Consistency.LIVE if available.problem else Consistency.INSTANT, available
+    return Availability(available.local) if wanted is Consistency.HOOKS else available
+
+
+async def why_not_instant(client: ApiClient, request: BackupRequest) -> str:
+    """Return why a backup would have to read some claim in place. Raises BackupError or ApiError."""
+    application, _ = await _read(client, request, lambda _: None)
+    claims = {
+        name_of(each): each for each in application.claims if each["spec"].get("volumeName") and not is_lost(each)
+    }
+    return (await availability_of(client, request.namespace, claims, application.pods)).problem
 
 
 class _Copy:
@@ -244,19 +254,32 @@ class _Copy:
         pods: Sequence[Object],
         claims: Mapping[str, Object],
         report: Report,
+        hooks: HookRun,
     ) -> None:
         self._session, self._request, self._application = session, request, application
         self._pods, self._claims, self._report = pods, claims, report
         self._client, self._namespace = session.client, session.namespace
         self._stops = request.consistency is Consistency.STOPPED
         self._shared = [name for name, claim in claims.items() if not (self._stops and is_exclusive(claim))]
-        self._hooked: list[Object] = []
+        self._hooks = hooks
         self._workloads: list[Object] = []
+
+    @contextlib.asynccontextmanager
+    async def taking_instant_copies(self, available: Availability) -> AsyncIterator[Substitutes]:
+        """Take them between the hooks. If there are other claims, the post hooks wait until those have been read."""
+
+        async def when_taken() -> None:
+            if available.claims >= self._claims.keys():
+                await self._hooks.run_post()
+
+        if available.claims:
+            await self._hooks.run_pre()
+        async with instant_copies(self._session, self._claims, available, when_taken) as substitutes:
+            yield substitutes
 
     async def begin(self, substitutes: Substitutes) -> None:
         """Find what the copy will interrupt, mount the claims that Pods can share, and read the repository."""
         request, groups = self._request, only(self._application.groups, self._shared)
-        self._hooked = await self._pods_with_hooks()
         if self._stops and not request.final:
             self._workloads = await workloads_using(self._client, self._namespace, self._claims)
         repository = request.repository.of(self._namespace)
@@ -297,11 +320,11 @@ class _Copy:
         if backup.schedule:
             return last_good(backups, backup.schedule, backup.origin, backup.generation)
         same = [entry for entry in backups if (entry.origin, entry.selection) == (backup.origin, backup.selection)]
-        return next((entry for entry in reversed(same) if entry.is_good), None)
+        return next((entry for entry in reversed(same) if entry.is_in_line), None)
 
     async def fingerprint(self, backup: Backup) -> str:
         """Return an empty one if a hook or a stop follows, because the application may write its data only then."""
-        if not backup.schedule or backup.consistency not in (Consistency.LIVE, Consistency.INSTANT):
+        if not backup.schedule or self._stops or self._hooks.pods:
             return ""
         application = self._application
         pods = expected_pods(application.objects, self._pods, self._claims)
@@ -317,15 +340,14 @@ class _Copy:
         """Copy the files. Return the backup with the time at which the last pass began."""
         session, request, application, claims = self._session, self._request, self._application, self._claims
         repository, groups = request.repository.of(self._namespace), only(application.groups, claims)
-        stops, workloads = self._stops, self._workloads
-        if workloads or self._hooked:
+        stops, workloads, hooks = self._stops, self._workloads, self._hooks
+        instant = {*substitutes.copied, *substitutes.clones}
+        if workloads or (hooks.pods and not hooks.has_begun):
             # Most data is copied before the application is interrupted.
             await self.volumes.back_up([*backup.tags(), "preliminary"])
-        if not (substitutes.copied or substitutes.clones):
+        if not instant:
             backup = msgspec.structs.replace(backup, time=utc_now())
-        hooked = await self._pods_with_hooks(warn=True)
-        for pod in hooked:
-            await session.run_pre_hook(pod)
+        await hooks.run_pre()
         if workloads:
             await self._stop(workloads)
         generations = await self._stopped_generations(_STOP_SECONDS) if stops else {}
@@ -336,14 +358,15 @@ class _Copy:
             passes, self.volumes = self.volumes.passes, await Volumes.mount(session, groups, repository, request.image)
             self.volumes.passes = passes
         await self._require_same_claims()
-        snapshots = await self.volumes.back_up(
-            backup.tags(), live=not (stops or request.consistency is Consistency.INSTANT), exact=bool(hooked)
-        )
+        snapshots, changed = await self._read_in_place(backup, instant)
         backup = msgspec.structs.replace(backup, until=backup.until or utc_now())
         if stops and await self._stopped_generations(0) != generations:
             raise BackupError("a stopped workload was changed during the copy", reason=Reason.CLAIM_IN_USE)
-        require_same_processes(hooked, await self._pods_with_hooks())
+        await hooks.run_post()
         await session.resume()
+        snapshots |= await self.volumes.back_up(backup.tags(), live=False, claims=instant)
+        results = {"changed": tuple(changed), "hooks": hooks.has_begun, "hook_failed": bool(hooks.failures)}
+        backup = msgspec.structs.replace(backup, **results)
         return backup, Record(
             namespace=application.namespace,
             objects=application.objects,
@@ -353,6 +376,16 @@ class _Copy:
             as_root=self.volumes.restic.is_root,
             pods=expected_pods(application.objects, self._pods, claims),
         )
+
+    async def _read_in_place(self, backup: Backup, instant: set[str]) -> tuple[dict[str, ClaimSnapshot], list[str]]:
+        """Copy the claims that have no instant copy. Return their snapshots, and those that must not have changed."""
+        claims, exact = self._claims.keys() - instant, bool(self._hooks.pods)
+        if self._request.consistency in (Consistency.STOPPED, Consistency.LIVE):
+            return await self.volumes.back_up(backup.tags(), live=not self._stops, exact=exact, claims=claims), []
+        # A database can have its tables on one claim, and its log on another.
+        users = [pod for pod in self._application.pods if is_using(pod, instant)]
+        beside = [claim for claim in claims if any(is_using(pod, [claim]) for pod in users)]
+        return await self.volumes.back_up_checked(backup.tags(), claims, exact=exact, beside_copies=beside)
 
     async def _stop(self, workloads: Sequence[Object]) -> None:
         """Let Jobs finish while the application still runs. Meanwhile, their CronJobs start no others."""
@@ -479,15 +512,6 @@ class _Copy:
             replica_claims(obj, [claim]) and (request.final or obj["kind"] != "StatefulSet" or wanted_replicas(obj))
             for obj in users
         )
-
-    async def _pods_with_hooks(self, *, warn: bool = False) -> list[Object]:
-        if self._request.consistency is not Consistency.HOOKS:
-            return []
-        pods = await list_all(self._client, PODS, self._namespace)
-        hooked = pods_with_hooks(pods, self._request.selector, self._claims)
-        for claim, pod in sorted(claims_without_hooks(pods, hooked, self._claims).items()) if warn else ():
-            self._report(f"{WARNING}claim {claim} is copied while Pod {pod}, which has no hook, can write to it")
-        return hooked
 
     async def _stopped_generations(self, seconds: float) -> dict[str, int]:
         """Wait until no Pod uses the claims. If the generations stay the same, no workload was started in between."""

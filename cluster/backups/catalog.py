@@ -41,7 +41,7 @@ from cluster.machinery.status_errors import NotFound
 from cluster.shares.limits import RESTORED_CLAIMS
 
 _RECORD = "backup.json"
-_GAPS = ("unread", "lacking")
+_LISTS = ("unread", "lacking", "changed")
 _MAX_CONTENTS_BYTES = 2**20
 _MAX_FORGOTTEN = 200
 _ABANDONED = dt.timedelta(days=7)
@@ -140,7 +140,7 @@ def _backup_of(snapshot: Snapshot, claims: list[str]) -> Backup:
     fields.setdefault("until", snapshot.time)  # the record is written after the files have been read
     parts = ("claim", "backup", "sequence", "time")
     fields["earlier"] = [dict(zip(parts, value.split(":", 3), strict=False)) for value in snapshot.values("earlier")]
-    fields |= {name: snapshot.values(name) for name in _GAPS}
+    fields |= {name: snapshot.values(name) for name in _LISTS}
     if "unrelated" in fields or fields["earlier"]:
         fields.pop("replaced", None)
     if "instant" in fields:
@@ -168,7 +168,7 @@ def _consistency_tags(backup: Backup) -> list[str]:
 @for_releases_until("0.3.0")
 def _needs_hiding(backup: Backup) -> bool:
     """Return whether an older release must restore the backup only by name, and not take its files for current ones."""
-    return bool(backup.earlier) or not backup.is_good
+    return bool(backup.earlier) or not backup.is_in_line
 
 
 def _history_tags(backup: Backup) -> list[str]:
@@ -178,7 +178,7 @@ def _history_tags(backup: Backup) -> list[str]:
     values = {
         "replaced": (backup.replaced or _needs_hiding(backup)) and "true",
         "unrelated": backup.unrelated and "true",
-        "superseded": backup.superseded and "true",
+        **{field: getattr(backup, field) and "true" for field in ("superseded", "hooks", "hook_failed")},
         "until": backup.until and backup.until.isoformat(),
         "follows": backup.follows and backup.follows.isoformat(),
         **{field: getattr(backup, field) for field in ("sequence", "generation", "parent", "selection", "request")},
@@ -186,8 +186,8 @@ def _history_tags(backup: Backup) -> list[str]:
         "fingerprint": backup.fingerprint,
     }
     earlier = [f"earlier={each.claim}:{each.backup}:{each.sequence}:{each.time.isoformat()}" for each in backup.earlier]
-    gaps = [f"{field}={name}" for field in _GAPS for name in getattr(backup, field)]
-    return [*(f"{key}={value}" for key, value in values.items() if value), *earlier, *gaps]
+    lists = [f"{field}={name}" for field in _LISTS for name in getattr(backup, field)]
+    return [*(f"{key}={value}" for key, value in values.items() if value), *earlier, *lists]
 
 
 def with_contents(backup: Backup, record: Record) -> Backup:

@@ -37,7 +37,7 @@ class Substitutes:
     copy: str = ""
     copied: tuple[str, ...] = ()
     """The claims whose volumes have `copy`."""
-    time: int = 0
+    time: float = 0
     """When `copy` was taken, in seconds on a node's clock."""
     clones: Mapping[str, str] = field(default_factory=dict)
     """The temporary claim that has each other claim's snapshot."""

@@ -37,8 +37,9 @@ spec:
               suspend: {type: boolean, default: false, description: Take no backups.}
               consistency:
                 type: string
-                description: Copy at one instant, while the Pods run, between their hooks, or while they are stopped.
-                  The default is Instant where the volumes allow it, and otherwise Live.
+                description: By default, the Pods' hooks run, and each claim that allows it is copied at one instant. The
+                  backup is not good if another claim changes while it is read. Live accepts that, and takes no instant
+                  copies. Instant and Hooks fail if they are not possible. Stopped stops the Pods instead.
                 enum: [Instant, Live, Hooks, Stopped]
               selector:
                 type: object
@@ -180,9 +181,32 @@ spec:
                       backup has instead.
                     additionalProperties: {type: string, format: date-time}
                   earlierBackup: {type: string, description: The newest backup that those files are from.}
+              inconsistentBackup:
+                type: object
+                description: The newest backup, if it is not good because files changed while they were read or a hook
+                  failed. A restore uses it only on request.
+                required: [name, time]
+                properties:
+                  name: {type: string, description: The name of the backup.}
+                  time: {type: string, format: date-time, description: The backup has what was written until then.}
+                  origin: {type: string, description: Who wrote the backup.}
+                  claims: {type: array, items: {type: string}, description: The claims whose files are included.}
+                  sequence: {type: integer, description: A later backup has a higher number. 0 if it has none.}
+                  generation: {type: integer, description: The generation of its origin.}
+                  request: {type: string, description: The value of finalBackup that it answers.}
+                  contents:
+                    type: object
+                    description: The identity of each claim's contents.
+                    additionalProperties: {type: string}
+                  earlier:
+                    type: object
+                    description: For each claim that has lost its data, the time of the last good files, which the
+                      backup has instead.
+                    additionalProperties: {type: string, format: date-time}
+                  earlierBackup: {type: string, description: The newest backup that those files are from.}
               backups:
                 type: array
-                description: The good backups of all origins after the last backup, oldest first. Those that an origin
+                description: The good and the inconsistent backups of all origins after the last backup, oldest first. Those that an origin
                   wrote after a higher generation had begun are left out. Of more than 100, it has the newest 50 and
                   an even selection of the others.
                 items:
@@ -193,6 +217,7 @@ spec:
                     time: {type: string, format: date-time, description: The backup has what was written until then.}
                     until: {type: string, format: date-time, description: The backup has nothing that was written later.}
                     bytes: {type: integer, description: The size of its files.}
+                    inconsistent: {type: boolean, description: 'Files changed while they were read, or a hook failed.'}
               backupCount: {type: integer, description: 'How many such backups there are, including the unlisted ones.'}
               checksSELinux:
                 type: boolean
@@ -231,9 +256,10 @@ spec:
                 items: {type: string}
               conditions:
                 type: array
-                description: Ready is false if the last attempt failed, Continuous if a claim does not continue the last
+                description: Ready is false if the last attempt failed, Consistent if the newest backup is inconsistent,
+                  Continuous if a claim does not continue the last
                   good backup, Current if another origin has taken over, RepositoryIntact if a check failed, Instant if
-                  a schedule without a consistency copies a claim live, VersionsProtected if the repository's keys can
+                  a schedule without a consistency reads a claim in place, VersionsProtected if the repository's keys can
                   destroy backups, Complete if objects of the application could not be read, HooksRun if a Pod's hook is
                   not run, and RetentionComplete while wouldExpire waits for a decision.
                 items:
@@ -298,6 +324,7 @@ spec:
                 description: The name of the backup. The default is the last good one of the current origin.
               minSequence: {type: integer, minimum: 0, description: Use no backup with a lower sequence number.}
               skipBackups: {type: array, items: {type: string}, description: The names of backups not to use.}
+              acceptInconsistent: {type: boolean, description: Use the newest backup even if it is inconsistent.}
               dryRun: {type: boolean, description: Only choose the backup and check the StorageClasses.}
               withoutClaims: {type: boolean, description: 'Also accept a backup that has no claims, for its saved objects.'}
               defaultAccount: {type: boolean, description: Add the backup's settings to the ServiceAccount default.}

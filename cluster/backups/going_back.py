@@ -55,7 +55,7 @@ async def plan_restore(client: ApiClient, request: RestoreRequest) -> Plan:
     }
     replaced = sorted(claims.keys() & found.backup.claims)
     live = [obj for kind in _RUNNING for obj in await list_all(client, kind, namespace)]
-    warnings = list(changed_images(found.record.objects, live))
+    warnings = [*filter(None, [found.doubt(request.choice)]), *changed_images(found.record.objects, live)]
     warnings += [
         f"claim {name} is renamed, because the backup lacks it and its operator would use it" for name in stale
     ]

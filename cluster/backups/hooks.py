@@ -10,19 +10,29 @@ import msgspec
 
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import SESSION, title_of
-from cluster.backups.workloads import is_using, mounted_claims, pod_of
+from cluster.backups.workloads import is_using, pod_of
 from cluster.client.component import go_duration
 from cluster.client.pod_exec import exit_code_of, pod_command
 from cluster.client.rest import ApiClient
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
+from cluster.machinery.status_errors import ApiError
 
 Phase = Literal["pre", "post"]
 _SHOWN_BYTES, _SHOWN_PODS = 500, 3
+DOMAIN = "hook.backup.velero.io"
+"""Without `pre.` or `post.`, it declares a pre hook."""
+_COMMANDS = tuple(f"{prefix}{DOMAIN}/command" for prefix in ("pre.", "post.", ""))
 _UNSUPPORTED = (
-    "hook.backup.velero.io/command", "init.hook.restore.velero.io/container-image",
-    "post.hook.restore.velero.io/command", "k8up.io/backupcommand",
+    "init.hook.restore.velero.io/container-image", "post.hook.restore.velero.io/command", "k8up.io/backupcommand",
 )  # fmt: skip
+
+
+class HookError(BackupError):
+    def __init__(self, why: str, next_step: str = "", *, is_tolerated: bool = False) -> None:
+        super().__init__(why, next_step)
+        self.is_tolerated = is_tolerated
+        """Whether the hook's annotation on-error says Continue."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,14 +40,17 @@ class Hook:
     container: str
     command: list[str]
     seconds: float
+    may_fail: bool
 
 
 def annotation(phase: Phase, field: str) -> str:
-    return f"{phase}.hook.backup.velero.io/{field}"
+    return f"{phase}.{DOMAIN}/{field}"
 
 
 def hook_of(pod: Object, phase: Phase) -> Hook | None:
     annotations = annotations_of(pod)
+    if phase == "pre" and not annotations.get(annotation(phase, "command")):
+        annotations = {f"pre.{key}": value for key, value in annotations.items() if key.startswith(f"{DOMAIN}/")}
     if not (text := annotations.get(annotation(phase, "command"), "").strip()):
         return None
     containers = [entry["name"] for entry in (*pod["spec"]["containers"], *(pod["spec"].get("initContainers") or ()))]
@@ -46,9 +59,10 @@ def hook_of(pod: Object, phase: Phase) -> Hook | None:
         command = msgspec.json.decode(text, type=list[str]) if text.startswith("[") else [text]
         if container not in containers:
             raise ValueError(f"there is no container {container}")
-        return Hook(container, command, go_duration(annotations.get(annotation(phase, "timeout"), "30s")))
+        seconds = go_duration(annotations.get(annotation(phase, "timeout"), "30s"))
+        return Hook(container, command, seconds, annotations.get(annotation(phase, "on-error")) == "Continue")
     except (ValueError, argparse.ArgumentTypeError, msgspec.DecodeError) as error:
-        raise BackupError(f"the {phase} hook of Pod {name_of(pod)} is invalid: {error}") from error
+        raise HookError(f"the {phase} hook of Pod {name_of(pod)} is invalid: {error}") from error
 
 
 def active_pods(pods: Iterable[Object], selector: Selector, claims: Collection[str]) -> list[Object]:
@@ -63,8 +77,7 @@ def active_pods(pods: Iterable[Object], selector: Selector, claims: Collection[s
 
 def unrun_hooks(objects: Sequence[Object], runs_hooks: bool) -> str:
     """Name the hooks of these Pods and workloads that are not run, with the reason. Empty if there are none."""
-    declared = (annotation("pre", "command"), annotation("post", "command"))
-    found = [] if runs_hooks else [(_declaring(objects, *declared), "backup hooks", "the consistency is not Hooks")]
+    found = [] if runs_hooks else [(_declaring(objects, *_COMMANDS), "backup hooks", "the consistency is Stopped")]
     found += [(_declaring(objects, key), f"hooks in {key}", "that annotation is not supported") for key in _UNSUPPORTED]
     return "; ".join(f"the {what} of {who} are not run, because {why}" for who, what, why in found if who)
 
@@ -76,35 +89,20 @@ def _declaring(objects: Iterable[Object], *keys: str) -> str:
     return ", ".join(titles[:_SHOWN_PODS]) + (f" and {len(titles) - _SHOWN_PODS} more" * (len(titles) > _SHOWN_PODS))
 
 
-def pods_with_hooks(pods: Iterable[Object], selector: Selector, claims: Collection[str]) -> list[Object]:
-    """Return the Pods whose hooks to run. Raises BackupError if a copy would only seem to be consistent."""
+def pods_with_hooks(
+    pods: Iterable[Object], selector: Selector, claims: Collection[str], *, is_required: bool = True
+) -> list[Object]:
+    """Return the running Pods that have hooks. If hooks are required, raises BackupError unless all of them can run."""
     active = active_pods(pods, selector, claims)
-    hooked = [pod for pod in active if (hook_of(pod, "pre"), hook_of(pod, "post")) != (None, None)]
-    if active and not hooked:
+    hooked = [pod for pod in active if any(annotations_of(pod).get(key, "").strip() for key in _COMMANDS)]
+    if is_required and active and not hooked:
         raise BackupError("no Pod has a hook", f"Add the annotation {annotation('pre', 'command')}.")
-    if pending := [pod for pod in hooked if not _is_running(pod)]:
-        raise BackupError(f"Pod {name_of(pending[0])} has not started, so its hooks cannot run")
-    return hooked
-
-
-def claims_without_hooks(pods: Iterable[Object], hooked: Iterable[Object], claims: Collection[str]) -> dict[str, str]:
-    """Return each claim that a Pod without hooks can write to, with the name of that Pod."""
-    names = set(map(name_of, hooked))
-    return {
-        claim: name_of(pod)
-        for pod in pods
-        if name_of(pod) not in names and is_using(pod, claims)
-        for volume, claim in mounted_claims(pod).items()
-        if claim in claims and _is_writable(pod, volume)
-    }
-
-
-def _is_writable(pod: Object, volume: str) -> bool:
-    spec = pod["spec"]
-    source = next(entry for entry in spec["volumes"] if entry["name"] == volume)["persistentVolumeClaim"]
-    containers = (*spec["containers"], *(spec.get("initContainers") or ()))
-    mounts = [mount for entry in containers for mount in entry.get("volumeMounts") or () if mount["name"] == volume]
-    return not source.get("readOnly") and not all(mount.get("readOnly") for mount in mounts)
+    for pod in hooked if is_required else ():
+        if not _is_running(pod):
+            raise BackupError(f"Pod {name_of(pod)} has not started, so its hooks cannot run")
+        hook_of(pod, "pre")
+        hook_of(pod, "post")
+    return list(filter(_is_running, hooked))
 
 
 def _is_running(pod: Object) -> bool:
@@ -120,11 +118,11 @@ def require_same_processes(before: Iterable[Object], after: Iterable[Object]) ->
         )
 
     if set(map(processes, before)) != set(map(processes, after)):
-        raise BackupError("a Pod with hooks has started, restarted or ended during the copy")
+        raise HookError("a Pod with hooks has started, restarted or ended during the copy")
 
 
 async def run_hook(client: ApiClient, pod: Object, phase: Phase) -> None:
-    """Run the Pod's hook, if it has one. Raises BackupError if it fails."""
+    """Run the Pod's hook, if it has one. Raises HookError if it fails."""
     if (hook := hook_of(pod, phase)) is None:
         return
     title, output = f"the {phase} hook of Pod {name_of(pod)}", b""
@@ -134,7 +132,9 @@ async def run_hook(client: ApiClient, pod: Object, phase: Phase) -> None:
                 output = (output + chunk[1])[-_SHOWN_BYTES:]
     except TimeoutError:
         advice = f"Set the annotation {annotation(phase, 'timeout')}."
-        raise BackupError(f"{title} did not end in {hook.seconds:g} s", advice) from None
+        raise HookError(f"{title} did not end in {hook.seconds:g} s", advice, is_tolerated=hook.may_fail) from None
+    except ApiError as error:
+        raise HookError(f"{title} could not be run: {error}", is_tolerated=hook.may_fail) from error
     if code := exit_code_of(run.status):
         detail = output.decode(errors="replace").strip() or msgspec.json.decode(run.status).get("message")
-        raise BackupError(f"{title} failed with exit code {code}: {detail}")
+        raise HookError(f"{title} failed with exit code {code}: {detail}", is_tolerated=hook.may_fail)

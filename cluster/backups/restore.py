@@ -27,8 +27,9 @@ from cluster.backups.claims import VOLUMES, find_stale_claims, set_aside, set_co
 from cluster.backups.creation import Created, create_objects, missing_objects
 from cluster.backups.dead_nodes import claims_on_dead_nodes
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.history.choice import Choice, choose
+from cluster.backups.history.choice import Choice, choose, newest_inconsistent
 from cluster.backups.history.contents import ClaimSet, contents_of, copy_of, is_lost, is_retained
+from cluster.backups.history.inconsistency import how_to_name, why_inconsistent
 from cluster.backups.history.lines import Backup, Consistency
 from cluster.backups.hooks import unrun_hooks
 from cluster.backups.kinds import (
@@ -119,6 +120,19 @@ class Found:
     record: Record
     backups: Sequence[Backup] = ()
     """All backups of the repository, in order."""
+    passed_over: Backup | None = None
+    """A newer backup that was not chosen, because it is inconsistent."""
+
+    def doubt(self, choice: Choice) -> str:
+        """Say that the backup is inconsistent or not the newest, or return an empty string."""
+        if not choice.is_consistent(self.backup):
+            why = why_inconsistent(self.backup)
+            return f"backup {self.backup.name} is not good, because {why}, so a database may not start from it"
+        if newer := self.passed_over:
+            age = f"this backup has the data of {format_time(self.backup.time)}"
+            why = f"the later backup {newer.name} is not used, because {why_inconsistent(newer)}"
+            return f"{age}, and {why}; to use it nevertheless, {how_to_name(newer)}"
+        return ""
 
 
 class UnusableBackup(BackupError):
@@ -135,6 +149,8 @@ class Restored:
     objects: Created
     previous_data: str
     """The name of the backup with the replaced files, if there were any."""
+    doubt: str = ""
+    """That the backup is inconsistent, or that a newer one is."""
 
 
 async def find_backup(client: ApiClient, request: RestoreRequest) -> Found:
@@ -155,7 +171,8 @@ async def find_backup(client: ApiClient, request: RestoreRequest) -> Found:
         except BackupError as error:
             located = BackupError(f"in {repository.location}, {error.why}", error.next_step, error.reason)
             raise UnusableBackup(located, list(records), chosen) from error
-    return Found(with_contents(chosen, record), record, list(records))
+    passed_over = newest_inconsistent(list(records), request.choice, own_origin)
+    return Found(with_contents(chosen, record), record, list(records), passed_over)
 
 
 async def restore_application(
@@ -175,7 +192,7 @@ async def restore_application(
     backup, record = found.backup, found.record
     report(f"Restoring backup {backup.name}")
     _warn_of_unrelated(found, report)
-    _warn_of_omissions(found, report)
+    _warn_of_omissions(found, request.choice, report)
     shared = await _missing_cluster_objects(client, record, namespace, report)
     skipped = []
     if not privileged:
@@ -213,7 +230,12 @@ async def restore_application(
             report(f"{WARNING}claim {name_of(claim)} is restored without its data source, {why}.")
     created += [title_of(obj) for obj in shared if obj["kind"] == _CLASSES.kind]
     existing = [title for title in objects.existing if title not in (*created, f"Namespace {namespace}", _ACCOUNT)]
-    return Restored(backup, Created(created + objects.created, [*existing, *map(title_of, skipped)]), previous)
+    return Restored(
+        backup,
+        Created(created + objects.created, [*existing, *map(title_of, skipped)]),
+        previous,
+        found.doubt(request.choice),
+    )
 
 
 async def restore_volumes(client: ApiClient, request: RestoreRequest, found: Found, mark: str, report: Report) -> str:
@@ -239,7 +261,7 @@ async def restore_volumes(client: ApiClient, request: RestoreRequest, found: Fou
         await _provide_claims(session, request, found, [*claims, *lacking], mark, report, stale=stale)
         previous = await _restore_files(session, request, found, claims, mark, report)
         await _restore_saved(client, request, found.record, report)
-        _warn_of_omissions(found, report)
+        _warn_of_omissions(found, request.choice, report)
         owners = {name_of(claim): custom_owner(claim) for claim in _wanted_claims(request, found.record)}
         await return_to_owners(client, request.namespace, owners)
         if request.stop_workloads:
@@ -285,7 +307,9 @@ def _warn_of_unrelated(found: Found, report: Report) -> None:
         report(f"{WARNING}the later backup {later[-1].name} is not used, because its claims were replaced or emptied")
 
 
-def _warn_of_omissions(found: Found, report: Report) -> None:
+def _warn_of_omissions(found: Found, choice: Choice, report: Report) -> None:
+    if doubt := found.doubt(choice):
+        report(WARNING + doubt)
     if lacking := ", ".join(found.backup.lacking):
         report(f"{WARNING}the backup could not read {lacking}, so these objects are older than the files, or missing")
     elif unread := ", ".join(found.backup.unread):

@@ -48,6 +48,35 @@ exec 5>&1
 {{ find "$1" -path "$1/{LOST_AND_FOUND}" -prune -o -exec stat -c '%Z %Y %i %s' {{}} + 2>/dev/null || echo failed; }} |
   {{ awk -v settled="$settled" 'NF != 4 || $1 >= settled {{ exit 1 }} {{ print }}' || echo unsettled >&5; }} | sha256sum
 """
+_WITHOUT_MAPPED_TIMES = (_TMPFS, "858458f6", "794c7630")
+"""tmpfs, ramfs, and overlayfs, which can be on one of them. Others set a timestamp when they write a page back."""
+STATE = f"""\
+kind=$(stat -f -c %t "$1")
+case "$kind" in {"|".join(_DISKS)}) ;; *) sync -f "$1" ;; esac
+echo "$kind"
+exec 5>&1
+{{
+  find "$1" -path "$1/{LOST_AND_FOUND}" -prune -o -exec stat -c '%Z %z %y %i %s' {{}} + 2>/dev/null | awk '
+    {{ print; part = substr($3, 9) + 0; if (part) exact = 1; if ($1 + part > newest) newest = $1 + part }}
+    END {{ printf "%.0f %d\\n", newest * 1000, exact | "cat >&5" }}'
+  case "$kind" in {"|".join(_WITHOUT_MAPPED_TIMES)})
+    find "$1" -type f -exec sha256sum {{}} + 2>/dev/null || echo incomplete ;;
+  esac
+}} | sha256sum
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """If a claim has equal states before a pass and after it, no file has changed between the flush and the end."""
+
+    digest: str
+    changed_at: float
+    """The time of the last change, in seconds on the clock of the file system."""
+    is_exact: bool
+    """Whether the timestamps have fractions of a second."""
+    has_contents: bool
+    """Whether the digest covers the contents, because the timestamps miss writes through a memory map."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +106,14 @@ async def fingerprint(restic: Restic, claim: str, copied_at: int | None) -> str:
     output = await restic.shell(FINGERPRINT, mount_path(claim), str(copied_at or ""))
     found = re.fullmatch(rb"([0-9a-f]{64}) +-\n", output)
     return found[1].decode() if found else ""
+
+
+async def state(restic: Restic, claim: str) -> State:
+    """Cover the ctime of every file and directory, which also changes if an entry is created, renamed or deleted."""
+    output = await restic.shell(STATE, mount_path(claim))
+    if not (found := re.fullmatch(rb"([0-9a-f]+)\n(\d{1,20}) ([01])\n([0-9a-f]{64}) +-\n", output)):
+        raise BackupError("cannot list its files", "Use an image that has find, stat, awk and sha256sum.")
+    return State(found[4].decode(), int(found[2]) / 1000, found[3] == b"1", found[1].decode() in _WITHOUT_MAPPED_TIMES)
 
 
 async def survey(restic: Restic, claim: str) -> Files:

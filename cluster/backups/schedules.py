@@ -7,6 +7,7 @@ from zoneinfo import ZoneInfoNotFoundError
 from cluster.api.resources import Resource
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import ClaimSet
+from cluster.backups.history.lines import Consistency, last_reported
 from cluster.backups.kinds import DRILLS, RESTORES, SCHEDULES
 from cluster.machinery.cron_schedule import Schedule, zone_of
 from cluster.machinery.objects import Key, Object
@@ -16,7 +17,9 @@ from cluster.shares.tables import refusals
 
 READY, CONTINUOUS, CURRENT, INTACT = "Ready", "Continuous", "Current", "RepositoryIntact"
 INSTANT = "Instant"
-"""It is false if a schedule that names no consistency copies a claim live. That needs no attention."""
+"""It is false if a schedule that names no consistency has to read a claim in place."""
+CONSISTENT = "Consistent"
+"""It is false while the newest backup is not good, because files changed while they were read or a hook failed."""
 COMPLETE = "Complete"
 """It is false if objects of the application could not be read, and unknown if it may have some that could not."""
 HOOKS_RUN = "HooksRun"
@@ -66,8 +69,8 @@ def omission_of(schedule: Object) -> str:
 
 
 def overlooked_hooks(schedule: Object) -> str:
-    """Return which hooks are not run, unless the schedule's owner has chosen a consistency."""
-    return "" if schedule["spec"].get("consistency") else failure_of(schedule, HOOKS_RUN)
+    """Return which hooks are not run, unless the schedule's owner has chosen to stop the Pods."""
+    return "" if schedule["spec"].get("consistency") == Consistency.STOPPED else failure_of(schedule, HOOKS_RUN)
 
 
 def last_backup_time(schedule: Object) -> dt.datetime | None:
@@ -89,7 +92,8 @@ def is_overdue(schedule: Object, now: dt.datetime) -> bool:
 def problem_of(schedule: Object, now: dt.datetime) -> str:
     if failure := failure_of(schedule):
         return f"failed: {failure}"
-    if problems := list(filter(None, (failure_of(schedule, kind) for kind in (CONTINUOUS, CURRENT, INTACT, COMPLETE)))):
+    kinds = CONSISTENT, CONTINUOUS, CURRENT, INTACT, COMPLETE
+    if problems := list(filter(None, (failure_of(schedule, kind) for kind in kinds))):
         return f"needs attention: {' '.join(problems)}"
     last = last_backup_time(schedule)
     newest = f"the newest backup is from {last:%Y-%m-%d %H:%M} UTC" if last else "it has no backup"
@@ -128,5 +132,9 @@ def must_wait_for(restore: Object, schedule: Object, claims: Collection[str]) ->
     # Without any of these fields, a retry would choose the next backup of this schedule.
     if not restored and (spec.get("backup") or spec.get("schedule")):
         restored = ClaimSet.of(status.get("backup") or {})
-    previous = ((schedule.get("status") or {}).get("lastBackup") or {}).get("claims") or ()
+    previous = last_reported(schedule.get("status") or {}).get("claims") or ()
     return not restored or any(claim in restored for claim in (*claims, *previous))
+
+
+def describe_reading_in_place(why_not_instant: str) -> str:
+    return f"Files are copied one by one, so a backup is good only if none changes meanwhile: {why_not_instant}."

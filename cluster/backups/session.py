@@ -15,7 +15,7 @@ import msgspec
 from cluster.api.resources import LEASES, PODS
 from cluster.backups.dead_nodes import abandon_pods, pods_on_dead_nodes
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.hooks import run_hook
+from cluster.backups.hooks import HookError, hook_of, run_hook
 from cluster.backups.kinds import SESSION, UNDO, Undo, undo_of
 from cluster.backups.selection import list_all
 from cluster.backups.stopping import resume_workloads, stop_workloads
@@ -70,7 +70,27 @@ class Session:
         """Run a Pod's pre hook. `resume` runs its post hook, even if this one fails."""
         self._undo.pods.append(name_of(pod))
         await self._record()
+        hook_of(pod, "post")  # a pre hook must not run if nothing can undo it
         await run_hook(self.client, pod, "pre")
+
+    async def run_post_hooks(self) -> list[HookError]:
+        """Run the post hooks that are due, and return their errors. Raises BackupError if the session has ended."""
+        await self._renew()
+        failures = await self._post_hooks()
+        self._undo.pods.clear()
+        await self._record()
+        return failures
+
+    async def _post_hooks(self) -> list[HookError]:
+        failures = []
+        for name in reversed(self._undo.pods):
+            try:
+                await run_hook(self.client, await self.client.get(PODS, name, namespace=self.namespace), "post")
+            except HookError as error:
+                failures.append(error)
+            except ApiError as error:
+                failures.append(HookError(f"the post hook of Pod {name} could not be run: {error}"))
+        return failures
 
     async def resume(self) -> None:
         """Start the stopped workloads and run the post hooks. Raises BackupError if the session was taken over."""
@@ -78,12 +98,7 @@ class Session:
         for api_version, kind, name in self._undo.workloads:
             metadata = {"namespace": self.namespace, "name": name}
             await resume_workloads(self.client, [{"apiVersion": api_version, "kind": kind, "metadata": metadata}])
-        failures = []
-        for name in reversed(self._undo.pods):
-            try:
-                await run_hook(self.client, await self.client.get(PODS, name, namespace=self.namespace), "post")
-            except (BackupError, ApiError) as error:
-                failures.append(str(error))
+        failures = [str(error) for error in await self._post_hooks() if not error.is_tolerated]
         await self.cancel_resume()
         if failures:
             raise BackupError("; ".join(failures))

@@ -79,6 +79,7 @@ def fault_in_backup(backup: Backup) -> str:
         origins=[backup.origin, *(entry.id for entry in backup.contents)],
         claims=[
             *backup.claims,
+            *backup.changed,
             *(entry.claim for entry in backup.contents),
             *(entry.claim for entry in backup.earlier),
         ],

@@ -1,8 +1,9 @@
 """Copy the files of claims to and from a repository. Each claim is one restic snapshot."""
 
+import asyncio
 import datetime as dt
 import posixpath
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated, TypeVar
 
@@ -26,6 +27,8 @@ T = TypeVar("T")
 SnapshotId = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
 
 _MAX_PATTERNS = 1000
+_PASSES, _QUIET_CHECKS, _QUIET_SECONDS = 3, 3, 1
+"""How often a claim that changes is read, and how long a further pass waits for the changes to end."""
 _NO_END = 2**31 - 1
 _ENTRIES = f'find "$1" -mindepth 1 -maxdepth 1 ! -name {LOST_AND_FOUND}'
 _VANISHED = ("no such file or directory", "at least one source file could not be read")
@@ -107,7 +110,13 @@ class Volumes:
         self._is_prepared = True
 
     async def back_up(
-        self, tags: Sequence[str] = (), live: bool = True, *, verify: bool = True, exact: bool = False
+        self,
+        tags: Sequence[str] = (),
+        live: bool = True,
+        *,
+        verify: bool = True,
+        exact: bool = False,
+        claims: Collection[str] | None = None,
     ) -> dict[str, ClaimSnapshot]:
         """
         Copy what has changed. An unreadable file is an error, unless `live` is set and it was deleted meanwhile.
@@ -136,19 +145,55 @@ class Volumes:
             end = int(summary.backup_end.timestamp()) + scans.MARGIN if summary.backup_end else _NO_END
             read = (flush.began, end) if flush else None
             if claim in self._substitutes.copied:
-                read = self._substitutes.time - scans.MARGIN, self._substitutes.time + scans.MARGIN
+                read = int(self._substitutes.time) - scans.MARGIN, int(self._substitutes.time) + scans.MARGIN
             self.passes[claim] = Pass(summary.snapshot_id, read)
             return ClaimSnapshot(summary.snapshot_id, summary.total_bytes_processed, summary.total_files_processed)
 
         await self.prepare()
-        return await self._for_each_claim(copy)
+        return await self._for_each_claim(copy, claims)
+
+    async def back_up_checked(
+        self, tags: Sequence[str], claims: Collection[str], *, exact: bool = False, beside_copies: Collection[str] = ()
+    ) -> tuple[dict[str, ClaimSnapshot], list[str]]:
+        """
+        Copy claims that are in use. Return their snapshots, and the claims that changed while they were read.
+
+        Those that have changed are read again if they come to rest. All are checked after the last pass, so the
+        unchanged ones are from one moment. The claims in `beside_copies` must match the instant copies too.
+        """
+        snapshots: dict[str, ClaimSnapshot] = {}
+        read: dict[str, scans.State] = {}
+        states, changed = await self._for_each_claim(scans.state, claims), sorted(claims)
+        for number in range(_PASSES):
+            if number and not await self._come_to_rest(states, changed):
+                break
+            if not all(states[claim].is_exact for claim in changed):
+                await asyncio.sleep(scans.MARGIN)  # a write in the same second would keep the timestamp
+            read |= {claim: states[claim] for claim in changed}
+            reads_all = exact or any(states[claim].has_contents for claim in changed)
+            snapshots |= await self.back_up(tags, exact=reads_all, claims=changed)
+            states = await self._for_each_claim(scans.state, claims)
+            if not (changed := sorted(claim for claim in claims if states[claim] != read[claim])):
+                break
+        later = [claim for claim in beside_copies if states[claim].changed_at > self._substitutes.time]
+        return snapshots, sorted({*changed, *later})
+
+    async def _come_to_rest(self, states: dict[str, scans.State], claims: Collection[str]) -> bool:
+        """Update the states of these claims, and return whether they have stayed the same for a moment."""
+        for _ in range(_QUIET_CHECKS):
+            await asyncio.sleep(_QUIET_SECONDS)
+            current = await self._for_each_claim(scans.state, claims)
+            if current.items() <= states.items():
+                return True
+            states.update(current)
+        return False
 
     async def fingerprints(self) -> dict[str, str]:
         """Return the fingerprint of each claim. The snapshot of a disk has none, because nothing has flushed it."""
         substitutes = self._substitutes
 
         async def read(restic: Restic, claim: str) -> str:
-            copied_at = substitutes.time if claim in substitutes.copied else None
+            copied_at = int(substitutes.time) if claim in substitutes.copied else None
             return "" if claim in substitutes.clones else await scans.fingerprint(restic, claim, copied_at)
 
         return await self._for_each_claim(read)
@@ -196,12 +241,14 @@ class Volumes:
         await self._for_each_claim(copy)
         await wait_until_unused(client, namespace, snapshots, 0)
 
-    async def _for_each_claim(self, action: Callable[[Restic, str], Awaitable[T]]) -> dict[str, T]:
+    async def _for_each_claim(
+        self, action: Callable[[Restic, str], Awaitable[T]], only: Collection[str] | None = None
+    ) -> dict[str, T]:
         results: dict[str, T] = {}
 
         async def in_pod(pod: tuple[Restic, ClaimGroup]) -> None:
             restic, group = pod
-            for claim in group.claims:
+            for claim in (name for name in group.claims if only is None or name in only):
                 try:
                     results[claim] = await action(restic, claim)
                 except BackupError as error:

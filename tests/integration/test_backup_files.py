@@ -9,7 +9,7 @@ import pytest
 
 from cluster.backups import catalog, scans
 from cluster.backups.claim_groups import ClaimGroup
-from cluster.backups.copy_pods import REPOSITORY, SCRATCH
+from cluster.backups.copy_pods import REPOSITORY, SCRATCH, Substitutes
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.pod_start import UPSTREAM_IMAGE
 from cluster.backups.repository import ClaimDirectory, Repository
@@ -65,6 +65,60 @@ async def test_last_pass_has_a_write_that_changed_no_timestamp(volumes, tmp_path
     assert (await run("dump", snapshot.id, f"{DATA}/{name}")).output == b"new"
     files = (await volumes.survey())["data-0"]
     assert (files.count, files.bytes) == (1, 3)
+
+
+@pytest.mark.parametrize(
+    "change", ["echo b >d/f; touch -d @1 d/f", "mv d/f d/g", "touch d/t; rm d/t", "rm d/f", "mmap"]
+)
+async def test_a_change_during_each_pass_is_found(volumes, tmp_path, monkeypatch, change):
+    data, passes, run = tmp_path / DATA[1:], [], volumes.restic.run
+    (data / "d").mkdir()
+    (data / "mapped").write_bytes(b"0")
+
+    async def change_while_reading(_, *arguments, **options):
+        result = await run_unchanged(volumes.restic, *arguments, **options)
+        if arguments[0] == "backup" and "--tag=preliminary" not in arguments:
+            passes.append(1)
+            if len(passes) <= changing_passes and change == "mmap":
+                memory[:] = b"%d" % len(passes)
+            elif len(passes) <= changing_passes:
+                await volumes.restic.shell(f'cd "$1"; test -e d/f || echo a >d/f; {change}', DATA)
+        return result
+
+    run_unchanged = type(volumes.restic).run
+    monkeypatch.setattr(type(volumes.restic), "run", change_while_reading)
+    with (data / "mapped").open("r+b") as file, mmap.mmap(file.fileno(), 1) as memory:
+        memory[:] = b"x"  # the page is dirty, so that another write alone would set no timestamp
+        changing_passes = 3
+        assert (await volumes.back_up_checked([], ["data-0"]))[1] == ["data-0"]
+        passes.clear()
+        changing_passes = 1
+        snapshots, changed = await volumes.back_up_checked([], ["data-0"])
+
+    assert (changed, len(passes)) == ([], 2)
+    assert (await run("dump", snapshots["data-0"].id, f"{DATA}/mapped")).output == (data / "mapped").read_bytes()
+
+
+async def test_a_claim_must_match_the_instant_copy_beside_it(volumes, tmp_path):
+    (log := tmp_path / DATA[1:] / "log").touch()
+    for seconds, expected in ((0.1, []), (-0.1, ["data-0"])):
+        beside = Volumes(None, volumes._pods, Substitutes(time=log.stat().st_ctime + seconds))
+        assert (await beside.back_up_checked([], ["data-0"], beside_copies=["data-0"]))[1] == expected
+
+
+@pytest.mark.needs_root
+async def test_a_write_through_a_memory_map_is_found_on_tmpfs(volumes, tmp_path):
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", data := tmp_path / DATA[1:]], check=True)  # noqa: ASYNC221
+    try:
+        (data / "mapped").write_bytes(b"0")
+        with (data / "mapped").open("r+b") as file, mmap.mmap(file.fileno(), 1) as memory:
+            memory[:] = b"1"
+            before = await scans.state(volumes.restic, "data-0")
+            assert await scans.state(volumes.restic, "data-0") == before
+            memory[:] = b"2"
+            assert await scans.state(volumes.restic, "data-0") != before
+    finally:
+        subprocess.run(["umount", data], check=True)  # noqa: ASYNC221
 
 
 async def test_every_kind_of_change_alters_the_fingerprint(volumes, tmp_path):

@@ -19,9 +19,6 @@ spec:
   template:
     metadata:
       labels: {{app: db}}
-      annotations:
-        pre.hook.backup.velero.io/command: '["sh", "-c", "touch /data/frozen; ! cat /data/broken"]'
-        post.hook.backup.velero.io/command: '["rm", "/data/frozen"]'
     spec:
       terminationGracePeriodSeconds: 1
       securityContext:
@@ -42,6 +39,14 @@ kind: NetworkPolicy
 metadata: {{name: deny}}
 spec: {{podSelector: {{}}, policyTypes: [Ingress, Egress]}}
 """
+WITH_HOOKS = DATABASE.replace(
+    "    spec:\n      termination",
+    """      annotations:
+        pre.hook.backup.velero.io/command: '["sh", "-c", "touch /data/frozen; ! cat /data/broken"]'
+        post.hook.backup.velero.io/command: '["rm", "/data/frozen"]'
+    spec:
+      termination""",
+)
 
 
 class Database:

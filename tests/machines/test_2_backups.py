@@ -8,7 +8,7 @@ import pytest
 
 from tests import s3_server
 from tests.allowed_skips import NO_HISTORY
-from tests.machines.backed_up import DATABASE, Database
+from tests.machines.backed_up import DATABASE, WITH_HOOKS, Database
 from tests.machines.conftest import NAME, ROOT, long_run, machine_address, run
 from tests.waiting import eventually
 
@@ -85,6 +85,22 @@ def test_schedule_reports_its_failure_and_recovers(database, cluster):
 
     status = source.wait_for("backupschedule", "backup", lambda status: status.get("lastBackup"))
     assert status["lastBackup"]["claims"] == ["data-db-0"]
+
+
+@long_run
+def test_hooks_run_and_files_that_change_make_no_good_backup(database):
+    source = database("busy").install(WITH_HOOKS)
+    good = source.backup("create")["backup"]
+    path = "/claims/data-db-0/data"
+    assert f"{path}/frozen" in source.restic("ls", f"--path={path}", "latest")
+    assert source.sh("ls /data") == "row\n"
+
+    source.on_volume(MAPPED)
+    assert "files of claim data-db-0 changed while they were read" in source.error("create")
+    source.on_volume("touch stop")
+
+    assert [each["changed"] for each in source.backup("list")["backups"]] == [[], ["data-db-0"]]
+    assert source.backup("restore", "--overwrite")["backup"]["name"] == good["name"]
 
 
 @long_run
@@ -176,7 +192,7 @@ def test_backups_are_exchanged_with_the_released_version(database, cluster, tmp_
 def test_restricted_tenant_uses_s3(database, cluster, tmp_path):
     gateway = json.loads(run(["ip", "-j", "route", "get", machine_address(cluster, 1)]).out)[0]["prefsrc"]
     with s3_server.seaweedfs(tmp_path, gateway) as endpoint:
-        source = database("tenant", f"s3:{endpoint}/{s3_server.BUCKET}/team").install()
+        source = database("tenant", f"s3:{endpoint}/{s3_server.BUCKET}/team").install(WITH_HOOKS)
         source.kubectl("label", "namespace", source.namespace, "pod-security.kubernetes.io/enforce=restricted")
         source.kubectl("create", "quota", "team", "--hard=limits.cpu=2,limits.memory=2Gi")
         source.kubectl("create", "rolebinding", "team", "--clusterrole=admin", "--user=ada")
@@ -248,7 +264,7 @@ def test_killed_commands_lose_nothing(database):
 def test_full_repository_and_failed_hook_are_errors(database, tmp_path):
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=5m", "tmpfs", tmp_path], check=True)
     try:
-        source = database("full").install()
+        source = database("full").install(WITH_HOOKS)
         source.sh("head -c 3000000 /dev/urandom > /data/table")
         first = source.backup("create")["backup"]
         source.sh("echo cannot freeze > /data/broken")

@@ -117,7 +117,7 @@ def saved_count(database, claim):
 def test_backup_has_both_claims_at_one_instant(source):
     for _ in range(2):
         before = int(source.sh("cat /data/count"))
-        created = source.backup("create", "--consistency=instant")["backup"]
+        created = source.backup("create")["backup"]
         log, data = (saved_count(source, claim) for claim in CLAIMS)
         assert log - data in (0, 1)
         assert data >= before

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from cluster.api.resources import LEASES, PODS, Resource, by_kind
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, Attributes, Authorizer, UserInfo, refuse
-from cluster.backups import kinds
+from cluster.backups import hooks, kinds
 from cluster.backups.errors import BackupError
 from cluster.backups.permissions import (
     EXEC,
@@ -33,6 +33,7 @@ class BackupAuthors(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         if request.resource.qualified == PODS.qualified:
             await self._check_session_label(request)
+            await self._check_hooks(request)
             return
         if request.subresource or request.obj is None:
             return
@@ -53,6 +54,17 @@ class BackupAuthors(Plugin):
         if missing := await missing_permission(self.plugin_context.authorizer, request.user, request.namespace, needed):
             why = f'user "{request.user.name}" cannot {missing}'
             raise refuse(request, f"the label {kinds.SESSION} is reserved for the Pods of backups, and {why}")
+
+    async def _check_hooks(self, request: AdmissionRequest) -> None:
+        """Require exec for a new hook on an existing Pod. A Pod's creator chooses its commands anyway."""
+        if not (request.obj and request.old) or not (new := _hooks_of(request.obj)) or new == _hooks_of(request.old):
+            return
+        if missing := await missing_permission(self.plugin_context.authorizer, request.user, request.namespace, [EXEC]):
+            raise refuse(request, f'backups run a Pod\'s hooks, and user "{request.user.name}" cannot {missing}')
+
+
+def _hooks_of(pod: Object) -> dict[str, str]:
+    return {key: value for key, value in annotations_of(pod).items() if key.partition("/")[0].endswith(hooks.DOMAIN)}
 
 
 async def missing_permission(

@@ -30,6 +30,7 @@ from cluster.backups.drills.schedule import (
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.choice import Choice
 from cluster.backups.history.contents import ClaimSet
+from cluster.backups.history.inconsistency import why_inconsistent
 from cluster.backups.kinds import CLAIMS, kind_of, title_of
 from cluster.backups.objects import RBAC, in_creation_order, is_generated, runs_pods
 from cluster.backups.privileges import EXCEEDS, find_privileged, namespace_administrator
@@ -178,7 +179,12 @@ class Recovery:
             namespace=self._namespace,
             source_namespace=self._source,
             repository=self._repository,
-            choice=Choice(schedule=spec["backupSchedule"], origin=spec.get("origin", ""), claims=ClaimSet.of(spec)),
+            choice=Choice(
+                schedule=spec["backupSchedule"],
+                origin=spec.get("origin", ""),
+                claims=ClaimSet.of(spec),
+                accepts_inconsistent=bool(spec.get("objectsFrom")),  # as the failover does that it rehearses
+            ),
             kinds=isolation.drilled_kinds(spec),
             image=spec.get("image", ""),
         )
@@ -202,6 +208,10 @@ class Recovery:
             if copy is None:
                 raise BackupError("the standby's copy was removed during the recovery")
             return objects, {"source": FROM_COPY, "dataTime": format_time(copy.time)}
+        if why := why_inconsistent(found.backup):
+            self.limits.append(f"it used a backup that is not good, because {why}")
+        elif found.passed_over:
+            self.limits.append(f"it used the last good backup, and not the newer {found.passed_over.name}")
         await restore_volumes(self._client, request, found, f"drill/{found.backup.name}", self._report)
         return objects, {"source": FROM_BACKUP, "backup": found.backup.name, "dataTime": format_time(found.backup.time)}
 
@@ -213,7 +223,8 @@ class Recovery:
         if not point.copy:
             return await find_backup(self._client, request)
         try:
-            return await find_backup(self._client, replace(request, choice=Choice(schedule=request.choice.schedule)))
+            choice = Choice(schedule=request.choice.schedule, accepts_inconsistent=True)  # only its objects are used
+            return await find_backup(self._client, replace(request, choice=choice))
         except BackupError as error:
             if point.objects is None:
                 raise

@@ -8,6 +8,7 @@ import msgspec
 
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import ClaimSet
+from cluster.backups.history.inconsistency import how_to_name, why_inconsistent
 from cluster.backups.history.lines import Backup, heads, restorable
 from cluster.machinery.timestamps import format_time
 
@@ -30,10 +31,17 @@ class Choice:
     """With `only_files`, a backup without claims will do. Otherwise it may be the first one of a new application."""
     min_sequence: int = 0
     skipped: Sequence[str] = ()
+    accepts_inconsistent: bool = False
+    """Whether the newest backup is wanted even if it is inconsistent. A named one always is."""
+
+    def is_consistent(self, backup: Backup) -> bool:
+        """Return whether the files of the chosen claims are."""
+        return not (backup.hook_failed or any(map(self.claims.includes, backup.changed)))
 
     def matches(self, backup: Backup) -> bool:
         return (
-            (backup.name == self.backup if self.backup else backup.is_good)
+            (backup.name == self.backup if self.backup else backup.is_in_line)
+            and bool(self.backup or self.accepts_inconsistent or self.is_consistent(backup))
             and backup.name not in self.skipped
             and self.schedule in ("", backup.schedule)
             and self.origin in ("", backup.origin)
@@ -50,11 +58,35 @@ def choose(backups: Sequence[Backup], choice: Choice, own_origin: str = "") -> B
 
     If the schedule of the namespace with the UID `own_origin` has a good backup, other clusters' copies do not count.
     """
+    try:
+        return _choose(backups, choice, own_origin)
+    except BackupError as error:
+        if error.reason is not Reason.NO_BACKUP or not (newest := newest_inconsistent(backups, choice, own_origin)):
+            raise
+        why = f"there is no good backup, and in the newest one, {newest.name}, {why_inconsistent(newest)}"
+        advice = f"A database may not start from it. To use it nevertheless, {how_to_name(newest)}."
+        raise BackupError(why, advice, Reason.NO_BACKUP) from error
+
+
+def newest_inconsistent(backups: Sequence[Backup], choice: Choice, own_origin: str = "") -> Backup | None:
+    """Return the backup that the choice passes over only because it is inconsistent."""
+    lenient = replace(choice, accepts_inconsistent=True)
+    newest: Backup | None
+    try:
+        newest = _choose(backups, lenient, own_origin)
+    except BackupError as error:
+        newest = next(filter(lenient.matches, reversed(backups))) if error.reason is Reason.AMBIGUOUS else None
+    return newest if newest and not choice.matches(newest) else None
+
+
+def _choose(backups: Sequence[Backup], choice: Choice, own_origin: str) -> Backup:
     matching = [entry for entry in backups if choice.matches(entry)]
     if choice.at and not choice.backup:
         matching = _latest_at(backups, choice, own_origin)
     elif not (choice.backup or choice.origin or choice.before):
-        generations = {entry.schedule: entry.generation for entry in sorted(backups, key=_generation) if entry.is_good}
+        generations = {
+            entry.schedule: entry.generation for entry in sorted(backups, key=_generation) if entry.is_in_line
+        }
         matching = [
             entry for entry in matching if entry.generation == generations[entry.schedule] or not entry.sequence
         ]

@@ -16,7 +16,7 @@ from cluster.backups.history.contents import (
     unrelated_to,
     was_emptied,
 )
-from cluster.backups.history.lines import Backup
+from cluster.backups.history.lines import Backup, last_reported
 from cluster.backups.kinds import CONTENTS, RESTORED, RESTORING
 from cluster.backups.operated_claims import custom_owner
 from cluster.earlier_releases import for_releases_until
@@ -112,7 +112,7 @@ def _added_since_restored(
     After a restore to before a scale-up, for example, the later replica rightly begins with an empty claim.
     """
     sequences = {entry.ancestors[0][1] if entry.ancestors and entry.id not in known else WHOLE for entry in intact}
-    restored = [entry for entry in backups if {entry.sequence} == sequences and entry.sequence and entry.is_good]
+    restored = [entry for entry in backups if {entry.sequence} == sequences and entry.sequence and entry.is_in_line]
     if not restored or restored[0].schedule != parent.schedule:
         return set()
     return set(parent.claims).difference(restored[0].claims, (entry.claim for entry in parent.earlier))
@@ -122,7 +122,7 @@ def without_accepted(
     breaks: Mapping[str, Break], parent: Backup, replaces: str, backups: Sequence[Backup]
 ) -> dict[str, Break]:
     """Leave out the claims whose last good files are those that the good backup `replaces` has."""
-    named = next((entry for entry in (parent, *backups) if entry.name == replaces and entry.is_good), None)
+    named = next((entry for entry in (parent, *backups) if entry.name == replaces and entry.is_in_line), None)
     return {
         name: why
         for name, why in breaks.items()
@@ -138,7 +138,8 @@ def with_earlier(backup: Backup, parent: Backup, broken: Collection[str]) -> Bac
         return None
     contents = sorted([*intact, *map(parent.contents_of, broken)], key=lambda entry: entry.claim)
     earlier = tuple(map(parent.source_of, sorted(broken)))
-    return msgspec.structs.replace(backup, contents=tuple(contents), earlier=earlier, unrelated=False)
+    changed = tuple(sorted({*backup.changed}.difference(broken) | {*parent.changed}.intersection(broken)))
+    return msgspec.structs.replace(backup, contents=tuple(contents), earlier=earlier, unrelated=False, changed=changed)
 
 
 def _continues(contents: Contents, parent: Backup, known: Collection[str]) -> bool:
@@ -168,7 +169,7 @@ def _change_of(claim: Object) -> Break:
 
 def visible_breaks(status: Object, claims: Mapping[str, Object]) -> dict[str, Break] | None:
     """Compare claims with a BackupSchedule's status, without the repository. None if only a backup can tell."""
-    good, rejected = (status.get(field) or {} for field in ("lastBackup", "unrelatedBackup"))
+    good, rejected = last_reported(status), status.get("unrelatedBackup") or {}
     breaks, is_certain = {}, bool(good.get("contents"))
     for name in good.get("claims") or ():
         claim, identity = claims.get(name), (good.get("contents") or {}).get(name)
@@ -189,7 +190,7 @@ def visible_breaks(status: Object, claims: Mapping[str, Object]) -> dict[str, Br
 
 def without_backup(status: Object, claims: Iterable[Object]) -> list[Object]:
     """Return the claims whose contents are in none of the backups that a BackupSchedule's status names."""
-    results = [status.get(field) or {} for field in ("lastBackup", "unrelatedBackup")]
+    results = [last_reported(status), status.get("unrelatedBackup") or {}]
     saved = {
         (name, (result.get("contents") or {}).get(name))
         for result in results

@@ -4,6 +4,9 @@ The order of backups, the lines that they form, and which line is current. Pure.
 A line is one period of one application in one place: the backups of one schedule with one origin. Each backup has a
 higher sequence number than all that the repository had when it was written, so no clock decides their order. Only
 a good backup with earlier files shares its number, with the unrelated one that has the files as they were.
+
+An inconsistent backup is not good, but it continues its line like a good one. Otherwise a claim that was emptied would
+go unnoticed in an application that is never idle.
 """
 
 import datetime as dt
@@ -16,6 +19,7 @@ import msgspec
 
 from cluster.backups.history.contents import UNKNOWN, Contents
 from cluster.earlier_releases import for_releases_until
+from cluster.machinery.objects import Object
 
 Time = Annotated[dt.datetime, msgspec.Meta(tz=True)]
 _NEVER = dt.datetime.min.replace(tzinfo=dt.UTC)
@@ -75,10 +79,19 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
     """The kinds and API versions that the cluster could not list."""
     lacking: tuple[str, ...] = ()
     """Those of them that the application uses. It has their objects only as far as the previous backup did."""
+    changed: tuple[str, ...] = ()
+    """The claims whose files changed while they were read. Empty if the user has accepted that."""
+    hooks: bool = False
+    """Whether hooks were run."""
+    hook_failed: bool = False
+
+    @property
+    def is_in_line(self) -> bool:
+        return not (self.replaced or self.unrelated)
 
     @property
     def is_good(self) -> bool:
-        return not (self.replaced or self.unrelated)
+        return self.is_in_line and not (self.changed or self.hook_failed)
 
     @property
     def end(self) -> dt.datetime:
@@ -111,7 +124,7 @@ def in_order(backups: Iterable[Backup]) -> list[Backup]:
 
     def position(backup: Backup) -> tuple[int, bool, dt.datetime, bool]:
         earlier = (sequence for seen, sequence in last_with.items() if seen < backup.time)
-        return backup.sequence or max(earlier, default=0), not backup.sequence, backup.time, backup.is_good
+        return backup.sequence or max(earlier, default=0), not backup.sequence, backup.time, backup.is_in_line
 
     return sorted(backups, key=position)
 
@@ -121,7 +134,7 @@ def numbered(backup: Backup, backups: Sequence[Backup], after: int = 0) -> Backu
     sequence = 1 + max((after, *(entry.sequence for entry in backups)))
     follows = max((entry.time for entry in backups if not entry.sequence), default=None)
     superseded = any(
-        entry.is_good and entry.schedule == backup.schedule and entry.generation > backup.generation
+        entry.is_in_line and entry.schedule == backup.schedule and entry.generation > backup.generation
         for entry in backups
     )
     return msgspec.structs.replace(backup, sequence=sequence, follows=follows, superseded=superseded)
@@ -134,20 +147,20 @@ def _has_generation(backup: Backup) -> bool:
 
 
 def restorable(backups: Sequence[Backup]) -> list[Backup]:
-    """Return the good backups, except those that a cut-off origin wrote after a higher generation had begun."""
+    """Return the backups of all lines, except those that a cut-off origin wrote after a higher generation had begun."""
     found: list[Backup] = []
     highest: dict[str, int] = {}
     for entry in backups:
         is_behind = _has_generation(entry) and entry.generation < highest.get(entry.schedule, 0)
-        if entry.is_good and not (entry.superseded or is_behind):
+        if entry.is_in_line and not (entry.superseded or is_behind):
             found.append(entry)
             highest[entry.schedule] = max(entry.generation, highest.get(entry.schedule, 0))
     return found
 
 
 def last_of_lines(backups: Sequence[Backup], schedule: str) -> dict[str, Backup]:
-    """Return the last good backup of each origin. Here and below, `backups` are in order."""
-    return {entry.origin: entry for entry in backups if entry.schedule == schedule and entry.is_good}
+    """Return the last backup in the line of each origin. Here and below, `backups` are in order."""
+    return {entry.origin: entry for entry in backups if entry.schedule == schedule and entry.is_in_line}
 
 
 def supersedes(later: Backup, earlier: Backup, backups: Sequence[Backup]) -> bool:
@@ -198,3 +211,8 @@ def last_good(backups: Sequence[Backup], schedule: str, origin: str, generation:
     if own is None or (current and own.sequence and own.generation < current.last.generation < generation):
         return current.last if current else None
     return own
+
+
+def last_reported(status: Object) -> Object:
+    """Return the last backup of the line in a BackupSchedule's status, whether it is good or inconsistent."""
+    return status.get("inconsistentBackup") or status.get("lastBackup") or {}

@@ -16,14 +16,16 @@ def kept(backups: Sequence[Backup], current: Backup, retention: Mapping[str, int
 
     Each rule keeps the last backup of that many periods that have one. Unrelated backups are counted apart from the
     good ones. The last backup of any contents is always kept, unless a good backup has a copy of all of it. So
-    is the last one that lacks no object.
+    is the last one that lacks no object. An inconsistent backup never makes a good one expire.
     """
     own = [entry for entry in backups if (entry.schedule, entry.origin) == (current.schedule, current.origin)]
-    good = [entry for entry in own if entry.is_good]
-    whole = [entry for entry in good if not entry.earlier]
+    line = [entry for entry in own if entry.is_in_line]
+    whole = [entry for entry in line if not entry.earlier]
     since_break = own[own.index(whole[-1]) + 1 :] if whole else own
-    unrelated = [entry for entry in since_break if not entry.is_good]
-    return {current.name, *_by_rules(good, retention), *_by_rules(unrelated, retention), *_only_copies(own, good[-1:])}
+    unrelated = [entry for entry in since_break if not entry.is_in_line]
+    good = [entry for entry in line if entry.is_good]
+    names = {current.name, *_only_copies(own, line[-1:]), *_only_copies(good, good[-1:])}
+    return names.union(*(_by_rules(series, retention) for series in (good, line, unrelated)))
 
 
 def earlier_origins(backups: Sequence[Backup], current: Backup) -> set[str]:
@@ -34,7 +36,7 @@ def earlier_origins(backups: Sequence[Backup], current: Backup) -> set[str]:
     from the origin, which must also have been QUIET.
     """
     line = current_line(backups, current.schedule)
-    if line is None or not current.is_good:
+    if line is None or not current.is_in_line:
         return set()
     if current.generation and (line.last.origin != current.origin or line.rivals):
         return set()
@@ -63,8 +65,10 @@ def expired_earlier(
         entry for entry in backups if entry.schedule == current.schedule and entry.origin in (*origins, current.origin)
     ]
     history.sort(key=lambda entry: (entry.origin == current.origin, entry.generation))
-    good = [entry for entry in history if entry.is_good]
-    names = _by_rules(good, retention) | _only_copies(history, good)
+    line = [entry for entry in history if entry.is_in_line]
+    good = [entry for entry in line if entry.is_good]
+    names = _by_rules(line, retention) | _only_copies(history, line)
+    names |= _by_rules(good, retention) | _only_copies(good, good)
     return [entry for entry in history if entry.origin in origins and not (entry.replaced or entry.name in names)]
 
 

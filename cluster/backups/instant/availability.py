@@ -30,6 +30,10 @@ class Availability:
     """Why each other claim cannot be copied at one instant."""
 
     @property
+    def claims(self) -> set[str]:
+        return {*self.local, *self.snapshot_classes}
+
+    @property
     def problem(self) -> str:
         return "; ".join(sorted(set(self.problems.values()))[:_SHOWN_PROBLEMS])
 

@@ -3,7 +3,7 @@
 import contextlib
 import logging
 import secrets
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 
 from cluster.api.storage import snapshots
 from cluster.api.storage.claims import class_of_claim, requested_bytes
@@ -31,17 +31,25 @@ _WITHOUT_SNAPSHOTS = "To copy the files without a VolumeSnapshot, choose another
 
 @contextlib.asynccontextmanager
 async def instant_copies(
-    session: Session, claims: Mapping[str, Object], available: Availability
+    session: Session, claims: Mapping[str, Object], available: Availability, when_taken: Callable[[], Awaitable[None]]
 ) -> AsyncIterator[Substitutes]:
-    """The session owns the snapshots and the clones. The next backup deletes the copies that a killed one has left."""
+    """
+    Take the copies, and call `when_taken` before a driver has uploaded or cloned its snapshots.
+
+    The session owns the snapshots and the clones. The next backup deletes the copies that a killed one has left.
+    """
     copies, name = InstantCopies(session.client, session.namespace), _PREFIX + secrets.token_hex(8)
     try:
-        taken_at = 0
+        taken_at = 0.0
         if available.local:
             await copies.prune(available.local, _PREFIX)
-            taken_at = int((await copies.take(available.local, name)).time.timestamp())
+            taken_at = (await copies.take(available.local, name)).time.timestamp()
         classes = available.snapshot_classes
-        clones = await for_each(classes, lambda claim: _clone(session, claims[claim], classes[claim]))
+        taken = await for_each(classes, lambda claim: _snapshot(session, claims[claim], classes[claim]))
+        await when_taken()
+        clones = await for_each(
+            zip(classes, taken, strict=True), lambda pair: _clone(session, claims[pair[0]], pair[1])
+        )
         yield Substitutes(name, tuple(available.local), taken_at, dict(zip(classes, clones, strict=True)))
     finally:
         try:
@@ -50,18 +58,41 @@ async def instant_copies(
             log.warning("cannot delete the copy %s in namespace %s: %s", name, session.namespace, error)
 
 
-async def _clone(session: Session, claim: Object, snapshot_class: str) -> str:
-    """Return the name of a new claim that has the files of a new snapshot."""
-    client = session.client
-    status: Object = {}
-    error, failing_since = "", 0.0
+async def _snapshot(session: Session, claim: Object, snapshot_class: str) -> str:
+    """Return the name of a new snapshot, once later writes no longer reach it."""
     spec = {"volumeSnapshotClassName": snapshot_class, "source": {"persistentVolumeClaimName": name_of(claim)}}
     kind = {"apiVersion": snapshots.SNAPSHOTS.api_version, "kind": snapshots.SNAPSHOTS.kind}
+    with _explaining_refusals(claim):
+        created = await session.client.create(
+            snapshots.SNAPSHOTS, {**kind, "metadata": session.metadata(), "spec": spec}
+        )
+        await _wait_for(session, claim, name_of(created), "creationTime")
+    return name_of(created)
+
+
+async def _clone(session: Session, claim: Object, snapshot: str) -> str:
+    """Return the name of a new claim that has the files of a snapshot."""
+    with _explaining_refusals(claim):
+        status = await _wait_for(session, claim, snapshot, "readyToUse")
+        size = max(requested_bytes(claim), int(parse_quantity(status.get("restoreSize") or "0")))
+        clone = {
+            "accessModes": claim["spec"]["accessModes"],
+            "storageClassName": class_of_claim(claim),
+            "resources": {"requests": {"storage": str(size)}},
+            "dataSource": {"apiGroup": snapshots.GROUP, "kind": snapshots.SNAPSHOTS.kind, "name": snapshot},
+        }
+        return name_of(await session.client.create(CLAIMS, {"metadata": session.metadata(), "spec": clone}))
+
+
+async def _wait_for(session: Session, claim: Object, name: str, field: str) -> Object:
+    """Return the status of a snapshot once it has this field, or is ready."""
+    status: Object = {}
+    error, failing_since = "", 0.0
 
     async def obstacle() -> str:
         nonlocal status, error, failing_since
-        status = (await client.get(snapshots.SNAPSHOTS, name, namespace=session.namespace)).get("status") or {}
-        if status.get("readyToUse"):
+        status = (await session.client.get(snapshots.SNAPSHOTS, name, namespace=session.namespace)).get("status") or {}
+        if status.get(field) or status.get("readyToUse"):
             return ""
         failing_since = failing_since if error else monotonic()
         error = (status["error"].get("message") or "the driver failed") if status.get("error") else ""
@@ -69,16 +100,13 @@ async def _clone(session: Session, claim: Object, snapshot_class: str) -> str:
             raise BackupError(f"claim {name_of(claim)} has no snapshot: {error}", _WITHOUT_SNAPSHOTS)
         return f"the snapshot of claim {name_of(claim)} is not ready{error and f': {error}'}"
 
+    await wait_until(obstacle, _SNAPSHOT_SECONDS)
+    return status
+
+
+@contextlib.contextmanager
+def _explaining_refusals(claim: Object) -> Iterator[None]:
     try:
-        name = name_of(await client.create(snapshots.SNAPSHOTS, {**kind, "metadata": session.metadata(), "spec": spec}))
-        await wait_until(obstacle, _SNAPSHOT_SECONDS)
-        size = max(requested_bytes(claim), int(parse_quantity(status.get("restoreSize") or "0")))
-        clone = {
-            "accessModes": claim["spec"]["accessModes"],
-            "storageClassName": class_of_claim(claim),
-            "resources": {"requests": {"storage": str(size)}},
-            "dataSource": {"apiGroup": snapshots.GROUP, "kind": snapshots.SNAPSHOTS.kind, "name": name},
-        }
-        return name_of(await client.create(CLAIMS, {"metadata": session.metadata(), "spec": clone}))
+        yield
     except Forbidden as refusal:
         raise BackupError(f"claim {name_of(claim)} cannot be cloned: {refusal}", _WITHOUT_SNAPSHOTS) from refusal

@@ -13,6 +13,7 @@ from cluster.backups.drills.recovery import Recovery
 from cluster.backups.drills.schedule import FAILED, PASSED, drill_for, due_time, failure_of, is_overdue
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import ClaimSet
+from cluster.backups.history.lines import last_reported
 from cluster.backups.kinds import DRILLS, SCHEDULES
 from cluster.client.events import EventRecorder
 from cluster.client.metrics import Gauge
@@ -87,7 +88,7 @@ class DrillRun(Run):
     async def _awaits_first_backup(self) -> bool:
         with contextlib.suppress(NotFound):
             schedule = await self._client.get(SCHEDULES, self._spec["backupSchedule"], namespace=self._namespace)
-            last = (schedule.get("status") or {}).get("lastBackup")
+            last = last_reported(schedule.get("status") or {})
             return not last or not ClaimSet.of(self._spec).is_covered_by(last.get("claims") or ())
         return False
 

@@ -241,6 +241,7 @@ class RestoreRun(Run):
             without_claims=spec.get("withoutClaims", False),
             min_sequence=spec.get("minSequence", 0),
             skipped=spec.get("skipBackups") or (),
+            accepts_inconsistent=spec.get("acceptInconsistent", False),
         )
         return RestoreRequest(
             namespace=self._namespace,
@@ -280,6 +281,7 @@ def history_summary(backups: Sequence[Backup], schedule: str) -> Object:
         older = [older[number * len(older) // _OLDER_LISTED] for number in range(_OLDER_LISTED)]
     listed = [
         {"name": entry.name, "time": format_time(entry.time), "until": format_time(entry.end), "bytes": entry.bytes}
+        | ({} if entry.is_good else {"inconsistent": True})
         for entry in (*older, *newest)
     ]
     return {"backups": listed, "backupCount": len(found)}

@@ -13,7 +13,8 @@ from cluster.backups.distribution import is_upstream
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import ClaimSet, is_retained
 from cluster.backups.history.continuity import Break, describe_breaks, visible_breaks, without_backup
-from cluster.backups.history.lines import Backup, Consistency
+from cluster.backups.history.inconsistency import reason_of, remedy_for, why_inconsistent
+from cluster.backups.history.lines import Backup, Consistency, last_reported
 from cluster.backups.history.repeats import may_confirm
 from cluster.backups.kinds import (
     CLAIMS,
@@ -34,6 +35,7 @@ from cluster.backups.restic_cache import ResticCache
 from cluster.backups.saved_objects import SavedObjects
 from cluster.backups.schedules import (
     COMPLETE,
+    CONSISTENT,
     CONTINUOUS,
     CURRENT,
     HOOKS_RUN,
@@ -42,6 +44,7 @@ from cluster.backups.schedules import (
     READY,
     RETENTION_COMPLETE,
     VERSIONS_PROTECTED,
+    describe_reading_in_place,
     failure_of,
     is_overdue,
     last_backup_time,
@@ -80,9 +83,11 @@ _QUIET_SECONDS, _QUIET_CHECKS = 5, 12
 _ARRIVAL_SECONDS, _ARRIVAL_CHECKS = 2, 10
 _LABELS = ("namespace", "schedule")
 _MAX_LISTED = 500
-_RESULTS = ("lastBackup", "unrelatedBackup")
+_RESULTS = ("lastBackup", "inconsistentBackup", "unrelatedBackup")
 
-FAILED = Gauge("hanse_backup_failed", "1 if the last attempt of a BackupSchedule failed.", _LABELS)
+FAILED = Gauge(
+    "hanse_backup_failed", "1 if the last attempt of a BackupSchedule failed, or its backup is inconsistent.", _LABELS
+)
 OVERDUE = Gauge("hanse_backup_overdue", "1 if a scheduled backup is missing an hour after its time.", _LABELS)
 NEWEST = Gauge("hanse_backup_last_success_timestamp_seconds", "The time of the last good backup, or 0.", _LABELS)
 UNRELATED = Gauge("hanse_backup_contents_unrelated", "1 if a claim does not continue the last good backup.", _LABELS)
@@ -117,7 +122,7 @@ class ScheduleRun(Run):
     @contextlib.contextmanager
     def _exported(self) -> Iterator[None]:
         labels = self._namespace, self._name
-        FAILED.set_function(lambda: float(bool(failure_of(self._object))), *labels)
+        FAILED.set_function(lambda: float(any(failure_of(self._object, kind) for kind in (READY, CONSISTENT))), *labels)
         OVERDUE.set_function(lambda: float(is_overdue(self._object, utc_now())), *labels)
         NEWEST.set_function(lambda: last.timestamp() if (last := last_backup_time(self._object)) else 0, *labels)
         UNRELATED.set_function(lambda: float(bool(failure_of(self._object, CONTINUOUS))), *labels)
@@ -213,7 +218,7 @@ class ScheduleRun(Run):
     def _confirmable(self, schedule: Object) -> str:
         """Return the name of the last backup, unless the schedule was edited or a new backup may repair something."""
         is_edited = (condition(self._object, READY) or {}).get("observedGeneration") != self._generation
-        has_problem = any(failure_of(self._object, kind) for kind in (READY, CONTINUOUS, INTACT))
+        has_problem = any(failure_of(self._object, kind) for kind in (READY, CONSISTENT, CONTINUOUS, INTACT))
         if is_edited or has_problem or not may_confirm(schedule):
             return ""
         return str((self._status.get("lastBackup") or {}).get("name", ""))
@@ -232,14 +237,17 @@ class ScheduleRun(Run):
         """`scope` is None if retention was not applied."""
         backup, unrelated, broken = taken.backup, taken.unrelated, {"broken": sorted(taken.breaks)}
         fields: Object = {"unrelatedBackup": unrelated and summary(unrelated, unrelated.claims) | broken}
-        fields |= {"lastBackup": summary(backup, backup.claims)} if backup.is_good else {}
+        if backup.is_good:
+            fields |= {"lastBackup": summary(backup, backup.claims), "inconsistentBackup": None}
+        elif backup.is_in_line:
+            fields["inconsistentBackup"] = summary(backup, backup.claims)
         if taken.confirmed_at:
             fields["lastBackup"]["time"] = format_time(taken.confirmed_at)
         entries = []
         if scope is not None and (taken.spared or scope or condition(self._object, RETENTION_COMPLETE)):
             fields["wouldExpire"] = [entry.name for entry in taken.spared[:_MAX_LISTED]] or None
             entries.append(_retention(taken.spared, scope))
-        if taken.is_only and (last := self._status.get("lastBackup")):
+        if taken.is_only and (last := last_reported(self._status)):
             fields["lastCheckTime"] = self._checked = format_time(utc_now())  # a check would find nothing wrong
             entries.append(_emptied(last, self._spec["repository"]["url"]))
         elif taken.is_checked:
@@ -250,10 +258,11 @@ class ScheduleRun(Run):
                 _condition(HOOKS_RUN, "NotRun" if taken.unrun_hooks else "Run", _sentence(taken.unrun_hooks))
             )
         await self._set_conditions(
-            self._ready(None),
+            self._ready(None) | ({"reason": reason} if (reason := reason_of(backup)) else {}),
+            _consistent(taken, self._namespace, None if backup.is_good else self._status.get("lastBackup")),
             *entries,
             _complete(taken),
-            _continuous(taken.breaks, fields.get("lastBackup") or {"name": backup.parent}),
+            _continuous(taken.breaks, last_reported(fields) or {"name": backup.parent}),
             _current(taken),
             *([] if self._spec.get("consistency") else [_instant(taken)]),
             consistency=backup.consistency,
@@ -269,10 +278,12 @@ class ScheduleRun(Run):
         scheduled = next_time(self._spec, last)
         is_edited = (condition(self._object, READY) or {}).get("observedGeneration") != self._generation
         is_accepted = is_edited and self._spec.get("replaces") and failure_of(self._object, CONTINUOUS)
-        saved = (self._status.get("lastBackup") or {}).get("generation", 0)
+        saved = last_reported(self._status).get("generation", 0)
         takes_over = is_edited and self._spec.get("generation", 0) > saved and failure_of(self._object, CURRENT)
         if not text or last > now or is_accepted or takes_over:
             return now
+        if is_edited and failure_of(self._object, CONSISTENT):  # the edit may be the remedy
+            return now if self._spec.get("consistency") != Consistency.STOPPED else scheduled
         # A late retry would stop the application at a time that its owner did not choose.
         can_retry = self._spec.get("consistency") != Consistency.STOPPED or self._retry <= LAST_RETRY
         retry = last + dt.timedelta(seconds=self._retry)
@@ -286,7 +297,7 @@ class ScheduleRun(Run):
         """Report a replaced claim without waiting for the next backup. Return the claims of the namespace."""
         claims = await self._read_claims()
         if (breaks := visible_breaks(self._status, claims)) is not None:
-            entry = _continuous(breaks, self._status["lastBackup"])
+            entry = _continuous(breaks, last_reported(self._status))
             if entry["message"] != failure_of(self._object, CONTINUOUS):
                 await self._set_conditions(entry)
         return claims
@@ -304,7 +315,7 @@ class ScheduleRun(Run):
 
     async def _have_claims_changed(self, claims: Mapping[str, Object]) -> bool:
         """Return whether a claim has no backup, or a scale-down has deleted one whose name may come back."""
-        saved = (self._status.get("lastBackup") or {}).get("claims") or ()
+        saved = last_reported(self._status).get("claims") or ()
         if saved and self._spec.get("consistency") == Consistency.STOPPED:
             return False  # the application is stopped only at the times that its owner has chosen
         new = [claim for claim in self._new_claims(claims.values()) if claim["spec"].get("volumeName")]
@@ -525,8 +536,16 @@ def _complete(taken: Taken) -> Object:
 def _instant(taken: Taken) -> Object:
     if not taken.why_not_instant:
         return _condition(INSTANT, "Instant")
-    problem = f"Files are copied live, so a database may not recover from them: {taken.why_not_instant}."
-    return _condition(INSTANT, "Unavailable", f"{problem} Change that, or set the consistency Hooks or Stopped.")
+    return _condition(INSTANT, "Unavailable", describe_reading_in_place(taken.why_not_instant))
+
+
+def _consistent(taken: Taken, namespace: str, last_good: Object | None) -> Object:
+    backup = taken.backup
+    if not (why := why_inconsistent(backup, taken.hook_failures)):
+        return _condition(CONSISTENT, "Consistent")
+    good = f"The last good backup is from {last_good['time']}." if last_good else "There is no good backup."
+    problem = f"The newest backup is not good, because {why[:1000]}. {good} {remedy_for(backup, namespace)}"
+    return _condition(CONSISTENT, reason_of(backup), printable(problem))
 
 
 def _current(taken: Taken) -> Object:

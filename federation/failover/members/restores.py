@@ -119,7 +119,8 @@ def _volume_restore(schedule: Object, restore: Restore, *, any_origin: bool) -> 
     }
     spec |= {field: value for field, value in choice.items() if value}
     name = f"failover-{hash_of({'attempt': restore.origin, 'spec': spec})[:12]}"
-    spec["defaultAccount"] = True  # not in the name, so that an upgrade does not repeat a running restore
+    # These are not in the name, so that an upgrade does not repeat a running restore.
+    spec |= {"defaultAccount": True, "acceptInconsistent": True}
     metadata = {"name": name, "namespace": schedule["metadata"]["namespace"], "labels": {FAILOVER: "true"}}
     if restore.unmerged:  # a federation that has lost its record of the restore still marks what it has set aside
         metadata["annotations"] = {UNMERGED: "true"}

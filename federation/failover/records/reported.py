@@ -65,6 +65,9 @@ def as_message(text: object) -> str:
 
 def schedule_status(status: Object) -> Object:
     """Return a BackupSchedule's status without its invalid fields."""
+    if newest := status.get("inconsistentBackup"):
+        # A failover uses it, because the last good backup of a busy application can be months old.
+        status = {**status, "lastBackup": newest}
     faults = {name: _fault(status[name], kind) for name, kind in _SCHEDULE_FIELDS.items() if name in status}
     valid = {name: value for name, value in status.items() if not faults.get(name)}
     conditions = [

@@ -10,6 +10,7 @@ import os
 import socket
 from collections.abc import Callable, Iterable
 
+from cluster.backups.history.lines import last_reported
 from cluster.backups.kinds import SCHEDULES
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
@@ -32,7 +33,7 @@ def bucket_endpoints(schedules: Iterable[Object]) -> list[Endpoint]:
     endpoints = set()
     for schedule in schedules:
         kind, _, url = schedule["spec"]["repository"]["url"].partition(":")
-        if kind == "s3" and (schedule.get("status") or {}).get("lastBackup"):
+        if kind == "s3" and last_reported(schedule.get("status") or {}):
             parts = parsed_url(url if "://" in url else f"https://{url}")
             if parts:  # the schedule's own status reports an invalid URL
                 endpoints.add((parts.hostname or "", parts.port or (80 if parts.scheme == "http" else 443)))

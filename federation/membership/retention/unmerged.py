@@ -5,6 +5,7 @@ import re
 
 from cluster.api.storage.replicas import LACKED_BY_REPLICA
 from cluster.backups.history.contents import ClaimSet, is_retained
+from cluster.backups.history.lines import last_reported
 from cluster.backups.kinds import CLAIMS, RETAINED_REASON, SCHEDULES
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
@@ -51,7 +52,7 @@ async def mark_claims_of(member: ApiClient, namespace: str, schedule: str, since
     """Mark the claims that the member's own BackupSchedule names or has backed up. Raises ApiError."""
     if (live := await get_or_none(member, SCHEDULES, schedule, namespace)) is None:
         return
-    named, saved = ClaimSet.of(live["spec"]), ((live.get("status") or {}).get("lastBackup") or {}).get("claims") or ()
+    named, saved = ClaimSet.of(live["spec"]), last_reported(live.get("status") or {}).get("claims") or ()
     for claim in await list_all(member, CLAIMS, namespace):
         has_files = claim["spec"].get("volumeName") and not claim["metadata"].get("deletionTimestamp")
         if has_files and (name_of(claim) in named or name_of(claim) in saved):

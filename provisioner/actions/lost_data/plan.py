@@ -5,6 +5,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
+from cluster.backups.history.lines import last_reported
 from cluster.backups.kinds import EXCLUDE, GROUP, LOST, MANAGED, RESTORES
 from cluster.backups.workloads import is_replica_claim
 from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
@@ -55,7 +56,7 @@ def claims_of(restore: Object) -> list[Key]:
 
 
 def _last(schedule: Object) -> Object:
-    return (schedule.get("status") or {}).get("lastBackup") or {}
+    return last_reported(schedule.get("status") or {})
 
 
 def _is_listed(schedule: Object, claim: Object) -> bool:

@@ -38,7 +38,7 @@ class Outcome:
     """The field names are keys of JSON output."""
 
     restored_claims: dict[str, Object] = field(default_factory=dict)
-    """The name and the time of the backup, by NAMESPACE/NAME."""
+    """The name and the time of the backup, and any warning, by NAMESPACE/NAME."""
     lost_claims: dict[str, str] = field(default_factory=dict)
     """Why each of the others was not restored."""
     missing_claims: dict[str, str] = field(default_factory=dict)
@@ -47,6 +47,7 @@ class Outcome:
     def lines(self) -> list[str]:
         restored = [
             f"Restored claim {claim} from backup {backup['name']}. What was written after {backup['time']} is lost."
+            + (f" Note that {backup['warning']}." if "warning" in backup else "")
             for claim, backup in sorted(self.restored_claims.items())
         ]
         lost = [f"Claim {claim} was not restored: {why}." for claim, why in sorted(self.lost_claims.items())]
@@ -135,6 +136,7 @@ async def _restore(
         for claim in map(str, claims_of(restore)):
             if status["phase"] == "Completed":
                 outcome.restored_claims[claim] = {key: status["backup"][key] for key in ("name", "time")}
+                outcome.restored_claims[claim] |= {"warning": status["message"]} if status.get("message") else {}
             else:
                 outcome.lost_claims[claim] = status["message"].rstrip(".")
 

@@ -6,20 +6,25 @@ import click
 import msgspec
 from rich.filesize import decimal
 
-from cluster.backups.backup import BackupRequest, back_up
+from cluster.backups.backup import BackupRequest, back_up, why_not_instant
 from cluster.backups.catalog import delete_backup, list_backups
+from cluster.backups.errors import BackupError
+from cluster.backups.history.inconsistency import remedy_for, why_inconsistent
 from cluster.backups.history.lines import Backup, Consistency
 from cluster.backups.history.retention import PERIODS
+from cluster.backups.schedules import describe_reading_in_place
 from cluster.cli_support import options
+from cluster.client.rest import ApiClient
 from cluster.machinery.labels import Selector
 from cluster.machinery.status_errors import ApiError
-from cluster.wording import pluralize
+from cluster.wording import pluralize, printable
 from provisioner.cli.backup.lost import restore_lost
 from provisioner.cli.backup.restore import restore
 from provisioner.cli.backup.rewind import rewind
 from provisioner.cli.backup.schedule_objects import apply_schedule
 from provisioner.cli.backup.target import TARGET, targeting, valid_name
 from provisioner.cli.frame import YES, confirm
+from provisioner.errors import ProvisionError
 
 
 def _selector(_context: click.Context, _parameter: click.Parameter, text: str) -> Selector:
@@ -42,8 +47,9 @@ _SELECTION = options.combined(
             "--consistency",
             type=click.Choice([level.lower() for level in Consistency], case_sensitive=False),
             callback=lambda _context, _parameter, level: level and Consistency(level.title()),
-            help="Copy while the Pods run, between their hooks, while they are stopped, or at one instant. The default "
-            "is live, and for a schedule instant where the volumes allow it.",
+            help="By default, hooks run, claims are copied at one instant where possible, and the others must not "
+            "change while they are read. live accepts such changes, instant and hooks fail if they are not possible, "
+            "and stopped stops the Pods.",
         ),
     )
 )
@@ -80,21 +86,32 @@ backup.add_command(rewind)
 @TARGET
 @_SELECTION
 def create(selector: Selector, consistency: Consistency | None, **given: Any) -> None:
-    """Back up a namespace's objects and the files of its claims."""
+    """
+    Back up a namespace's objects and the files of its claims.
+
+    If files change while they are read, or a hook fails, the backup is saved but is not good, and the command fails.
+    """
     with targeting("the backup failed", given, creates=True) as target:
         request = BackupRequest(
             namespace=target.namespace,
             repository=target.repository,
             selector=selector,
-            consistency=consistency or Consistency.LIVE,
+            consistency=consistency,
             image=target.image,
         )
         taken = target.run(lambda client: back_up(client, request, target.report))
         created, omissions = taken.backup, list(filter(None, (taken.omission, taken.unrun_hooks)))
+        if why := why_inconsistent(created, taken.hook_failures):
+            raise ProvisionError(
+                f"backup {created.name} was saved, but is not good",
+                why=printable(f"{why}, so a database may not start from it"),
+                next_step=remedy_for(created, target.namespace, given["name"] or "CLUSTER"),
+            )
         contents = f"{pluralize(created.objects, 'object')}, and {decimal(created.bytes)}"
         target.print_result(
             f"Created backup {created.name} with {contents} in {pluralize(len(created.claims), 'claim')}.",
             *(f"Note that {omission}." for omission in omissions),
+            *([f"{describe_reading_in_place(taken.why_not_instant)} None changed."] if taken.why_not_instant else []),
             backup=msgspec.to_builtins(created),
             omissions=omissions,
             repository=str(target.repository.of(target.namespace).location),
@@ -115,13 +132,16 @@ def list_(**given: Any) -> None:
 
 def _row(entry: Backup) -> tuple[str, ...]:
     contents = str(entry.objects), str(len(entry.claims)), decimal(entry.bytes)
-    note = "" if entry.is_good else "unrelated contents" if entry.unrelated else "replaced files"
+    note = "" if entry.is_in_line else "unrelated contents" if entry.unrelated else "replaced files"
     if entry.earlier:
         note = f"earlier files of {', '.join(each.claim for each in entry.earlier)}"
     if entry.unread:
         gap = f"lacks {', '.join(entry.lacking)}" if entry.lacking else f"could not read {', '.join(entry.unread)}"
         note = "; ".join(filter(None, (note, gap)))
-    return entry.name, f"{entry.time:%Y-%m-%d %H:%M:%S %Z}", entry.consistency.lower(), *contents, entry.origin, note
+    if why := why_inconsistent(entry):
+        note = "; ".join(filter(None, (f"not good: {why}", note)))
+    level = entry.consistency.lower() + "+hooks" * (entry.hooks and entry.consistency is not Consistency.HOOKS)
+    return entry.name, f"{entry.time:%Y-%m-%d %H:%M:%S %Z}", level, *contents, entry.origin, note
 
 
 @backup.command()
@@ -170,7 +190,19 @@ def schedule(
             retention={rule: given[rule] for rule in PERIODS if given[rule]},
         )
         target.run(lambda client: apply_schedule(client, request, cron, time_zone, verify=not given["no_verify"]))
+        notes = [] if consistency else target.run(lambda client: _notes_on(client, request))
         target.print_result(
             f"Applied BackupSchedule {schedule_name}. See `kubectl get backupschedules -n {target.namespace}`.",
+            *notes,
             schedule=schedule_name,
+            notes=notes,
         )
+
+
+async def _notes_on(client: ApiClient, request: BackupRequest) -> list[str]:
+    try:
+        why = await why_not_instant(client, request)
+    except (BackupError, ApiError) as error:
+        return [f"Whether the claims can be copied at one instant is not known: {error}"]
+    advice = "If one does, `provision status` reports that. Use a class with instant copies, or choose a --consistency."
+    return [f"{describe_reading_in_place(why)} {advice}"] if why else []

@@ -180,6 +180,7 @@ def _restore(target: Target, request: RestoreRequest, given: dict[str, Any]) -> 
     undo = previous and shlex.join(_undo_words(request.namespace, previous, given))
     target.print_result(
         f"Restored {claims and f'{claims} from '}backup {restored.backup.name} into namespace {request.namespace}.",
+        *([f"Note that {restored.doubt}."] if restored.doubt else []),
         *([f"These objects already existed: {', '.join(existing)}."] if existing else []),
         *([f"To get the replaced files back, run: {undo}"] if undo else []),
         namespace=request.namespace,

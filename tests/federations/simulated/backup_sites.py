@@ -13,6 +13,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.controllers import STATEFUL_SETS
+from tests.federations.simulated.data_copies import Kubelets, simulated_kubelets
 from tests.federations.simulated.data_restic import Storage, simulated_restic
 from tests.federations.simulated.data_sites import FILE, NAME, NAMESPACE, Site, Volume, numbers_in, separate_clocks
 from tests.federations.simulated.stack import background
@@ -105,11 +106,13 @@ def saved(bucket: Storage) -> dict[str, Volume]:
 
 
 @contextlib.asynccontextmanager
-async def backup_sites(home: Path, *names: str) -> AsyncIterator[tuple]:
+async def backup_sites(home: Path, *names: str, has_instant_copies: bool = False) -> AsyncIterator[tuple]:
     """Yield the bucket and the sites."""
     async with contextlib.AsyncExitStack() as exits:
         bucket, writes, sites = exits.enter_context(simulated_restic(home)), [], []
         exits.enter_context(separate_clocks())
+        if has_instant_copies:
+            exits.enter_context(simulated_kubelets(Kubelets(bucket)))
         for name in names:
             member = await exits.enter_async_context(FakeMember(name))
             sites.append(site := BackupSite(member, bucket, writes))

@@ -14,16 +14,17 @@ import re
 import shutil
 import subprocess
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
 from unittest import mock
 
 from yarl import URL
 
 from cluster.api.resources import PODS
 from cluster.api.storage.local_volumes import MOUNT_COPY, Role
-from cluster.backups import restic, scans
+from cluster.backups import hooks, restic, scans
 from cluster.backups.copy_pods import SCRATCH
 from cluster.backups.drills import probe
 from cluster.backups.kinds import CLAIMS
@@ -106,6 +107,10 @@ class Storage:
         """The nodes on which a restore fails after it has written a part of the files."""
         self.failing_schedules: set[str] = set()
         """The nodes on which scheduled backups fail."""
+        self.changing_claims: set[str] = set()
+        """The claims that change while they are read. The others do not, because this restic reads them in no time."""
+        self.run_hook: Callable[[str, Sequence[str]], int] = lambda _pod, _command: 0
+        """Stands for a Pod's hook, and returns its exit code."""
         self.instant_copies: dict[str, dict[str, tuple[str, Files]]] = defaultdict(dict)
         """The time and the files of each, by `directory` and name."""
         self.roles: dict[str, dict[str, tuple[Role, str]]] = {}
@@ -202,6 +207,9 @@ class Process:
         """Return the output. Raises Exit."""
         if scans.FINGERPRINT in argv:  # the real one depends on timestamps, which do not follow virtual time
             return f"{hashlib.sha256(repr(read_files(self._real(argv[4]))).encode()).hexdigest()}  -\n".encode()
+        if scans.STATE in argv:
+            is_changing = argv[4].split("/")[2] in self._storage.changing_claims
+            return f"ef53\n0 1\n{next(self._storage.numbers) if is_changing else 0:064x}  -\n".encode()
         if argv[0] == "sh":
             return self._system([*argv[:2], _SHELL + argv[2], *argv[3:]], data)
         words = []
@@ -461,6 +469,19 @@ def simulated_restic(folder: Path) -> Iterator[Storage]:
         process = _PodProcess(storage, await storage.mounts(client, pod), client, pod)
         yield _Command(process, argv[4:], directories.get(asyncio.current_task(), ""))
 
+    @contextlib.asynccontextmanager
+    async def hook_command(client: ApiClient, key: Key, _container: str, argv: Sequence[str]):
+        pod = await client.get(PODS, key.name, namespace=key.namespace)
+        await storage.reach(pod["spec"].get("nodeName", ""))
+        code = storage.run_hook(key.name, argv)
+        failure = {
+            "status": "Failure",
+            "message": "no",
+            "details": {"causes": [{"reason": "ExitCode", "message": str(code)}]},
+        }
+        status = json.dumps(failure if code else {"status": "Success"}).encode()
+        yield SimpleNamespace(read=mock.AsyncMock(return_value=None), status=status)
+
     async def send(method: str, url: str, *_: object) -> Response:
         """Answer as a bucket does to keys with the manual's policy."""
         status, content = 403, "<Code>AccessDenied</Code>"
@@ -473,6 +494,7 @@ def simulated_restic(folder: Path) -> Iterator[Storage]:
 
     with (
         mock.patch.multiple(restic, pod_command=pod_command, DirectoryServer=Server),
+        mock.patch.object(hooks, "pod_command", hook_command),
         mock.patch.object(protection, "send", send),
         mock.patch.object(probe, "pod_command", storage.network.pod_command),
     ):

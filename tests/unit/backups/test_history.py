@@ -22,7 +22,6 @@ from cluster.backups.history.contents import (
 from cluster.backups.history.continuity import breaks_with
 from cluster.backups.history.lines import Backup, Consistency, current_line, in_order, numbered, restorable
 from cluster.backups.history.retention import kept
-from cluster.backups.hooks import claims_without_hooks
 from cluster.backups.kinds import MAY_BE_EMPTIED
 from cluster.backups.repository import Repository, parse_location
 from cluster.controller_manager.backups.runs import history_summary
@@ -204,16 +203,6 @@ def test_copy_from_another_line_continues_only_a_backup_that_it_has_all_of(resto
     catalog = written(backup("a"), backup("b"), backup("c", contents=(copy,), origin="west"))
     claims = {"data": merge_patch.apply(CLAIM, contents_patch(CLAIM, copy))}
     assert breaks_with(catalog[1], claims, [copy], ["data"], catalog) == breaks
-
-
-def test_each_claim_that_a_pod_without_hooks_can_write_to_is_named():
-    def pod(name, **mount):
-        volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": name}}]
-        containers = [{"volumeMounts": [{"name": "v", **mount}]}]
-        return {"metadata": {"name": name}, "spec": {"volumes": volumes, "containers": containers}}
-
-    pods = [pod("redis"), pod("postgres"), pod("web", readOnly=True)]
-    assert claims_without_hooks(pods, pods[:1], ["redis", "postgres", "web"]) == {"postgres": "postgres"}
 
 
 async def test_schedule_rejects_temporary_keys():

@@ -103,3 +103,18 @@ async def test_only_authors_of_network_policies_can_label_a_pod_like_a_copy():
             await validate(EDIT, old, without="networkpolicies")
     with pytest.raises(ApiError, match="cannot create networkpolicies"):
         await validate(RULES["system:controller:replicaset-controller"])
+
+
+@pytest.mark.parametrize("prefix", ["pre.", "post.", ""])
+async def test_only_users_who_may_exec_can_give_a_running_pod_a_hook(prefix):
+    async def validate(old, **fields):
+        objects = granting(EDIT, **fields)
+        plugin = BackupAuthors(PluginContext(objects, objects, build_authorizer(["RBAC"], objects)))
+        await plugin.validate(write(resources.PODS, hooked, old))
+
+    hooked = {"metadata": {"annotations": {f"{prefix}hook.backup.velero.io/command": "id"}}}
+    await validate({"metadata": {}})
+    for old in (None, hooked):
+        await validate(old, without="pods/exec")
+    with pytest.raises(ApiError, match="cannot create pods/exec"):
+        await validate({"metadata": {}}, without="pods/exec")

@@ -395,12 +395,14 @@ async def test_hooks_that_are_not_run_are_named(tmp_path):
         await east.edit(STATEFUL_SETS, template={"metadata": {"annotations": hooks}})
         await asyncio.sleep(15)
 
-        result = (await provision_backup(east, "create")).splitlines()[-1]
+        result = await provision_backup(east, "create")
         await east.schedule()
 
         for text in (result, overlooked_hooks(east.member.get(SCHEDULES, NAME, NAMESPACE))):
-            assert "backup hooks of Pod db-0 are not run, because the consistency is not Hooks" in text
+            assert "backup hooks" not in text
             assert "post.hook.restore.velero.io/command of Pod db-0 are not run" in text
+        stopped = await provision_backup(east, "create", "--consistency=stopped")
+        assert "backup hooks of Pod db-0 are not run, because the consistency is Stopped" in stopped
         await east.edit(STATEFUL_SETS, template={"metadata": {"annotations": None}})
         await east.until(lambda: east.reason("HooksRun") == "Run")
 

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from cluster.backups.errors import BackupError
-from cluster.backups.instant.reading import _clone
+from cluster.backups.instant.reading import _clone, _snapshot
 from cluster.clock import monotonic
 
 CLAIM = {
@@ -30,6 +30,10 @@ async def test_errors_that_the_controller_clears_do_not_fail_the_backup():
         return {"readyToUse": True} if seconds > 1000 else {} if 400 < seconds < 500 else FAILING
 
     assert await _clone(session(status_after), CLAIM, "snapshots") == "clone"
+
+
+async def test_a_snapshot_is_taken_before_it_is_uploaded():
+    assert await _snapshot(session(lambda _: {"creationTime": "2027-01-01T00:00:00Z"}), CLAIM, "snapshots")
 
 
 async def test_a_lasting_error_is_shown():

@@ -414,14 +414,14 @@ async def fail_over_unchanged(sites, seconds):
         site.lose_apis("solver.test/v1")
     for obj in carried_objects.OBJECTS:
         await carried_objects.apply(sites.client(east), NAMESPACE, obj)
-    hook = {"metadata": {"annotations": {annotation("pre", "command"): "sync"}}}
+    hook = {"metadata": {"annotations": {annotation("pre", "command"): "sync", "k8up.io/backupcommand": "dump"}}}
     await sites.client(east).patch(STATEFUL_SETS, NAME, {"spec": {"template": hook}}, namespace=NAMESPACE)
     await asyncio.sleep(15)
 
     lines = await protect(history, loss_seconds=60)
 
     assert lines[-1] == f"Namespace {NAMESPACE} is Protected."
-    for part in ("ServiceAccount default with the data", "east cannot list solver.test/v1", "Add --consistency hooks"):
+    for part in ("ServiceAccount default with the data", "east cannot list solver.test/v1", "k8up.io/backupcommand"):
         assert part in "\n".join(lines)
     before = await sites.protected()
     assert {"ObjectsNotRead", "HooksNotRun"} <= {warning["reason"] for warning in before["warnings"]}
