@@ -306,12 +306,11 @@ def _unread_limits(application: Application, takeover: Takeover, cluster: str) -
 
 
 def _hook_limits(users: Sequence[Object], schedule: Object, *, is_warm: bool) -> Iterator[str]:
-    runs_hooks = schedule["spec"].get("consistency") == Consistency.HOOKS
+    runs_hooks = schedule["spec"].get("consistency") != Consistency.STOPPED
     active = [obj for obj in users if not is_terminal(obj)]
     if hooks := unrun_hooks(active, runs_hooks):
-        can_run = hooks != unrun_hooks(active, runs_hooks=True)
-        yield f"In backups, {hooks}." + " Add --consistency hooks to run them." * can_run
-    if is_warm and runs_hooks:
+        yield f"In backups, {hooks}."
+    if is_warm and runs_hooks and hooks != unrun_hooks(active, runs_hooks=False):
         yield "Hooks run only for backups. The warm standby gets instant copies without them."
 
 

@@ -6,6 +6,8 @@ from cluster.backups.drills.schedule import describe_drill
 from cluster.backups.kinds import DRILLS, SCHEDULES
 from cluster.backups.schedules import (
     COMPLETE,
+    CONSISTENT,
+    INSTANT,
     RETENTION_COMPLETE,
     failure_of,
     omission_of,
@@ -41,7 +43,11 @@ async def read_backups(client: ApiClient) -> Backups:
         str(key_of(each)): printable(why) for each in schedules if (why := failure_of(each, RETENTION_COMPLETE))
     }
     notes = {
-        str(key_of(each)): ("" if failure_of(each, COMPLETE) else omission_of(each), overlooked_hooks(each))
+        str(key_of(each)): (
+            "" if failure_of(each, COMPLETE) else omission_of(each),
+            overlooked_hooks(each),
+            "" if failure_of(each, CONSISTENT) else failure_of(each, INSTANT),
+        )
         for each in schedules
     }
     omissions = {key: printable(" ".join(filter(None, texts))) for key, texts in notes.items() if any(texts)}

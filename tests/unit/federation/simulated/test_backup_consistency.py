@@ -62,6 +62,7 @@ async def test_a_schedule_keeps_the_last_good_backup_and_reports_the_others(tmp_
         await east.start_database()
         await east.add_claim("files", "a")
         await east.schedule(retention={"last": 1})
+        assert "only if none changes" in (await read_backups(east.client)).omissions[f"{NAMESPACE}/{NAME}"]
         bucket.changing_claims = {CLAIM}
         await east.until(lambda: east.reason("Consistent") == "FilesChanged")
         good = east.status["lastBackup"]
