@@ -3,17 +3,20 @@
 import pathlib
 import tarfile
 
-from tests.machines.conftest import NAME, Operator, run_runbook
+from tests.machines.conftest import NAME, WEB, Operator, run_runbook
 
 CANARY = "c4n4ry-0f-a-s3cret"
 
 
 def test_bundle_is_collected_without_secrets(cluster: Operator, tmp_path: pathlib.Path) -> None:
     cluster.kubectl("create", "secret", "generic", "canary", f"--from-literal=password={CANARY}")
+    command = ("--command", "--", "sh", "-c", f"sleep 600; echo {CANARY}")
+    cluster.kubectl("run", "canary", f"--image={WEB}", "--save-config", f"--env=A={CANARY}", *command)
+    cluster.kubectl("wait", "--for=condition=Ready", "--timeout=120s", "pod/canary")
     target = tmp_path / "diagnosis.tar.gz"
 
     done = cluster.provision("diagnose", NAME, "--output", str(target))
-    cluster.kubectl("delete", "secret", "canary")
+    cluster.kubectl("delete", "secret/canary", "pod/canary", "--grace-period=1")
 
     assert done.code == 0, done.err + done.out
     assert target.stat().st_mode & 0o777 == 0o600

@@ -21,7 +21,7 @@ from cluster.machinery.status_errors import ApiError
 from inventory.model import HostSpec, Role
 from provisioner.actions.admin_client import admin_client
 from provisioner.diagnosis import collect_host
-from provisioner.diagnosis.redact import redacted
+from provisioner.diagnosis.redact import redacted, without_user_values
 from provisioner.errors import ProvisionError
 from provisioner.execution.ledger import HOST_LEDGER
 from provisioner.facts.host_facts import LEASE_GUARD_UNIT, read_facts, units_of
@@ -42,7 +42,8 @@ _KINDS: tuple[Resource, ...] = (
 )
 _COMMANDS: Mapping[str, Sequence[str]] = {
     "systemctl.txt": ["systemctl", "--no-pager", "--failed", "list-units"],
-    "processes.txt": ["ps", "-eo", "pid,ppid,etimes,rss,pcpu,args", "--sort=-rss"],
+    # The arguments of a container's processes can have passwords.
+    "processes.txt": ["ps", "-eo", "pid,ppid,etimes,rss,pcpu,unit:48,comm", "--sort=-rss"],
     "disks.txt": ["df", "-h"],
     "inodes.txt": ["df", "-i"],
     "memory.txt": ["free", "-m"],
@@ -117,12 +118,7 @@ async def _api(run: Run) -> tuple[dict[str, str], list[str]]:
 
 
 async def _list_as_json(client: ApiClient, kind: Resource) -> str:
-    items = (await client.list(kind))["items"]
-    for item in items:
-        item["metadata"].pop("managedFields", None)
-        for container in (item.get("spec") or {}).get("containers") or ():
-            container.pop("env", None)  # often contains passwords
-    return json.dumps(items, indent=1)
+    return json.dumps(list(map(without_user_values, (await client.list(kind))["items"])), indent=1)
 
 
 def _own_secrets(pki: Path) -> list[str]:

@@ -1,8 +1,10 @@
 """Secrets are redacted from support bundles."""
 
+import json
+
 import pytest
 
-from provisioner.diagnosis.redact import MARK, redacted
+from provisioner.diagnosis.redact import MARK, redacted, without_user_values
 
 BODY = "MHcCAQEEIAbcdefghijklmnopqrstuvwxyz0123456789\nAAAA=="
 KEY = f"-----BEGIN EC PRIVATE KEY-----\n{BODY}\n-----END EC PRIVATE KEY-----"
@@ -21,6 +23,8 @@ KEY = f"-----BEGIN EC PRIVATE KEY-----\n{BODY}\n-----END EC PRIVATE KEY-----"
         ("client-key-data: LS0tLS1CRUdJTg==", "LS0tLS1C"),
         ("kubeadm join --token abcdef.0123456789abcdef", "0123456789abcdef"),
         ("api_key=AKIAIOSFODNN7EXAMPLE", "AKIAIOSF"),
+        ("AWS_SECRET_ACCESS_KEY=wJalrXUtnFEMI/K7MDENG", "wJalrXUt"),
+        ("PUT http://192.0.2.9/b/lease?X-Amz-Expires=604800&X-Amz-Signature=3f1c9c3e1c1e", "3f1c9c3e"),
         ("secret: c3VwZXJzZWNyZXQ=", "c3VwZXJz"),
         ('url="http://writer:hunter2@192.0.2.9:8086/write?db=a" err=refused', "hunter2"),
         ("Post http://192.0.2.9:8086/write?db=a&u=writer&p=hunter2: refused", "hunter2"),
@@ -46,3 +50,19 @@ def test_text_that_resembles_a_secret_is_redacted(text: str, secret: str) -> Non
 )
 def test_text_that_only_mentions_secrets_is_kept(text: str) -> None:
     assert redacted(text) == text
+
+
+def test_a_pod_loses_the_fields_that_can_have_passwords() -> None:
+    container = {"image": "redis", "env": [{"name": "A", "value": "canary"}], "args": ["--requirepass", "canary"]}
+    container["livenessProbe"] = {"exec": {"command": ["redis-cli", "-a", "canary"]}}
+    container["readinessProbe"] = {"httpGet": {"httpHeaders": [{"name": "A", "value": "canary"}]}}
+    spec = {field: [container] for field in ("containers", "initContainers", "ephemeralContainers")}
+    annotations = {
+        "kubectl.kubernetes.io/last-applied-configuration": json.dumps(spec),
+        "pre.hook.backup.velero.io/command": '["mysql", "-pcanary"]',
+        "kubernetes.io/config.source": "api",
+    }
+    pod = without_user_values({"metadata": {"annotations": annotations}, "spec": spec})
+    assert "canary" not in json.dumps(pod)
+    assert pod["spec"]["initContainers"][0]["image"] == "redis"
+    assert pod["metadata"]["annotations"]["kubernetes.io/config.source"] == "api"
