@@ -22,6 +22,7 @@ from federation.host.fleet import Fleet, fleet
 from federation.host.home import Home
 from federation.host.kinds import find_kind, served
 from federation.host.lifecycle.choose import deployment_of
+from federation.host.repository_password import repository_password
 from federation.migration.progress import Unfinished
 from federation.migration.promote import Promoter, Refused
 from federation.migration.rebalance import describe, rebalance as reschedule
@@ -136,9 +137,9 @@ def _repository(text: str) -> Repository | None:
         raise _invalid(error.why) from error
     if isinstance(location, ClaimDirectory):
         raise _invalid("--repository must be a directory or a bucket, which both clusters can use")
-    if not os.environ.get(PASSWORD):
-        raise _invalid(f"--repository needs a password in the environment variable {PASSWORD}")
-    return Repository(location, os.environ[PASSWORD])
+    if not (password := repository_password()):
+        raise _invalid(f"--repository needs a password in the environment variable {PASSWORD}, or {PASSWORD}_FILE")
+    return Repository(location, password)
 
 
 async def rebalance(

@@ -2,13 +2,11 @@
 
 import getpass
 import os
-import stat
 import sys
 
 import click
 
-from cluster import text_file
-from cluster.shell_quoting import shell_command
+from cluster.cli_support.secret_files import read_secret_file
 from provisioner.errors import InventoryError
 from provisioner.progress import PROMPTING
 
@@ -20,33 +18,7 @@ _SSH_PASSWORD = "hanse.ssh_password"  # noqa: S105 - a key in click's context
 
 def secret_in_file(variable: str, description: str, alternative: str) -> str:
     """Return the first line of the file in an environment variable, or "" if that is unset. Raises InventoryError."""
-    path = os.environ.get(variable)
-    if not path:
-        return ""
-    try:
-        with open(path, "rb") as file:
-            status = os.fstat(file.fileno())
-            if stat.S_ISREG(status.st_mode) and status.st_mode & 0o077:
-                raise InventoryError(
-                    f"the {description} file {path} is accessible to other users",
-                    why=f"its mode is {status.st_mode & 0o777:o}",
-                    next_step=f"Run `{shell_command('chmod', 600, path)}`; change the {description.split()[-1]} if "
-                    "another user may have read it.",
-                )
-            secret = text_file.decode(file.read()).partition("\n")[0]
-    except (OSError, text_file.TextError) as error:
-        raise InventoryError(
-            f"cannot read the file in ${variable}",
-            why=str(error),
-            next_step=f"Correct the variable, or unset it and {alternative}.",
-        ) from error
-    if not secret:
-        raise InventoryError(
-            f"there is no {description} in {path}",
-            why="its first line is empty",
-            next_step=f"Write the {description.split()[-1]} on the first line.",
-        )
-    return secret
+    return read_secret_file(variable, description, alternative, InventoryError)
 
 
 def _prompt_ssh_password(context: click.Context, _: click.Parameter, wanted: bool) -> None:
