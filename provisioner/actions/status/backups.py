@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from cluster.backups.drills.schedule import describe_drill
-from cluster.backups.kinds import DRILLS, SCHEDULES
+from cluster.backups.kinds import DRILLS, REPLACED, SCHEDULES
 from cluster.backups.schedules import (
     COMPLETE,
     CONSISTENT,
@@ -17,7 +17,7 @@ from cluster.backups.schedules import (
 )
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.objects import key_of
+from cluster.machinery.objects import annotations_of, key_of
 from cluster.wording import printable
 from provisioner.actions.lost_data.restore import list_if_served
 
@@ -35,7 +35,9 @@ class Backups:
 async def read_backups(client: ApiClient) -> Backups:
     schedules, drills = await list_if_served(client, SCHEDULES), await list_if_served(client, DRILLS)
     problems = {key_of(schedule): problem_of(schedule, utc_now()) for schedule in schedules}
-    suspended = [str(key_of(schedule)) for schedule in schedules if schedule["spec"].get("suspend")]
+    suspended = [
+        str(key_of(each)) for each in schedules if each["spec"].get("suspend") and REPLACED not in annotations_of(each)
+    ]
     lines = [printable(f"BackupSchedule {key} {problem}") for key, problem in problems.items() if problem]
     results = [printable(f"Drill {key_of(drill)} {describe_drill(drill, utc_now())}") for drill in drills]
     destructible = {str(key_of(each)): printable(why) for each in schedules if (why := why_destructible(each))}
