@@ -8,8 +8,8 @@ from cluster.machinery.labels import NOTHING, Selector
 from cluster.machinery.objects import Object
 from cluster.machinery.tolerations import first_untolerated
 
-_ZONE = "topology.kubernetes.io/zone"
-_SET_BY_MACHINES = frozenset({_ZONE, "topology.kubernetes.io/region", "kubernetes.io/arch"})
+ZONE = "topology.kubernetes.io/zone"
+_SET_BY_MACHINES = frozenset({ZONE, "topology.kubernetes.io/region", "kubernetes.io/arch"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class NodeGroup:
 
     def is_selected(self, constraints: NodeConstraints) -> bool:
         if self.zones:
-            in_zones = (replace(self, labels={**self.labels, _ZONE: zone}, zones=()) for zone in self.zones)
+            in_zones = (replace(self, labels={**self.labels, ZONE: zone}, zones=()) for zone in self.zones)
             return any(group.is_selected(constraints) for group in in_zones)
         known = (label for label in constraints.selector.items() if label[0] not in self.ignored_labels)
         if any(self.labels.get(key) != value for key, value in known):
@@ -98,7 +98,7 @@ def groups_of(status: Object) -> tuple[NodeGroup, ...]:
 def future_nodes(pool: Object) -> NodeGroup:
     """Return the nodes that an entry of Cluster.status.nodePools can add."""
     labels, size, zones = pool.get("labels") or {}, pool["allocatable"], tuple(pool.get("zones") or ())
-    unknown = _SET_BY_MACHINES.difference(labels, [_ZONE] if zones else [])
+    unknown = _SET_BY_MACHINES.difference(labels, [ZONE] if zones else [])
     free = {name: amount * pool["headroom"] for name, amount in size.items()}
     return NodeGroup(labels, tuple(pool.get("taints") or ()), size, free, unknown, zones)
 

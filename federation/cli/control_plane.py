@@ -13,6 +13,7 @@ import click
 from cluster.api import versions
 from cluster.cli_support.options import ASK_BECOME_PASS, FEDERATION_CLOUD_OPTIONS, federation_init_options, pop_flags
 from cluster.clock import utc_now
+from cluster.machinery.status_errors import ApiError
 from cluster.problems import exit_code
 from cluster.shell_quoting import export_command
 from cluster.wording import pluralize
@@ -21,6 +22,7 @@ from federation.dns.providers.choose import PROVIDERS
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.failover.status.text import status_lines
 from federation.host import control_plane, home as homes, hosts as hosts_of_its_own, members
+from federation.host.acknowledge import acknowledge
 from federation.host.dashboard import login
 from federation.host.dns_provider import PROVIDER_DEFAULTS, ProviderFiles
 from federation.host.home import FederationConfig, Home
@@ -300,16 +302,29 @@ def _confirm_by_name(home: Home) -> None:
 @click.argument("name", required=False)
 @click.option("--check", is_flag=True, help="Print only the problems, and fail if there are any.")
 @click.option("--details", is_flag=True, help="Print all that is known about each application's data.")
+@click.option(
+    "--acknowledge", "findings", multiple=True, metavar="ID", help="Stop reporting this finding; may be repeated."
+)
+@click.option(
+    "--until", type=click.DateTime(["%Y-%m-%d"]), metavar="DATE", help="Last day of --acknowledge (default: no end)."
+)
 @JSON
-def status(name: str | None, check: bool, details: bool, as_json: bool) -> None:
+def status(
+    name: str | None, check: bool, details: bool, findings: tuple[str, ...], until: dt.datetime | None, as_json: bool
+) -> None:
     """
-    Show the status of member clusters, placements and DNS. Changes nothing.
+    Show the status of member clusters, placements and DNS.
 
     With --check, exits with 1 if something is broken or unreachable, and with 5 if something needs attention.
     """
 
+    if (until and not findings) or (findings and (check or details)):
+        raise click.UsageError("--until needs --acknowledge, which excludes --check and --details")
     with report_errors(as_json):
         home = homes.select_home(name)
+        if findings:
+            _acknowledge(home, findings, until.date() if until else None, as_json)
+            return
         state = deployment_of(home).state()
         try:
             report = asyncio.run(control_plane.status(home, state))
@@ -327,6 +342,22 @@ def status(name: str | None, check: bool, details: bool, as_json: bool) -> None:
             raise click.exceptions.Exit(exit_code([problem["severity"] for problem in report["problems"]]))
         if any(problem.reason == HostReason.STORES_DIFFER for problem in state.problems):
             raise click.exceptions.Exit(1)  # the report may come from either store
+
+
+def _acknowledge(home: Home, findings: Sequence[str], until: dt.date | None, as_json: bool) -> None:
+    async def run() -> None:
+        try:
+            async with control_plane.client(home) as api:
+                await acknowledge(api, findings, until)
+        except (ApiError, TimeoutError) as error:
+            raise control_plane.unreachable_error(home, description, error) from error
+
+    description = home.require()
+    asyncio.run(run())
+    if as_json:
+        print_json({"federation": home.name, "findings": list(findings), "until": until and str(until)})
+    else:
+        click.echo(f"Acknowledged{f' until {until}' if until else ''}: {', '.join(findings)}.")
 
 
 def format_problems(problems: Sequence[dict[str, str]]) -> Iterator[str]:

@@ -10,11 +10,12 @@ from typing import Any
 import click
 import yaml
 
-from cluster.backups.repository import CA, PASSWORD
+from cluster.backups.repository import CA
 from cluster.backups.times import parse_age
 from cluster.machinery.objects import Object
 from federation.cli.frame import FEDERATION, JSON, YES, confirm, print_json, report_errors
 from federation.errors import FederateError
+from federation.failover.choice.findings import Installation
 from federation.failover.definition.settings import WARM_MINIMUM_LOSS
 from federation.host import home as homes
 from federation.host.fleet import fleet
@@ -24,6 +25,7 @@ from federation.host.protection.conversion import VolumeMoves
 from federation.host.protection.keys.choice import bucket_at
 from federation.host.protection.options import Options
 from federation.host.protection.plan import Federation
+from federation.host.repository_password import repository_password
 from federation.placement.waits import SHORTEST_RECOVERY
 
 
@@ -58,13 +60,14 @@ def _receivers(_context: click.Context, _parameter: click.Parameter, texts: Sequ
     return {name: _text(path).strip() for name, path in pairs}
 
 
-def _host_addresses(home: homes.Home, report: Callable[[str], None]) -> dict[str, str] | None:
-    home.require()
+def _installation(home: homes.Home, report: Callable[[str], None]) -> Installation:
+    config, addresses = home.require(), dict[str, str]()
     try:
-        return deployment_of(home).state().addresses
+        addresses = deployment_of(home).state().addresses
     except FederateError as error:
-        report(f"Warning: it is not checked whether the federation would be lost with the data, because {error.what}.")
-        return None
+        report(f"Warning: the plan does not say whether the federation would be lost with the data: {error.what}.")
+    hosts = {name: [address] for name, address in addresses.items()}
+    return Installation(home.name, config.dns_zone, hosts, is_local=not config.on_hosts)
 
 
 @click.command()
@@ -184,16 +187,16 @@ def protect(
             namespace=namespace,
             group=others,
             bucket=None if bucket is None else bucket_at(bucket, variables),
-            password=os.environ.get(PASSWORD, ""),
+            password=repository_password(),
             consistency=(consistency or "").capitalize(),
             **settings,
         )
         home = homes.select_home(federation)
-        hosts = None if remove or leave else await asyncio.to_thread(_host_addresses, home, report)
+        installation = Installation() if remove or leave else await asyncio.to_thread(_installation, home, report)
         async with fleet(home) as found:
             members = {name: member.client for name, member in found.members.items()}
             protector = Protector(
-                federation=Federation(found.federation, found.clusters, members, hosts),
+                federation=Federation(found.federation, found.clusters, members, installation),
                 converter=VolumeMoves(members, report),
                 report=report,
                 confirm=confirm if is_interactive else lambda _: None,

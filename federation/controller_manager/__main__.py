@@ -39,6 +39,13 @@ def _other_host(text: str) -> tuple[str, URL]:
     return name, URL(url)
 
 
+def _host(text: str) -> tuple[str, str]:
+    name, _, address = text.partition("=")
+    if not (name and (address := (URL(address).host or "") if "://" in address else address)):
+        raise argparse.ArgumentTypeError(f"{text!r} is not NAME=ADDRESS")
+    return name, address
+
+
 def parse(argv: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="federation-controller-manager", description="Run the federation controllers.", allow_abbrev=False
@@ -85,6 +92,15 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         metavar="NAME=URL",
         help="another host of the federation and its etcd URL, so that its loss is reported; may be repeated",
     )
+    parser.add_argument(
+        "--host",
+        type=_host,
+        action="append",
+        default=[],
+        metavar="NAME=ADDRESS",
+        help="a host of the federation and its address or URL, which shows the site that it is in; may be repeated",
+    )
+    add_bool(parser, "--on-operator-machine", False, "the federation has no dedicated hosts, which needs attention")
     sign = parser.add_argument_group("agent certificate signing")
     sign.add_argument("--cluster-signing-cert-file", type=Path, help="client CA certificate of the API server")
     sign.add_argument("--cluster-signing-key-file", type=Path, help="CA key; both are required to admit agents")
@@ -124,10 +140,12 @@ async def run_controllers(
     from federation.controllers.import_services import ServiceImportController
     from federation.controllers.keep_remedies import ClusterRemedyController
     from federation.controllers.propagation import run_propagation
+    from federation.failover.choice.findings import Installation
     from federation.problems.reporter import ProblemReporter, silent_hosts
 
     members = ClusterStatusController(client, outages=outages)
     hosts = dict(options.other_host)
+    addresses = {name: {each for other, each in options.host if other == name} for name, _ in options.host}
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(members.run(), name="members")
         propagation = run_propagation(
@@ -145,6 +163,7 @@ async def run_controllers(
                 operations,
                 applications,
                 options.move_directory,
+                Installation(options.federation_name, options.dns_zone, addresses, options.on_operator_machine),
                 lambda data, access: MaintenanceController(client, data, access, lambda: silent_hosts(hosts)).run(),
             ),
         )

@@ -9,6 +9,7 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from federation.controllers.watch_members import ClusterStatusController
 from federation.failover.applications.data import ApplicationData
+from federation.failover.choice.findings import Installation
 from federation.failover.controller.applications import ApplicationController
 from federation.failover.controller.specs import SpecController
 from federation.failover.deletions import steps as undeleting
@@ -39,9 +40,11 @@ async def run_operations(
     operations: Informer,
     applications: Informer,
     directory: Path | None,
+    installation: Installation,
     *more: Callable[[ApplicationData, Members], Coroutine[None, None, None]],
 ) -> None:
     """Run until cancelled. The caller runs the informers. `more` are controllers that share the members' clients."""
+    data.installation = installation
     access = Members(client.config, members.clusters, members.secrets)
     environment = Environment(
         federation=client,

@@ -16,7 +16,7 @@ from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.earlier_releases import for_releases_until
-from cluster.machinery.objects import Object, name_of
+from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.pki.authority import PkiError
 from cluster.problems import Problem, most_urgent_first, reported_fields
@@ -27,7 +27,6 @@ from federation.dns.key_files import KeyFileError
 from federation.dns.public_addresses import warnings_in
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
 from federation.failover.applications.reading import read_states
-from federation.failover.records.state import DataState
 from federation.failover.status.groups import data_summaries
 from federation.failover.status.liveness import LEASE_NAME, silent_controller
 from federation.host.admin_kubeconfig import renewed_kubeconfig
@@ -38,7 +37,6 @@ from federation.host.host_problems import ControlPlaneState
 from federation.host.processes import Processes, Service
 from federation.host.protection.keys.holders import key_warnings, read_holders
 from federation.host.services import APISERVER, DNS_SERVICE, SERVICES, expected, prepare, processes, url
-from federation.host.shared_fate import shared_fate_warnings, single_host_warnings
 from federation.host.supervisor import SUPERVISOR, supervisor_of
 from federation.membership.cluster_status import credential_problem
 from federation.membership.isolation.holds import failover_holds
@@ -273,7 +271,7 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
     }
     report["rollouts"] = [hold for placement in (*placements, *wide) for hold in holds_of(placement)]
     report["data"] = data_summaries(data, clusters, utc_now(), silent)
-    report["dataWarnings"] = await _data_warnings(home, state, clusters, data.values())
+    report["dataWarnings"] = await _key_warnings(home) if data else []
     report["deletions"] = [summary_of(deletion) for deletion in deletions if deletion.is_kept]
     report["dns"] = _dns(records)
     report["dnsWarnings"] = warnings_in(records)
@@ -287,26 +285,12 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
     return report
 
 
-async def _data_warnings(
-    home: Home, state: ControlPlaneState, clusters: Sequence[Object], states: Iterable[DataState]
-) -> list[str]:
-    """Return what no application's state includes: what a failover could be lost with, and shared keys."""
-    repositories: dict[str, set[str]] = {}
-    for data in states:
-        repositories.setdefault(data.cluster, set()).add(data.repository)
-    if not repositories:
-        return []
-    async with client(home) as api:
-        with_data = (cluster for cluster in clusters if name_of(cluster) in repositories)
-        found = await asyncio.gather(
-            *(shared_fate_warnings(api, state.addresses, each, repositories[name_of(each)]) for each in with_data)
-        )
-        try:
-            async with asyncio.timeout(10):
-                keys = key_warnings(await read_holders(api))
-        except (ApiError, TimeoutError) as error:
-            keys = [f"Whether namespaces share a bucket key was not checked: {str(error) or 'the request timed out'}."]
-    return [*single_host_warnings(state.addresses), *(warning for warnings in found for warning in warnings), *keys]
+async def _key_warnings(home: Home) -> list[str]:
+    try:
+        async with asyncio.timeout(10), client(home) as api:
+            return key_warnings(await read_holders(api))
+    except (ApiError, TimeoutError) as error:
+        return [f"Whether namespaces share a bucket key was not checked: {str(error) or 'the request timed out'}."]
 
 
 async def stop_warnings(home: Home) -> list[str]:

@@ -102,7 +102,7 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
         Service("controller-manager", (
             *_PYTHON, "federation.controller_manager", f"--kubeconfig={files[CONTROLLER_MANAGER]}",
             "--leader-elect=false", f"--federation-name={description.name}", f"--dns-zone={description.dns_zone}",
-            f"--cluster-signing-cert-file={identity.ca}",
+            "--on-operator-machine=true", f"--cluster-signing-cert-file={identity.ca}",
             f"--cluster-signing-key-file={identity.ca_key}",
             *([f"--bind-address={description.bind_address}"] if description.metrics_port else []),
             *_metrics_flags(description.metrics_port, identity),

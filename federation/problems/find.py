@@ -13,6 +13,7 @@ from cluster.problems import Problem, Severity, most_urgent_first
 from federation.api.kinds import GROUP
 from federation.dns.public_addresses import PUBLIC
 from federation.dns.routes import display_name
+from federation.failover.choice.findings import id_in
 from federation.failover.deletions.record import Deletion
 from federation.failover.records.current_copies import with_current_copy
 from federation.failover.records.reasons import Reason
@@ -77,6 +78,7 @@ def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
     for key, state in observed.states.items():
         summary = data_summary(key, with_current_copy(state, observed.clusters), now)
         problems += (*_of_data(summary, lost, now), *_of_preparedness(summary, lost))
+        problems += [each for each in _of_findings(summary) if each not in problems]
         if {place["cluster"] for place in summary["places"]} - {summary["cluster"], *lost}:
             with_standby.add(_key(summary))
     for deletion in observed.deletions:
@@ -169,6 +171,17 @@ def _of_data(summary: Object, lost: Collection[str], now: dt.datetime) -> Iterat
         command = "federate retained list" if kept["until"] else ""
         # The delay lets the member return, so that the message can say where the writes are.
         yield Problem("UnmergedWrites", message, command, subject=name, delay=5 * MINUTE, occurrence=kept["cluster"])
+
+
+def _of_findings(summary: Object) -> Iterator[Problem]:
+    """Yield the warnings that need attention until a person acknowledges them. Applications can have the same one."""
+    for warning in summary["warnings"]:
+        if finding := id_in(warning["command"]):
+            subject, text = "" if warning["reason"] == Reason.ONE_FEDERATION_HOST else _key(summary), warning["message"]
+            message = f"For {subject}, {text}." if subject else f"{text[0].upper()}{text[1:]}."
+            yield Problem(
+                warning["reason"], message, warning["command"], subject=subject, delay=5 * MINUTE, occurrence=finding
+            )
 
 
 def _of_outage(summary: Object) -> Iterator[Problem]:

@@ -178,9 +178,10 @@ def test_a_move_that_waits_for_a_node_does_not_delay_the_failover_of_its_source(
     assert "failed over from east" in told(["move third 1000", "wait 13", "lose_site"], TOO_LARGE)
 
 
-def test_a_failover_to_a_pool_that_is_too_small_names_the_pod_that_does_not_fit():
+def test_a_pool_that_is_too_small_protects_nothing_and_its_failover_names_the_pod_that_does_not_fit():
     story = told(["leave west no lasting", "wait 30", "lose_site"], TOO_LARGE)
-    assert "$ federate status: Protected" in story
+    assert "$ federate status: AtRisk" in story
+    assert "standby north has no room for the application, even with its pools at their maximum" in story
     assert "in standby north, Pod db-0 cannot be scheduled" in story
 
 

@@ -64,9 +64,29 @@ def test_one_command_protects_and_drills_a_running_application(guestbook: Guestb
     guestbook.names(east)
 
     assert output.endswith("Namespace guestbook is Protected.\n")
+    assert "Warning: the federation runs only on its operator's machine" in output
+    assert "OneFederationHost" in terminal.run("federate status prod --json")
+    terminal.follow(PAGE, "Accept a federation on your machine")
+    assert "OneFederationHost" not in terminal.run("federate status prod --json")
     assert "from the standby's copy" in output
     assert "Test message to webhook: delivered" in output
     assert containers(east, IN_NAMESPACE) == before
+
+
+def test_a_host_outside_the_zone_and_a_bucket_in_the_site_need_attention(guestbook: Guestbook) -> None:
+    terminal, federation = guestbook.terminal, guestbook.federation
+    check = 'federate status prod --check || echo "exit $?"'
+    federation.kubectl("create", "ingress", "old", "--rule=guestbook.example.test/*=web:8080", IN_NAMESPACE)
+    wait_until(lambda: "--acknowledge host.guestbook.example.test" in terminal.run(check), "the host is reported")
+    assert terminal.run(check).endswith("exit 5\n")
+
+    plan = terminal.run(f"federate protect guestbook --dry-run --bucket s3:http://{guestbook.east.address}:9/backups")
+    assert "The host guestbook.example.test of Ingress old is outside the federation's zone" in plan
+    assert f"stays AtRisk, because the bucket at {guestbook.east.address} would be lost with" in plan
+
+    terminal.run("federate status prod --acknowledge host.guestbook.example.test")
+    assert "guestbook.example.test" not in terminal.run(check)
+    federation.kubectl("delete", "ingress", "old", IN_NAMESPACE)
 
 
 def test_a_helm_release_is_taken_over_and_converted(guestbook: Guestbook, helm: str) -> None:

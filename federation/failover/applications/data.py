@@ -2,7 +2,7 @@
 
 import datetime as dt
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import msgspec
 
@@ -15,6 +15,7 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.machinery.objects import Key, Object, name_of
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.refs import Ref, ref_of
 from federation.caches.fleet import Fleet
 from federation.caches.kind_rule_index import KindRuleIndex
@@ -25,7 +26,9 @@ from federation.failover.applications.unapplied import unapplied_objects
 from federation.failover.applications.workload_reports import ReportedWorkload, why_not_fresh
 from federation.failover.choice.deletions import keep_deleted_command
 from federation.failover.choice.evidence import Evidence
+from federation.failover.choice.findings import ACKNOWLEDGED, Installation, acknowledged_in
 from federation.failover.choice.groups import joined
+from federation.failover.choice.host_names import EXPOSING_KINDS, host_name_warnings
 from federation.failover.choice.planning import (
     candidates_for,
     local_secrets,
@@ -68,6 +71,7 @@ from federation.placement.workloads import (
 
 _REGATHER_SECONDS = 5.0
 """Some facts change only with time, such as whether a cluster counts as lost."""
+_ACKNOWLEDGED = Ref("", "ConfigMap", SYSTEM_NAMESPACE, ACKNOWLEDGED)
 
 
 def with_created_only(record: Record, reports: Mapping[str, Report]) -> Record:
@@ -95,6 +99,7 @@ class ApplicationData(ApplicationStates):
     index: PolicyIndex
     rules: KindRuleIndex
     now: Callable[[], dt.datetime]
+    installation: Installation = field(default_factory=Installation)
     evidence: Callable[[Key], Evidence] = lambda _: Evidence()
     deleted_claims: Callable[[Key], Mapping[str, Sequence[str]]] = lambda _: {}
     """By origin. It is empty unless a deletion in the application can be undone."""
@@ -116,6 +121,9 @@ class ApplicationData(ApplicationStates):
 
     def nodes_in(self, cluster: str) -> int:
         return int(self._status(cluster).get("nodes", {}).get("total") or 0)
+
+    def pools_in(self, cluster: str) -> list[Object]:
+        return list(self._status(cluster).get("nodePools") or ())
 
     def claims_in(self, namespace: str) -> set[str]:
         """Return the patterns of the claims of all applications in the namespace."""
@@ -305,9 +313,16 @@ class ApplicationData(ApplicationStates):
             keep_deleted_command=keep_deleted_command(policy),
             operations=self.operations.on(ref),
             ended=self.operations.ended_on(ref),
+            installation=self.installation,
+            unpublished_hosts=host_name_warnings(self._exposing(key), self.installation.zone),
+            acknowledged=acknowledged_in(self.templates.stored(_ACKNOWLEDGED), self.now().date()),
             checks=self.checks_of(key),
             evidence=self.evidence(key),
         )
+
+    def _exposing(self, schedule: Key) -> list[Object]:
+        """Return the namespace's objects that can have host names."""
+        return [each for kind in EXPOSING_KINDS for each in self.templates.list_kind(*kind, schedule.namespace)]
 
     def _reported(self, templates: Iterable[Object]) -> Iterator[ReportedWorkload]:
         for template in templates:

@@ -1,7 +1,7 @@
 """The facts about one application that its controller and the operations on its data decide by. Pure."""
 
 import datetime as dt
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Annotated, NamedTuple
 
@@ -12,6 +12,7 @@ from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Key, Object
 from cluster.problems import Problem
 from federation.failover.choice.evidence import Evidence
+from federation.failover.choice.findings import Finding, Installation, unacknowledged
 from federation.failover.choice.heartbeats import Silence
 from federation.failover.inventory.patterns import Declared
 from federation.failover.inventory.source import Needs, Source
@@ -146,7 +147,7 @@ class Checks:
     standbys: dict[str, Problem | None] = field(default_factory=dict)
     """What each standby lacks to start the application."""
     room: dict[str, Problem | None] = field(default_factory=dict)
-    """Why the chosen standby could not also run the other applications of the site. It holds no failover."""
+    """Why a standby lacks room beside the site's other applications, or with full pools. It holds no failover."""
     refusals: dict[str, tuple[Problem, ...]] = field(default_factory=dict)
     """What each standby's API server refuses, or why that is not known."""
     repositories: dict[str, Problem | None] = field(default_factory=dict)
@@ -159,6 +160,8 @@ class Checks:
     """Why the warm standby lacks an image."""
     services: tuple[Problem, ...] = ()
     """The Services of other namespaces that a failover would leave behind."""
+    shared_fate: tuple[Finding, ...] = ()
+    """What a failover needs, and would be lost with the source."""
     silence: Silence = field(default_factory=Silence)
     points: dict[str, tuple[Point, ...]] = field(default_factory=dict)
     """The earlier copies in each cluster that is or was the warm standby."""
@@ -254,6 +257,10 @@ class Situation:
     operations: Sequence[Operation] = ()
     """The unfinished ones, the oldest first."""
     ended: Sequence[Operation] = ()
+    installation: Installation = field(default_factory=Installation)
+    unpublished_hosts: Sequence[Finding] = ()
+    acknowledged: Collection[str] = ()
+    """The IDs of the findings that a person has accepted."""
     checks: Checks = field(default_factory=Checks)
     evidence: Evidence = field(default_factory=Evidence)
 
@@ -333,6 +340,9 @@ class Situation:
         """Return the broken ones among the claims, for a member that names them only in a message."""
         message = self.condition("Continuous").get("message", "")
         return [name for name in claims if is_described_as_broken(name, message)]
+
+    def unacknowledged(self, findings: Iterable[Finding]) -> Iterator[Problem]:
+        return unacknowledged(findings, self.acknowledged, self.installation.name)
 
     def command(self, verb: str, *options: str) -> str:
         return " ".join(("federate data", verb, self.key.name, "-n", self.key.namespace, *options))

@@ -47,7 +47,7 @@ def with_troubles(state: DataState, situation: Situation, prospect: Prospect) ->
         holds = [*_source_risks(state, situation, listed), *_backup_risks(state, situation)]
         told = {hold.reason for hold in holds}
         holds += (*(hold for hold in prospect.holds if hold.reason not in told), *failed_drills(state, in_all=True))
-        holds += situation.checks.services
+        holds += (*situation.checks.services, *situation.unacknowledged(situation.checks.shared_fate))
         holds += (*unapplied_holds(state, situation), *refusal_holds(state, situation, listed))
     holds += group_holds(state, situation) if operation is None else ()
     message = state.message if state.cluster else _why_nowhere(state, situation).message[:_MAX_MESSAGE]

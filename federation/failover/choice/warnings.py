@@ -1,6 +1,7 @@
 """Finds what weakens an application's protection, and would not prevent its failover. Pure."""
 
 from collections.abc import Iterator
+from itertools import islice
 
 from cluster.backups.kinds import MAY_BE_EMPTIED
 from cluster.backups.schedules import RETENTION_COMPLETE, failure_of, omission_of, overlooked_hooks, why_destructible
@@ -9,9 +10,12 @@ from cluster.wording import printable
 from federation.failover.choice.availability import node_warnings, readiness_warnings
 from federation.failover.choice.drills import failed_drills
 from federation.failover.choice.replicas import replica_warnings
+from federation.failover.choice.shared_fate import single_machine_warnings
 from federation.failover.choice.situation import Situation
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import DataState
+
+_MAX_HOSTS = 20
 
 
 def _emptied_warnings(state: DataState, situation: Situation) -> Iterator[Problem]:
@@ -39,6 +43,8 @@ def warnings_for(state: DataState, situation: Situation) -> Iterator[Problem]:
         yield from _emptied_warnings(state, situation)
     yield from (*failed_drills(state, in_all=False), *replica_warnings(state))
     yield from filter(None, [situation.checks.images])
+    yield from islice(situation.unacknowledged(situation.unpublished_hosts), _MAX_HOSTS)
+    yield from situation.unacknowledged(single_machine_warnings(situation.installation))
     if situation.evidence.warning:
         yield Problem(Reason.FENCING_AT_RISK, situation.evidence.warning)
     if situation.warm_standby and (standby := state.standby) and (standby.message or standby.obstacle):

@@ -40,6 +40,8 @@ class Reason(StrEnum):
     NOT_FENCED = "NotFenced"
     LOSES_MORE = "LosesMore"
     ON_ONLY_MASTER = "OnOnlyMaster"
+    FEDERATION_IN_SITE = "FederationInSite"
+    BUCKET_IN_SITE = "BucketInSite"
     NO_STANDBY = "NoStandby"
     STANDBY_LACKS_SECRET = "StandbyLacksSecret"  # noqa: S105 - a reason, not a secret
     STANDBY_LACKS_STORAGE_CLASS = "StandbyLacksStorageClass"
@@ -81,6 +83,7 @@ class Reason(StrEnum):
     NODE_MISSING = "NodeMissing"
     INVALID_ANNOTATION = "InvalidAnnotation"
     FENCING_AT_RISK = "FencingAtRisk"
+    HOST_NOT_PUBLISHED = "HostNotPublished"
     RUNS_IN_STANDBY = "RunsInStandby"
     NOT_READY = "NotReady"
     STANDBY_COLD = "StandbyCold"
@@ -102,6 +105,7 @@ class Reason(StrEnum):
     NOT_ELIGIBLE = "NotEligible"
     NOT_PREFERRED = "NotPreferred"
     DELETION_NOT_KEPT = "DeletionNotKept"
+    ONE_FEDERATION_HOST = "OneFederationHost"
 
 
 BRIEF = (

@@ -160,7 +160,7 @@ async def _claim_in_use(member: ApiClient, cluster: str, state: DataState, situa
 async def _lacks_nodes(
     data: ApplicationData, member: ApiClient, cluster: str, situation: Situation, sites: SiteReader
 ) -> Problem | None:
-    """Return why the Pods would not fit. A cluster that can grow adds nodes, so its present ones prove nothing."""
+    """Return why the Pods would not fit. `check_room` covers a cluster that can grow, and holds no failover."""
     if cluster in situation.growing:
         return None
     why = await why_cannot_start(

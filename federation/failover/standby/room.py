@@ -1,8 +1,9 @@
-"""Finds out whether a standby has room for all applications that the loss of one site would bring to it."""
+"""Finds out whether a standby, with all that its pools can add, has room for the applications of a lost site."""
 
 import asyncio
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from cluster.backups.layout import Site, why_not_all_fit
 from cluster.machinery.objects import Key, Object
@@ -12,6 +13,7 @@ from federation.failover.choice.places import ADVISORY, first_usable
 from federation.failover.choice.situation import Situation
 from federation.failover.members.access import READ_TIMEOUT, Members
 from federation.failover.records.reasons import Reason
+from federation.failover.standby.pool_nodes import nodes_to_add
 
 
 def _would_arrive(data: ApplicationData, key: Key, source: str, standby: str) -> bool:
@@ -23,13 +25,23 @@ def _would_arrive(data: ApplicationData, key: Key, source: str, standby: str) ->
     return is_chosen and (problem is None or problem.reason in ADVISORY)
 
 
-def lack_of_room(site: Site, arriving: Mapping[Key, Sequence[Object]], source: str, standby: str) -> Problem | None:
+def lack_of_room(
+    site: Site, arriving: Mapping[Key, Sequence[Object]], source: str, standby: str, pools: Sequence[Object] = ()
+) -> Problem | None:
     """Return why the standby's nodes could not run the Pods of all these applications together. Pure."""
     pods: dict[str, list[Object]] = defaultdict(list)
     for key, own in arriving.items():
         pods[key.namespace] += own
-    what = f"standby {standby} has no room for the {len(arriving)} applications that would arrive from {source}"
-    return Problem(Reason.CANNOT_SCHEDULE, f"{what}: {why}") if (why := why_not_all_fit(site, pods)) else None
+    added = list(nodes_to_add(pools, site.nodes, [pod for own in arriving.values() for pod in own]))
+    if not (why := why_not_all_fit(replace(site, nodes=[*site.nodes, *added]), pods)):
+        return None
+    who = (
+        f"the {len(arriving)} applications that would arrive from {source}" if len(arriving) > 1 else "the application"
+    )
+    if any(pool["headroom"] for pool in pools):
+        why = f"standby {standby} has no room for {who}, even with its pools at their maximum: {why}"
+        return Problem(Reason.CANNOT_SCHEDULE, f"{why}; raise a pool's maximum, or give it larger nodes")
+    return Problem(Reason.CANNOT_SCHEDULE, f"standby {standby} has no room for {who}: {why}")
 
 
 async def check_room(
@@ -42,14 +54,18 @@ async def check_room(
     """
     own, room = situation.key, data.checks_of(situation.key).room
     arriving = sorted(key for key in data.schedules() if _would_arrive(data, key, source, standby))
-    if own not in arriving or len(arriving) == 1 or standby in situation.growing:
+    # No other check covers a standby that can grow, and a failover may come to choose it.
+    if own not in arriving:
+        arriving = [own]
+    if len(arriving) == 1 and standby not in situation.growing:
         room.pop(standby, None)
         return
     if own != arriving[0] and standby in room:
         return
     async with asyncio.timeout(READ_TIMEOUT):
         site = await members.site_reader(standby, cached=cached).read(members.client(standby, cached=cached))
-    problem = lack_of_room(site, {key: data.essential_pods(key, standby) for key in arriving}, source, standby)
+    pods = {key: data.essential_pods(key, standby) for key in arriving}
+    problem = lack_of_room(site, pods, source, standby, data.pools_in(standby))
     for key in arriving:
         results = data.checks_of(key).room
         is_changed, results[standby] = results.get(standby) != problem, problem

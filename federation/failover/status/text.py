@@ -7,6 +7,7 @@ from cluster.api.printers.ages import human_duration
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 from cluster.wording import pluralize
+from federation.failover.choice.findings import id_in
 from federation.failover.records.reasons import Reason
 from federation.failover.status.groups import parts_of
 from federation.failover.status.preparedness import describe_preparedness
@@ -44,13 +45,20 @@ def brief_status(summary: Object, now: dt.datetime) -> Iterator[str]:
         yield restore["message"]
     yield from (kept["messages"][-1] for kept in summary["unmergedWrites"] if kept["messages"])
     shown = [] if holds or summary["operation"] else warnings[:1]
-    yield from (f"warning: {warning['message']}" for warning in shown)
+    shown += [each for each in warnings if id_in(each["command"]) and each not in shown and not summary["operation"]]
+    yield from (f"warning: {describe_warning(warning)}" for warning in shown)
     if more := len(holds[1:]) + len(warnings) - len(shown):
         yield f"{pluralize(more, 'more note')}: federate status --details"
 
 
+def describe_warning(warning: Object) -> str:
+    return str(warning["message"]) + f"; to acknowledge it: {warning['command']}" * bool(id_in(warning["command"]))
+
+
 def describe_hold(hold: Object) -> str:
     """Describe a hold with its command. A wait that ends by itself says when."""
+    if id_in(hold["command"]):
+        return describe_warning(hold)
     if hold["until"]:
         verb = "the operation fails if that lasts until" if hold["reason"] == Reason.STARTING else "this wait ends at"
         sooner = f"; to continue now: {hold['command']}" if hold["command"] else ""
@@ -78,4 +86,4 @@ def detailed_status(summary: Object) -> list[str]:
             scope = f"-n {summary['namespace']} --cluster {kept['cluster']}"
             texts.append(f"  to discard them: federate retained delete {names} {scope}")
     texts += describe_preparedness(summary)
-    return [*texts, *(f"warning: {warning['message']}" for warning in summary["warnings"])]
+    return [*texts, *(f"warning: {describe_warning(warning)}" for warning in summary["warnings"])]

@@ -26,6 +26,7 @@ from federation.failover.upkeep.local_points import ReadLocalPoints
 from federation.failover.upkeep.precedence import Precedence
 from federation.failover.upkeep.replicas import KeepReplica
 from federation.failover.upkeep.services import CheckServices
+from federation.failover.upkeep.shared_fate import CheckSharedFate
 from federation.failover.upkeep.source import FindFirstBackup, ReadSource
 from federation.failover.upkeep.standbys import CheckRepository, CheckStandby, CleanStandby, KeepDrill, UpdateStandby
 
@@ -33,7 +34,7 @@ log = logging.getLogger(__name__)
 
 JOBS: tuple[type[Job], ...] = (
     *(FindFirstBackup, ReadSource, MarkKeptClaims, CheckStandby, CheckRepository, RecordConversions),
-    *(KeepReplica, KeepDrill, UpdateStandby, CleanStandby, PullImages, CheckServices, ReadLocalPoints),
+    *(KeepReplica, KeepDrill, UpdateStandby, CleanStandby, PullImages, CheckServices, ReadLocalPoints, CheckSharedFate),
 )
 _Name = tuple[type[Job], Key, str]
 

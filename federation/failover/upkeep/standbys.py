@@ -44,7 +44,7 @@ class CheckStandby(Job):
     @classmethod
     def wanted(cls, state: DataState, situation: Situation) -> Iterable[tuple[str, object]]:
         trigger = situation.checks.needs, situation.declared, situation.source(state) is None, state.is_busy
-        return [(name, trigger) for name in _standbys(state, situation)]
+        return [(name, (trigger, name in situation.growing)) for name in _standbys(state, situation)]
 
     async def run(self, state: DataState, situation: Situation) -> float:
         if state.is_busy or (situation.source(state) is None and state.cluster in situation.reachable):

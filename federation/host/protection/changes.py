@@ -9,6 +9,7 @@ from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.refs import Ref
 from federation.api.resources import PROPAGATION_POLICIES
 from federation.failover.definition.writing import put
+from federation.host.protection.own_schedules import suspend
 from federation.host.protection.plan import Federation, Plan
 from federation.host.protection.takeover import pin_name
 from federation.migration.progress import Placed, until
@@ -40,3 +41,5 @@ async def execute(federation: Federation, plan: Plan, report: Callable[[str], No
         credentials = Ref("", SECRETS.kind, namespace, plan.schedule["spec"]["repository"]["secretName"])
         await until(client, [credentials], lacks_policy, POLICY_SECONDS)
     await put(client, SCHEDULES, plan.schedule, "spec")
+    for each in plan.own_schedules:
+        await suspend(federation.members[each.cluster], namespace, each.name)

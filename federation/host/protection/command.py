@@ -11,10 +11,12 @@ from cluster.machinery.status_errors import ApiError, Forbidden, Invalid
 from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.errors import FederateError, UnreachableError
+from federation.failover.choice.findings import id_in
 from federation.failover.definition.objects import for_repository, group_of
 from federation.failover.inventory.services import ServiceUse
 from federation.failover.status.preparedness import describe_preparedness
-from federation.host.protection import changes, description, groups, removal
+from federation.failover.status.text import describe_warning
+from federation.host.protection import changes, description, groups, own_schedules, removal
 from federation.host.protection.claims import Converter
 from federation.host.protection.declaring import declare, undeclare
 from federation.host.protection.options import Options
@@ -80,6 +82,9 @@ class Protector:
                 next_step="Run the same command again, and review its plan.",
             )
         await changes.execute(self.federation, plan, self.report)
+        if plan.stored.schedule is None:  # now, because the command may end before the namespace is Protected
+            secret = f"{options.namespace}/{plan.schedule['spec']['repository']['secretName']}"
+            self.report(f"Keep a copy of Secret {secret} outside your sites. Its password opens the backups.")
         if plan.notifications is not None:
             errors = await request_test(self.federation.client, SYSTEM_NAMESPACE, FederateError)
             described["receivers"] = [{"name": name, "error": error} for name, error in errors.items()]
@@ -123,11 +128,17 @@ class Protector:
                 cluster = removal.fenced_cluster(stored)
                 if steps:
                     await self._leave_group(namespace, stored)
+                    await self._resume_own_schedules(namespace, stored)
                     await removal.remove(client, namespace, stored)
                 await removal.wait_until_unfenced(self.federation, namespace, cluster)
         if not (steps and dry_run):
             self.report(f"Namespace {namespace} is {'no longer' if steps else 'not'} protected.")
         return {"namespace": namespace, "steps": steps}
+
+    async def _resume_own_schedules(self, namespace: str, stored: Stored) -> None:
+        if member := self.federation.ready.get(stored.cluster):
+            for name in await own_schedules.resume(member, namespace):
+                self.report(f"BackupSchedule {name} in {stored.cluster} runs again.")
 
     async def leave(self, namespace: str, *, dry_run: bool) -> Object:
         """Take the namespace out of its group. It and the others stay protected."""
@@ -170,12 +181,10 @@ def _combined(results: Sequence[Object]) -> Object:
 
 
 def _result(plan: Plan, summary: Object) -> Iterator[str]:
-    namespace, secret = plan.options.namespace, plan.schedule["spec"]["repository"]["secretName"]
-    if plan.stored.schedule is None:
-        yield f"Keep a copy of Secret {namespace}/{secret} outside your sites. Its password opens the backups."
-    yield from (f"Warning: {warning['message'].rstrip('.')}." for warning in summary["warnings"])
+    for warning in summary["warnings"]:
+        yield f"Warning: {describe_warning(warning).rstrip('.')}{'' if id_in(warning['command']) else '.'}"
     yield from (f"{line[0].upper()}{line[1:]}." for line in describe_preparedness(summary))
-    yield f"Namespace {namespace} is {summary['state']}."
+    yield f"Namespace {plan.options.namespace} is {summary['state']}."
 
 
 def _next_steps(plan: Plan) -> Iterator[str]:

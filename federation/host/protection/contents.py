@@ -121,7 +121,7 @@ def sort_contents(objects: Sequence[Object], authors: Authors, federated: Collec
         elif kind == "Pod":
             contents.limits.append(f"Pod {name} has no workload, so it does not fail over.")
         elif obj["kind"] == SCHEDULES.kind:
-            contents.limits.append(f"BackupSchedule {name} stays in its cluster, and does not fail over.")
+            continue  # see own_schedules.py
         elif kind == CLAIMS.kind:
             if name in patterns or HELM_NAME in annotations_of(obj):
                 contents.promoted.append(obj)

@@ -87,6 +87,11 @@ def _steps(plan: Plan) -> Iterator[str]:
         yield f"Create the StorageClass {missing.name} in {missing.cluster}, {kind}."
     yield from plan.repository.steps
     yield f"Back up {_when(spec['schedule'])} to {plan.repository.url}/{plan.options.namespace}."
+    for each in plan.own_schedules:
+        yield (
+            f"Suspend BackupSchedule {each.name} in {each.cluster}, which would not follow the application. Its "
+            f"backups stay in {each.repository}."
+        )
     if kinds := sorted(SavedObjects.of(spec).kinds):
         yield f"Restore with the data what programs write of these kinds, now and later: {', '.join(kinds)}."
     if plan.takeover.contents.has_account:
@@ -147,7 +152,9 @@ def _conversion(claim: ClaimPlan, is_converted: bool) -> Iterator[str]:
 
 def _limits(plan: Plan) -> Iterator[str]:
     yield from (*plan.takeover.limits, *plan.limits, *plan.repository.limits)
-    yield from single_replica_limits([*plan.stored.workloads, *plan.takeover.contents.promoted])
+    classes = {claim.name: claim.storage_class for claim in plan.claims}
+    classes |= dict.fromkeys(plan.convertible if plan.options.convert else (), INSTANT_CLASS)
+    yield from single_replica_limits([*plan.stored.workloads, *plan.takeover.contents.promoted], classes)
     if plan.is_warm and not (plan.claims or plan.options.group):
         yield f"There is no claim yet. A warm standby needs a class with instant copies, such as {INSTANT_CLASS}."
     if not plan.is_warm and any(claim.downtime or claim.not_convertible for claim in plan.claims):

@@ -21,9 +21,11 @@ from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PLACEMENTS, P
 from federation.controllers.status.shadow_replica_sets import SHADOW
 from federation.errors import UnreachableError
 from federation.failover.applications.reading import read_states
+from federation.failover.choice.findings import Installation
 from federation.failover.choice.planning import running_clusters
 from federation.failover.definition import objects
 from federation.failover.inventory.patterns import is_service_workload, may_have_data
+from federation.failover.members.addresses import read_shared_fate
 from federation.failover.records.state import DataState
 from federation.host.protection import claims, sites, snapshots
 from federation.host.protection.bucket import RepositoryPlan, plan_receivers, plan_repository
@@ -32,11 +34,13 @@ from federation.host.protection.claims import ClaimPlan, Converter, MissingClass
 from federation.host.protection.contents import operated_objects
 from federation.host.protection.drill_limits import isolation_limits
 from federation.host.protection.options import Options, rejected
+from federation.host.protection.own_schedules import OwnSchedule, running_schedules
+from federation.host.protection.risks import risk_limits
 from federation.host.protection.saving import Saving, plan_saving
 from federation.host.protection.services import service_limits
 from federation.host.protection.takeover import Takeover, pin_name, plan_takeover
-from federation.host.shared_fate import shared_fate_warnings, single_host_warnings
 from federation.membership.abilities import abilities_of
+from federation.membership.retention.marks import is_managed
 from federation.migration.pinned_policies import is_pin, title_of
 from federation.migration.promote import Promoter
 from federation.placement.members import member_of
@@ -51,8 +55,7 @@ class Federation:
     clusters: Mapping[str, Object]
     members: Mapping[str, ApiClient]
     """Those for which there is a client."""
-    hosts: Mapping[str, str] | None = None
-    """The address of each dedicated host. Empty for a federation on this machine, and None if they are not known."""
+    installation: Installation = field(default_factory=Installation)
 
     @property
     def ready(self) -> dict[str, ApiClient]:
@@ -99,6 +102,7 @@ class Plan:
     receivers: Sequence[str]
     takeover: Takeover
     saving: Saving
+    own_schedules: Sequence[OwnSchedule]
     claims: Sequence[ClaimPlan]
     classes: Sequence[MissingClass]
     is_warm: bool
@@ -199,9 +203,10 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
             settings = replace(options, drills=False)
     if settings.drills or (settings.drills is None and (not stored.schedule or "drill" in stored.schedule["spec"])):
         limits += isolation_limits(workloads, (federation.clusters[each] for each in standbys))
-    if (hosts := federation.hosts) is not None:
-        limits += single_host_warnings(hosts)
-        limits += await shared_fate_warnings(client, hosts, federation.clusters[primary], [repository.url])
+    site = federation.clusters[primary], member, reachable.values()
+    shared = await read_shared_fate(federation.installation, *site, repository.url)
+    exposing = [*contents.promoted, *filter(is_managed, application.objects)]
+    limits += await risk_limits(client, federation.installation, shared, exposing)
     limits += await service_limits(member, reachable, options, stored.schedule)
     saving = await plan_saving(takeover, ready, stored.schedule, workloads)
     notifications, receivers = await plan_receivers(client, options)
@@ -227,6 +232,7 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
         receivers=receivers,
         takeover=takeover,
         saving=saving,
+        own_schedules=await running_schedules({primary: member, **reachable}, name),
         claims=planned,
         classes=classes,
         is_warm=is_warm,

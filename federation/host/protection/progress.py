@@ -32,10 +32,13 @@ _TIMEOUTS: dict[str, int] = {
     Reason.BACKUPS_EXIST: 0,
     Reason.SEVERAL_COPIES: 10,
     Reason.ON_ONLY_MASTER: 10,
+    Reason.FEDERATION_IN_SITE: 10,
+    Reason.BUCKET_IN_SITE: 10,
     Reason.GROUP_SPLIT: 10,
     Reason.USES_OTHER_NAMESPACE: 10,
     Reason.STANDBY_REFUSES: 30,
     Reason.STANDBY_CANNOT_START: 30,
+    Reason.CANNOT_SCHEDULE: 180,
     Reason.BACKUP_FAILED: 180,
 }
 """The seconds after which these reasons count as lasting until the user acts."""

@@ -81,18 +81,21 @@ def test_an_application_can_run_without_a_workload_that_has_no_claims(annotation
 
 def test_the_plan_names_single_replicas_while_the_application_might_run_without_one():
     primary, replica, quorum = stateful_set("primary", 1), stateful_set("replica", 1), stateful_set("quorum", 3)
-    (limit,) = single_replica_limits([primary, replica, quorum])
+    (limit,) = single_replica_limits([primary, replica, quorum], {})
     assert "the node of StatefulSet primary or StatefulSet replica." in limit
 
     replica["metadata"]["annotations"] = {NEEDED_REPLICAS: "0"}
-    assert [*single_replica_limits([primary, replica]), *single_replica_limits([primary])] == []
+    assert [*single_replica_limits([primary, replica], {}), *single_replica_limits([primary], {})] == []
 
 
 def test_the_plan_does_not_name_a_workload_that_continues_from_its_replicated_claims():
     database, cache = copy_object(stateful_set("db", 1)), stateful_set("cache", 1)
     database["spec"]["volumeClaimTemplates"][0]["spec"]["storageClassName"] = "replicated"
-    (limit,) = single_replica_limits([database, cache])
+    (limit,) = single_replica_limits([database, cache], {})
     assert "the node of StatefulSet cache." in limit
+
+    (limit,) = single_replica_limits([database, cache], {"data-db-0": "instant", "data-cache-0": "replicated"})
+    assert "the node of StatefulSet db." in limit, "a conversion does not change the template"
 
 
 def test_members_that_are_unready_during_an_election_leave_the_claim_to_its_node():

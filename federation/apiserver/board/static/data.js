@@ -112,6 +112,7 @@ export function dataNow(stored, now, source) {
   const verdict = data.operation || !data.cluster ? (holds.some(needsPerson) ? "Blocked" : "Recovering") : main ? "AtRisk" : "Protected";
   const choice = data.places?.find((place) => data.operation || !place.obstacle);
   const { outage, standby } = data;
+  const findings = (data.warnings ?? []).filter((warning) => warning.command?.includes(" --acknowledge "));
   return {
     ...VERDICTS[verdict],
     ...(outage && !outage.isExpected ? { tone: "bad", short: "application down" } : {}),
@@ -125,7 +126,8 @@ export function dataNow(stored, now, source) {
     prediction: choice ? prospect(choice, now) : "",
     why: main ? `${main.message}${main.until ? ` (until ${clock(main.until)})` : ""}` : "",
     otherReasons: others.map((hold) => hold.message).join("; "),
-    command: main?.command ?? "",
+    findings: findings.map((finding) => finding.message).join("; "),
+    command: (main ?? findings[0])?.command ?? "",
     unmergedIn: (data.unmerged ?? []).map((kept) => kept.cluster).join(", "),
   };
 }

@@ -64,6 +64,7 @@ export function objectDetails(placement, healthOf, pods, data, { showCluster }) 
       ["Could fail over", data ? [data.answer, data.why].filter(Boolean).join(": ") : ""],
       ["A failover", data?.prediction ?? ""],
       ["Other reasons", data?.otherReasons ?? ""],
+      ["Needs attention", data?.findings ?? ""],
       ["Warm standby", data?.standby ?? ""],
       ["Standby replicas", data?.replicas ?? ""],
       ["Drills", data?.drills ?? ""],

@@ -65,8 +65,9 @@ function ofData(schedule, now, clusters) {
     const time = data.deadNodes.map((node) => node.since).sort()[0] ?? "";
     return [{ type: "object", key: schedule.key, tone: data.tone, title: `${called} is down ${data.where}: ${data.down}`, time, did, todo: data.command }];
   }
-  if (!data.why && !data.missed) return [];
-  const title = `Data of ${called}: ${data.why ? `${data.short}: ${data.why}` : data.missed}`;
+  const attention = [data.missed, data.findings].filter(Boolean).join("; ");
+  if (!data.why && !attention) return [];
+  const title = `Data of ${called}: ${data.why ? `${data.short}: ${data.why}` : attention}`;
   return [{ type: "object", key: schedule.key, tone: data.why ? data.tone : "warn", title, time: "", did: `The data is ${data.where}.`, todo: data.command }];
 }
 

@@ -45,8 +45,6 @@ class Predictions:
         self._pending = Counter[str]()
         """The further replicas that had no node when the status was read. It promises nothing about them."""
         self._promised: dict[str, set[int]] | None = None
-        self._small_pool = ""
-        """The promised standby, if it had no node when the status was read, and its pool's one node is not enough."""
         self._ready_time = self._federation_seen = unix_time()
         self._was_ready, self._seconds_apart = False, 0
         self._excused_until = -math.inf
@@ -205,8 +203,6 @@ class Predictions:
         if story.status["state"] != "Protected":
             return False
         self._pending.update(workload_of(pod) for pod in self._owner.pods() if not pod["spec"].get("nodeName"))
-        standby = self._sites.get(story.status["prediction"]["cluster"])
-        self._small_pool = standby.name if standby and not (standby.machines or self._shape.fits_one_node) else ""
         self._promised = {}
         for claim in () if self.has_hidden_damage else self._current:
             promise = story.parts[self._shape.namespace_of(claim)]["prediction"]
@@ -218,19 +214,13 @@ class Predictions:
     def is_owed_a_start(self) -> bool:
         return bool(self._stopped) or (self._promised is not None and not self.is_ready)
 
-    def _reports_small_pool(self) -> bool:
-        """The room in a standby that can grow is checked only when it has all its nodes. See standby-checks.md."""
-        holds = (hold for hold in self._story.status["holds"] if hold["reason"] == "CannotSchedule")
-        return any(f"in standby {self._small_pool}, " in hold["message"] for hold in holds)
-
     def check_end(self) -> None:
         self._expect(
             not self._stopped, f"a healthy application was stopped in {self._stopped}, and no copy has started"
         )
         self._check_job()
         if self._promised is not None:
-            is_kept = self.is_ready or self._reports_small_pool()
-            self._expect(is_kept, "the status was Protected, and the application has not become ready")
+            self._expect(self.is_ready, "the status was Protected, and the application has not become ready")
             for claim, numbers in self._promised.items() if self.is_ready else ():
                 lost = [self._story.writes[number] for number in numbers.difference(self._owner.numbers(claim))]
                 self._expect(not lost, f"the status was Protected, and {claim} lacks earlier writes: {ranges(lost)}")

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, NODES
+from cluster.backups.kinds import SCHEDULES
 from cluster.fencing import fences
 from cluster.settings import CONTROL_PLANE_LABEL
 from federation.api.resources import PROPAGATION_POLICIES
@@ -146,3 +147,18 @@ async def test_nothing_is_protected_from_a_stop_of_the_controller_manager_until_
     await app.protected()
     assert has_fence(app.east)
     await stays_protected(app, 45)
+
+
+@protected_scenario(DATABASE, drills=False)
+async def test_the_members_own_schedule_is_suspended_for_as_long_as_the_namespace_is_protected(app, first):
+    spec = {"schedule": "@every 1h", "repository": {"url": "s3:http://127.0.0.1/own", "secretName": "shop-repository"}}
+    member = app.history.commands.members["east"]
+    await member.create(SCHEDULES, {"metadata": {"name": "backup"}, "spec": spec}, namespace=NAMESPACE)
+
+    lines = await protect(app.history, seconds=0, bucket=None)
+
+    assert any("Suspend BackupSchedule backup in east" in line for line in lines), lines
+    assert (await member.get(SCHEDULES, "backup", namespace=NAMESPACE))["spec"]["suspend"]
+    assert not (await member.get(SCHEDULES, NAMESPACE, namespace=NAMESPACE))["spec"].get("suspend")
+    await (await protector(app.history, lines)).remove(NAMESPACE, dry_run=False)
+    assert not (await member.get(SCHEDULES, "backup", namespace=NAMESPACE))["spec"]["suspend"]

@@ -1,33 +1,102 @@
-"""The federation says when its hosts or the bucket are machines of the member with the data."""
+"""An application is Protected only if the federation, the bucket and its names would outlast its site."""
 
-from cluster.api.resources import NODES
-from cluster.client.rest import ApiClient
-from federation.api.resources import CLUSTERS
-from federation.host import shared_fate
-from federation.host.shared_fate import shared_fate_warnings, single_host_warnings
+import datetime as dt
 
-ELSEWHERE, MASTER, WORKER = "192.0.2.9", "192.0.2.1", "192.0.2.2"
+import pytest
+
+from cluster.api.resources import NODES, SERVICES
+from cluster.backups.kinds import SCHEDULES
+from cluster.clock import utc_now
+from cluster.problems import exit_code
+from federation.api.resources import PROTECTED_APPLICATIONS
+from federation.errors import WrongInputError
+from federation.failover.members import addresses
+from federation.host.acknowledge import acknowledge
+from tests.federations.simulated.data_applications import ingress, stateful_set
+from tests.federations.simulated.data_network import ZONE
+from tests.federations.simulated.data_routes import INGRESSES
+from tests.federations.simulated.data_scenarios import observed_problems, protected_scenario
+from tests.federations.simulated.data_sites import NAME, NAMESPACE
+
+EAST, BESIDE_EAST, WEST, ELSEWHERE = "192.0.2.2", "10.1.0.9", "198.51.100.2", "203.0.113.2"
+APPLICATION = (stateful_set(NAME), *ingress({"/": NAME}))
 
 
-async def test_only_a_majority_of_the_hosts_or_a_bucket_on_the_members_machines_is_named(stack, monkeypatch):
-    for name, addresses in (("east", (MASTER, WORKER)), ("west", (ELSEWHERE,))):
-        member = await stack.add(name)
-        async with ApiClient(member.config) as client:
-            for number, address in enumerate(addresses):
-                member.put(NODES, {"metadata": {"name": f"node-{number}"}})
-                status = {"addresses": [{"type": "InternalIP", "address": address}]}
-                await client.patch(NODES, f"node-{number}", {"status": status}, subresource="status")
-    east = await stack.api.get(CLUSTERS, "east")
+async def give_addresses(app):
+    for name, own in (("east", (EAST, "10.1.0.2")), ("west", (WEST, "10.2.0.2"))):
+        status = {"addresses": [{"type": "InternalIP", "address": address} for address in own]}
+        await app.history.commands.members[name].patch(NODES, f"{name}-1", {"status": status}, subresource="status")
 
-    async def warnings(hosts, bucket=ELSEWHERE):
-        found = await shared_fate_warnings(stack.api, hosts, east, [f"s3:https://{bucket}:9000/backups"])
-        return " ".join(found)
 
-    spread = {"a": MASTER, "b": ELSEWHERE, "c": "192.0.2.10"}
-    assert await warnings(spread) == ""
-    assert "lost with east, whose machines include a, c." in await warnings(spread | {"c": WORKER})
-    assert f"The bucket at {WORKER} is on a machine of east" in await warnings(spread, WORKER)
-    for own, expected in ((ELSEWHERE, False), (WORKER, True)):
-        monkeypatch.setattr(shared_fate, "_is_own_address", own.__eq__)
-        assert ("include this machine" in await warnings({})) == expected
-    assert [len(single_host_warnings(hosts)) for hosts in ({}, {"a": MASTER}, spread)] == [1, 1, 0]
+async def restart(app, *flags):
+    await app.history.stack.stop_manager()
+    await app.history.stack.start_manager("--multicluster-services=false", f"--dns-zone={ZONE}", *flags)
+
+
+async def needs_attention(app):
+    """Return the kinds of the problems that are notified, and that make `federate status --check` exit with 5."""
+    problems = [each for each in await observed_problems(app.api) if exit_code([each.severity]) == 5]
+    return {each.reason for each in problems} - {"ObjectiveMissed"}
+
+
+async def condition(app):
+    [found] = (await app.api.get(PROTECTED_APPLICATIONS, NAMESPACE, namespace=NAMESPACE))["status"]["conditions"]
+    return found["status"], found["reason"]
+
+
+@protected_scenario(*APPLICATION)
+async def test_a_federation_in_the_site_protects_nothing_and_holds_no_failover(app, before):
+    await give_addresses(app)
+    await restart(app, f"--host=a={EAST}", f"--host=b=https://{BESIDE_EAST}:2379", f"--host=c={ELSEWHERE}")
+    hold = await app.held_by("FederationInSite")
+    assert "whose network has its hosts a, b" in hold["message"]
+    await acknowledge(app.api, ["federation-near.east"], None)
+    await app.protected()
+
+    await restart(app, f"--host=a={EAST}", f"--host=b={WEST}")
+    hold = await app.held_by("FederationInSite")
+    assert ("which has its hosts a," in hold["message"], hold["command"]) == (True, "")
+    await app.until(lambda status: [hold["reason"] for hold in status["holds"]] == ["FederationInSite"])
+    assert await condition(app) == ("False", "FederationInSite")
+    assert await needs_attention(app) == {"FailoverWouldFail"}
+
+    await app.east.change(power=False)
+    await app.runs_in(app.west, before)
+
+
+@protected_scenario(*APPLICATION)
+async def test_a_bucket_that_the_site_serves_protects_nothing(app, first):
+    await give_addresses(app)
+    service = {"metadata": {"name": "s3"}, "spec": {"ports": [{"port": 9000}], "externalIPs": ["192.0.2.80"]}}
+    await app.history.commands.members["east"].create(SERVICES, service, namespace="default")
+    for address, is_certain in ((EAST, True), ("192.0.2.80", True), (BESIDE_EAST, False)):
+        patch = {"spec": {"repository": {"url": f"s3:http://{address}:9000/backups/{NAMESPACE}"}}}
+        await app.api.patch(SCHEDULES, NAMESPACE, patch, namespace=NAMESPACE)
+        await app.until(lambda now, at=address: any(f"bucket at {at} " in each["message"] for each in now["holds"]))
+        assert (not (await app.held_by("BucketInSite"))["command"]) == is_certain
+
+
+@protected_scenario(*APPLICATION)
+async def test_a_local_federation_and_a_foreign_host_need_attention_until_they_are_acknowledged(app, first):
+    assert await needs_attention(app) == set()
+    await restart(app, "--on-operator-machine=true")
+    rules = [{**APPLICATION[-1][1]["spec"]["rules"][0], "host": host} for host in (f"shop.{ZONE}", "shop.example.test")]
+    await app.api.patch(INGRESSES, "shop", {"spec": {"rules": rules}}, namespace=NAMESPACE)
+    assert "shop.example.test of Ingress shop" in (await app.held_by("HostNotPublished"))["message"]
+    await app.protected()
+    assert await needs_attention(app) == {"HostNotPublished", "OneFederationHost"}
+
+    with pytest.raises(WrongInputError) as raised:
+        await acknowledge(app.api, ["host.other.test"], None)
+    assert raised.value.why.endswith("host.shop.example.test, local-federation")
+    await acknowledge(app.api, ["host.shop.example.test", "local-federation"], utc_now().date())
+    assert await needs_attention(app) == set()
+    await acknowledge(app.api, ["local-federation"], utc_now().date() - dt.timedelta(days=1))
+    await app.held_by("OneFederationHost")
+    assert await needs_attention(app) == {"OneFederationHost"}
+
+    with pytest.MonkeyPatch.context() as patching:
+        patching.setattr(addresses, "_is_own_address", EAST.__eq__)
+        await give_addresses(app)
+        assert "it runs on one of its machines" in (await app.held_by("FederationInSite"))["message"]
+        await app.history.stack.stop_manager()
