@@ -96,6 +96,23 @@ def _records_with_edits(content: Content) -> Content:
     return content | {key: _options_as_edits(content[key]) for key in ("before", "after") if key in content}
 
 
+def _defaults_as_kept(record: Content) -> Content:
+    """Format 8 stores the defaults that a cluster was created with. They get the form that its masters have."""
+    first: Content = {"hardening": "none", "audit": False, "feature_gates": False, "image_verification": "NeverVerify"}
+    later = {"certificate_renewal": "operator", "cis_pod_security": "", "overlay_sources": "any"}
+    later["shutdown_grace_period"] = "0s"
+    rest = dict(record)
+    stored = first | {"addon_subdirectories": False} | later | rest.pop("defaults", {})
+    return {**rest, "kept": {"earlier": {key: value for key, value in stored.items() if value != later.get(key)}}}
+
+
+def _operations_with_kept(content: Content) -> Content:
+    def converted(operation: Content) -> Content:
+        return operation | {key: _defaults_as_kept(operation[key]) for key in ("before", "after") if key in operation}
+
+    return content | {key: converted(content[key]) for key in ("master_change", "move") if content.get(key)}
+
+
 def _with_federation_option(content: Content) -> Content:
     """A command line is recorded in today's spelling, because only the same one resumes its operation."""
     commands = {key: entry["command"] for key, entry in content.items() if "command" in entry}
@@ -109,18 +126,20 @@ def _as_operation(key: str) -> Migration:
 
 
 HOME = Format("the layout of $HANSE_HOME")
-CLUSTER = Format("a cluster's inventory", (_fields_added, _options_as_edits, *[_fields_added] * 5))
+CLUSTER = Format("a cluster's inventory", (_fields_added, _options_as_edits, *[_fields_added] * 5, _defaults_as_kept))
 OPERATIONS = Format(
     "the operation record",
     (
         *(_fields_added, _records_with_edits, _as_operation("master_change")),
         *(_fields_added, _fields_added, _with_federation_option),
         _fields_added,  # provisioner/actions/earlier_runs.py adds the open runs, which come from other files
-        *(_fields_added, _fields_added),
+        *(_fields_added, _fields_added, _operations_with_kept),
     ),
 )
 OPERATION_FILES = {
-    "moving.json": Format("a restore on new hosts", (_fields_added, _records_with_edits, _as_operation("move"))),
+    "moving.json": Format(
+        "a restore on new hosts", (_fields_added, _records_with_edits, _as_operation("move"), _operations_with_kept)
+    ),
     "restoring.json": Format("an etcd restore", (_as_operation("restore"),)),
     "joining.json": Format("the list of joining hosts", (_as_operation("joining"),)),
     "adopting.json": Format("the stage of an adoption", (_as_operation("adoption"),)),

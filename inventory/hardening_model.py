@@ -21,7 +21,7 @@ class HardeningSettings:
 
     profile: Annotated[
         Profile | None,
-        setting("The set of security settings. New clusters default to standard, and older ones to none."),
+        setting("The set of security settings. Defaults to standard."),
     ] = None
     deny_external_ips: Annotated[
         bool | None, setting("Reject Services that add `externalIPs`. On by default, unless the profile is none.")

@@ -12,9 +12,9 @@ from enum import StrEnum
 from typing import Annotated, NamedTuple
 
 from inventory import meanings
-from inventory.defaults import OLDEST, Defaults
 from inventory.field import Change, setting
 from inventory.hardening_model import HardeningSettings
+from inventory.kept_model import NOTHING_KEPT, KeptSettings
 from inventory.node_settings_model import NodeSettings
 from inventory.patterns import DNS_NAME_PATTERN, FILE_NAME, HTTP_URL
 from inventory.settings_model import AutoscalerSettings, ClusterSettings
@@ -358,7 +358,7 @@ class NetworkSettings:
         tuple[str, ...],
         setting(
             "From where nodes accept VXLAN packets: `any`, or `nodes` and further CIDRs, such as that of a gateway "
-            "that translates the nodes' addresses. New clusters default to `[nodes]`, and older ones to `[any]`.",
+            "that translates the nodes' addresses. Defaults to `[nodes]`.",
             meaning=meanings.addresses,
             is_set=True,
         ),
@@ -638,13 +638,13 @@ class ClusterSpec:
         ),
     ] = ()
     addon_subdirectories: Annotated[
-        bool | None, setting("Whether an addon directory includes its subdirectories. New clusters default to `true`.")
+        bool | None, setting("Whether an addon directory includes its subdirectories. Defaults to `true`.")
     ] = None
     certificate_renewal: Annotated[
         str | None,
         setting(
             "Who renews the certificates of etcd and the front proxy. With `operator`, the keys of their CAs stay off "
-            "the hosts. New clusters default to `cluster`.",
+            "the hosts. Defaults to `cluster`.",
             choices=("cluster", "operator"),
         ),
     ] = None
@@ -679,20 +679,20 @@ class ClusterSpec:
             change=Change.ROLLED_OUT,
         ),
     ] = field(default_factory=HardeningSettings)
-    defaults: Defaults = OLDEST
-    """The defaults that the cluster was created with."""
+    kept: KeptSettings = NOTHING_KEPT
+    """Only for the masters' copy. The other attributes already have these settings."""
 
     @property
     def overlay_sources(self) -> tuple[str, ...]:
-        return self.network.overlay_sources or (self.defaults.overlay_sources,)
+        return self.network.overlay_sources or ("nodes",)
 
     @property
     def reads_addon_subdirectories(self) -> bool:
-        return self.defaults.addon_subdirectories if self.addon_subdirectories is None else self.addon_subdirectories
+        return self.addon_subdirectories is not False
 
     @property
     def renews_all_certificates(self) -> bool:
-        return (self.certificate_renewal or self.defaults.certificate_renewal) == "cluster"
+        return self.certificate_renewal != "operator"
 
     @property
     def kind(self) -> str:

@@ -17,8 +17,7 @@ from inventory import fields, meanings
 from inventory.field import Field, converted_from_json, fields_of_value
 from inventory.hardening.policy import hardened_host, policy_of
 from inventory.model import ClusterSpec, HostSpec, Role
-from inventory.service_options.kubelet import KUBELET, SHUTDOWN_PERIOD
-from inventory.settings.export import VERIFICATION_POLICY
+from inventory.service_options.kubelet import KUBELET
 
 _PLAIN = Field(kind="string", description="")
 _OF_HOST = {name: fields.HOST[name] for name in ("address", "public_address", "labels", "taints")}
@@ -108,8 +107,6 @@ class _Wording:
             **{name: () for name, setting in KUBELET.items() if setting.kind == "words"},
             **{name: {} for name, setting in KUBELET.items() if setting.kind == "values"},
             "podPidsLimit": -1,
-            VERIFICATION_POLICY: spec.defaults.image_verification,
-            SHUTDOWN_PERIOD: spec.defaults.shutdown_grace_period,
             **hardened.settings.kubelet,
         }
 

@@ -6,11 +6,11 @@ from typing import Any
 from inventory import fields
 from inventory.field import Field
 from inventory.hardening.policy import hardened_cluster, policy_of
+from inventory.kept import KUBELET as KEPT_KUBELET, kept_values
 from inventory.load_machines import MASTERS, WORKERS
 from inventory.model import ClusterSpec, Role
-from inventory.service_options.kubelet import SHUTDOWN_PERIOD
+from inventory.service_options.kubelet import KUBELET, SHUTDOWN_PERIOD, VERIFICATION_POLICY
 from inventory.settings.control_plane import audit_of, feature_gates_of, pod_security_of
-from inventory.settings.export import VERIFICATION_POLICY
 
 _COMPLETED = ("ssh", "etcd", "network", "control_plane", "bgp", "monitoring")
 """The other sections are merged by host, or pass on only the keys that they have."""
@@ -18,7 +18,7 @@ _COMPLETED = ("ssh", "etcd", "network", "control_plane", "bgp", "monitoring")
 
 def resolved_inventory(document: Mapping[str, Any], spec: ClusterSpec, machines: Mapping[str, Any]) -> dict[str, Any]:
     """
-    Return an inventory that describes the same cluster without options, recorded defaults or host changes.
+    Return an inventory that describes the same cluster without options, kept settings or host changes.
 
     Args:
         document: The cluster's inventory with its edits.
@@ -31,10 +31,13 @@ def resolved_inventory(document: Mapping[str, Any], spec: ClusterSpec, machines:
     is_audited = audit_of(hardened_cluster(spec, policy)) is not None
     if plane.get("audit") is None and (is_audited or not has_audit_flags):  # `false` would reject those flags
         plane["audit"] = is_audited
-    has_admission_file = "admission-control-config-file" in spec.settings.extra_args.get("apiserver", {})
-    if plane.get("pod_security") is None and not has_admission_file and (levels := pod_security_of(spec)):
-        plane["pod_security"] = levels.enforce
-    kubelet = values.get("kubelet", {})
+    if "admission-control-config-file" not in spec.settings.extra_args.get("apiserver", {}):
+        plane |= _pod_security(plane.get("pod_security"), spec)
+    stated = values.get("kubelet", {})
+    kubelet = {name: KUBELET[name].default for name in (VERIFICATION_POLICY, SHUTDOWN_PERIOD, "seccompDefault")}
+    for path, value in kept_values(spec, spec.kept).items():
+        if path.startswith(KEPT_KUBELET):
+            kubelet[path.removeprefix(KEPT_KUBELET)] = value
     values |= {
         "name": spec.name,
         "kubernetes_version": spec.kubernetes_version,
@@ -50,9 +53,7 @@ def resolved_inventory(document: Mapping[str, Any], spec: ClusterSpec, machines:
             "deny_external_ips": policy.deny_external_ips,
             "reserve_ingress_hosts": policy.reserve_ingress_hosts,
         },
-        "kubelet": kubelet
-        | {VERIFICATION_POLICY: kubelet.get(VERIFICATION_POLICY) or spec.defaults.image_verification}
-        | {SHUTDOWN_PERIOD: kubelet.get(SHUTDOWN_PERIOD) or spec.defaults.shutdown_grace_period},
+        "kubelet": stated | {name: value for name, value in kubelet.items() if stated.get(name) is None},
     }
     if spec.federation:  # its hosts have no such settings
         del values["kubelet"]
@@ -74,6 +75,14 @@ def resolved_inventory(document: Mapping[str, Any], spec: ClusterSpec, machines:
         for key, field in fields.CLUSTER.items()
         if key in values
     }
+
+
+def _pod_security(stated: Any, spec: ClusterSpec) -> dict[str, Any]:
+    """Return the entry of `control_plane` with the levels in effect, unless the API server does not check Pods."""
+    if not (levels := pod_security_of(spec) or spec.settings.pod_security):
+        return {}
+    section = stated if isinstance(stated, dict) else {}
+    return {"pod_security": section | {"enforce": levels.enforce, "warn": levels.warn}}
 
 
 def _used_groups(groups: Mapping[str, Any], names: Collection[str]) -> dict[str, Any]:

@@ -168,7 +168,7 @@ class Admission:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PodSecurity:
-    enforce: Annotated[str, setting("Reject Pods that violate it.", choices=_LEVELS)] = "baseline"
+    enforce: Annotated[str, setting("Reject Pods that violate it. Defaults to `baseline`.", choices=_LEVELS)] = ""
     audit: Annotated[str, setting("Annotate violations in the log.", choices=_LEVELS)] = "privileged"
     warn: Annotated[str, setting("Warn the client of violations.", choices=_LEVELS)] = "privileged"
     exempt_namespaces: Annotated[
@@ -289,7 +289,7 @@ class ClusterSettings:
     feature_gates: Annotated[
         Mapping[str, bool],
         setting(
-            "Feature gates of the API server. New clusters default to `true` for each.",
+            "Feature gates of the API server. Each defaults to `true`.",
             kind="section",
             section={name: Field(kind="boolean", description=text) for name, text in FEATURE_GATES.items()},
             within=PLANE,
@@ -298,7 +298,7 @@ class ClusterSettings:
     audit: Annotated[
         Audit | None,
         setting(
-            "Write an audit log: `true`, `false`, a policy file or a section. New clusters default to `true`.",
+            "Write an audit log: `true`, `false`, a policy file or a section. Defaults to `true`.",
             switch=True,
             shorthand="policy",
             within=PLANE,

@@ -36,9 +36,9 @@ from cluster import stored_formats
 from cluster.cli_support import home_layout
 from cluster.cli_support.operator_files import state_folder
 from cluster.process.file_trees import remove_tree
-from inventory.defaults import OLDEST, Defaults
 from inventory.edits import Edits
 from inventory.field import from_json
+from inventory.kept_model import NOTHING_KEPT, KeptSettings
 from inventory.model import ZoneSettings
 from inventory.pools.model import NO_POOLS, NodePools
 from inventory.recorded import NO_FACTS, RecordedFacts
@@ -72,8 +72,8 @@ class ClusterRecord:
     """The changes that options have made to the inventory."""
     recorded: RecordedFacts = NO_FACTS
     """The order, roles and spellings that the cluster keeps, although `inventory` words them differently."""
-    defaults: Defaults = OLDEST
-    """The defaults that the cluster was created with."""
+    kept: KeptSettings = NOTHING_KEPT
+    """The settings that differ from the defaults, although the inventory does not state them."""
     kubernetes_version: str = "1.36"
     """The served version. It overrides the inventory, whose text an upgrade does not change."""
     provider: str

@@ -28,7 +28,7 @@ def policy_of(spec: ClusterSpec, *, is_old_release: bool) -> Policy:
     if is_old_release:
         return Policy()
     hardening = spec.hardening
-    profile = hardening.profile or Profile(spec.defaults.hardening)
+    profile = hardening.profile or Profile.STANDARD
     default = profile is not Profile.NONE
     return Policy(
         profile,

@@ -9,6 +9,7 @@ from inventory.patterns import ENDPOINT, HOST_PATH
 
 _IMAGE_PART = r"[a-z0-9]+(([._]|__|-+)[a-z0-9]+)*"
 SHUTDOWN_PERIOD = "shutdownGracePeriod"
+VERIFICATION_POLICY = "imagePullCredentialsVerificationPolicy"
 _SIGNALS = (
     "memory.available",
     "nodefs.available",
@@ -79,11 +80,11 @@ KUBELET: Final[Mapping[str, Field]] = {
     "evictionPressureTransitionPeriod": _duration("How long a pressure condition outlasts its cause.", "0s"),
     "imageGCHighThresholdPercent": _integer(1, 100, "Disk usage at which unused images are removed.", 85),
     "imageGCLowThresholdPercent": _integer(0, 99, "Disk usage at which the removal stops.", 80),
-    "imagePullCredentialsVerificationPolicy": Field(
+    VERIFICATION_POLICY: Field(
         kind="string",
         choices=("NeverVerify", "NeverVerifyPreloadedImages", "NeverVerifyAllowlistedImages", "AlwaysVerify"),
-        description="Which images on the node need no credentials. New clusters default to "
-        "`NeverVerifyPreloadedImages`.",
+        description="Which images on the node need no credentials.",
+        default="NeverVerifyPreloadedImages",
     ),
     "preloadedImagesVerificationAllowlist": Field(
         kind="words",
@@ -96,9 +97,7 @@ KUBELET: Final[Mapping[str, Field]] = {
     "allowedUnsafeSysctls": Field(
         kind="words", is_set=True, description="Unsafe sysctls that Pods may set, such as `net.core.*`."
     ),
-    SHUTDOWN_PERIOD: _duration(
-        "How long the node delays a shutdown to stop its Pods. New clusters default to `60s`, and older ones to `0s`."
-    ),
+    SHUTDOWN_PERIOD: _duration("How long the node delays a shutdown to stop its Pods.", "60s"),
     "shutdownGracePeriodCriticalPods": _duration(
         "The part of that period for critical Pods. Without it, they get the time that the others leave."
     ),

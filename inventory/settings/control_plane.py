@@ -50,7 +50,7 @@ rules:
 
 def audit_of(spec: ClusterSpec) -> Audit | None:
     """Return the audit settings in effect, or None if the cluster writes no audit log."""
-    audit = spec.settings.audit or Audit(enabled=spec.defaults.audit)
+    audit = spec.settings.audit or Audit()
     return audit if audit.enabled else None
 
 
@@ -58,11 +58,14 @@ def pod_security_of(spec: ClusterSpec) -> PodSecurity | None:
     """Return the levels of namespaces without labels, or None if the API server has no Pods or does not check them."""
     if spec.federation or "PodSecurity" in spec.settings.disabled_admission_plugins:
         return None
-    return spec.settings.pod_security or PodSecurity()
+    levels = spec.settings.pod_security or PodSecurity()
+    if levels == PodSecurity(enforce="privileged"):  # the API server's own default
+        return None
+    return replace(levels, enforce=levels.enforce or "baseline")
 
 
 def feature_gates_of(spec: ClusterSpec) -> dict[str, bool]:
-    return dict.fromkeys(FEATURE_GATES, spec.defaults.feature_gates) | dict(spec.settings.feature_gates)
+    return dict.fromkeys(FEATURE_GATES, True) | dict(spec.settings.feature_gates)
 
 
 def apiserver_flags(spec: ClusterSpec) -> dict[str, str]:

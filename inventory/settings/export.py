@@ -22,17 +22,18 @@ from dataclasses import asdict
 from pathlib import PurePosixPath
 from typing import Any
 
-from inventory import defaults
 from inventory.field import variables_of
+from inventory.kept_model import ON_MASTERS
 from inventory.model import ClusterSpec, HostSpec, Role
-from inventory.service_options.kubelet import SHUTDOWN_PERIOD
+from inventory.service_options.kubelet import KUBELET, SHUTDOWN_PERIOD, VERIFICATION_POLICY
 from inventory.settings import containerd, control_plane, offsite
 from inventory.settings.host_file import HEADER, HostFile, stored_name
 from inventory.settings.proxy import service_environment
 from inventory.settings.quoting import systemd_word
 
-VERIFICATION_POLICY, ALLOWLIST = "imagePullCredentialsVerificationPolicy", "preloadedImagesVerificationAllowlist"
-ALLOWLISTED = "NeverVerifyAllowlistedImages"
+ALLOWLIST, ALLOWLISTED = "preloadedImagesVerificationAllowlist", "NeverVerifyAllowlistedImages"
+_UNLIKE_UPSTREAM = {SHUTDOWN_PERIOD: "0s", "seccompDefault": False}
+"""The fields whose default in the inventory differs from the kubelet's own, with the kubelet's."""
 
 
 def settings_variable(
@@ -52,7 +53,9 @@ def settings_variable(
     is_node, is_master = host.has(Role.NODE), host.has(Role.CONTROL_PLANE)
     own_files = _host_files(host)
     runtime_files = [*containerd.registry_files(spec), *containerd.proxy_files(spec)] if is_node else []
-    master_files = [*control_plane.apiserver_files(spec), _defaults_file(spec)] if is_master else []
+    master_files = (
+        [*control_plane.apiserver_files(spec), HostFile(ON_MASTERS, spec.kept.for_masters())] if is_master else []
+    )
     paths = {file.path for file in (*own_files, *master_files)}
     flags = _flags(spec, host)
     inputs = {
@@ -82,7 +85,7 @@ def settings_variable(
             "runtimes": containerd.runtime_tables(host, cgroup_driver) if is_node else "",
             "logins": locate(containerd.REGISTRY_LOGINS) if has_logins else "",
         },
-        "kubelet": {name: json.dumps(value) for name, value in _kubelet_fields(spec, host).items() if is_node},
+        "kubelet": {name: json.dumps(value) for name, value in _kubelet_fields(host).items() if is_node},
         "sysctls": dict(host.settings.sysctls),
         "mounts": bind_mounts(host),
     }
@@ -104,11 +107,11 @@ def bind_mounts(host: HostSpec) -> dict[str, str]:
     }
 
 
-def _kubelet_fields(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
-    fields: dict[str, Any] = {VERIFICATION_POLICY: spec.defaults.image_verification, **host.settings.kubelet}
-    if fields.setdefault(SHUTDOWN_PERIOD, spec.defaults.shutdown_grace_period) == "0s":  # the kubelet's own default
-        del fields[SHUTDOWN_PERIOD]
-    fields.setdefault("seccompDefault", True)
+def _kubelet_fields(host: HostSpec) -> dict[str, Any]:
+    fields: dict[str, Any] = {VERIFICATION_POLICY: KUBELET[VERIFICATION_POLICY].default, **host.settings.kubelet}
+    for name, own_default in _UNLIKE_UPSTREAM.items():
+        if fields.setdefault(name, KUBELET[name].default) == own_default:
+            del fields[name]
     if fields[VERIFICATION_POLICY] == "NeverVerifyPreloadedImages":  # the kubelet's own default
         del fields[VERIFICATION_POLICY]
     elif fields[VERIFICATION_POLICY] in ("AlwaysVerify", ALLOWLISTED):
@@ -142,14 +145,6 @@ def _host_files(host: HostSpec) -> list[HostFile]:
         unit = f"{HEADER}[Mount]\nWhat={source}\nWhere={target}\nType=none\nOptions=bind\n"
         files.append(HostFile(f"/etc/systemd/system/{target[1:].replace('/', '-')}.mount", unit))
     return files
-
-
-def _defaults_file(spec: ClusterSpec) -> HostFile:
-    values = asdict(spec.defaults)
-    for name in ("certificate_renewal", "cis_pod_security", "overlay_sources", "shutdown_grace_period"):
-        if values[name] == getattr(defaults.OLDEST, name):
-            del values[name]  # the file of a cluster from a release until 0.3.0 stays as it is
-    return HostFile(defaults.ON_MASTERS, json.dumps(values, indent=1) + "\n")
 
 
 def _audit_directories() -> list[dict[str, str]]:

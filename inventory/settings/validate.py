@@ -9,8 +9,9 @@ from zoneinfo import available_timezones
 from inventory.errors import Problems
 from inventory.model import ClusterSpec, HostSpec, PodNetwork, Role
 from inventory.node_settings_model import Runtime
+from inventory.service_options.kubelet import VERIFICATION_POLICY
 from inventory.settings.control_plane import audit_of
-from inventory.settings.export import ALLOWLIST, ALLOWLISTED, VERIFICATION_POLICY
+from inventory.settings.export import ALLOWLIST, ALLOWLISTED
 from inventory.settings.service_accounts import accepted_issuers
 
 _QUANTITY = r"[0-9]+(\.[0-9]+)?(m|[kMGTPE]|[KMGTPE]i)?"

@@ -17,9 +17,11 @@ from typing import Any, NamedTuple
 import yaml
 
 from cluster.settings import REGION_LABEL, ZONE_LABEL
-from inventory import defaults, fields, meanings, topology
+from inventory import fields, meanings, topology
 from inventory.edits import Edits, edited, remaining_edits, without_empty
 from inventory.errors import FieldError, InvalidInventoryError, field_errors
+from inventory.kept import with_kept_settings, without_overridden
+from inventory.kept_model import NOTHING_KEPT
 from inventory.load import checked_section, load_cluster
 from inventory.load_machines import load_machines, requested_machines, require_known_groups
 from inventory.model import (
@@ -134,13 +136,16 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
         record = dataclasses.replace(
             record,
             edits=edits,
-            defaults=known.defaults if known else defaults.CURRENT,
+            kept=known.kept if known else NOTHING_KEPT,
             release=_release(home, known, options),
             pools=known.pools if known else NO_POOLS,
             cloud_disks=_cloud_disks(Provider(record.provider), known, options),
         )
         if pools is not None:
             record = _with_pools(home, record, pools)
+        if file and record.kept.exceptions:
+            stated = _spec_of(home, dataclasses.replace(record, kept=NOTHING_KEPT))
+            record = dataclasses.replace(record, kept=without_overridden(stated, record.kept))
         record = with_kept_facts(home, known, record) if known else record
         spec = _spec_of(home, record)
         if spec.federation and (errors := topology.validate_federation_size(len(spec.hosts))):
@@ -156,7 +161,7 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
         _reject_overridden_roles(home, known, record, spec)
         record = dataclasses.replace(record, earlier_issuers=issuers_to_remember(current, spec))
     else:
-        record = _with_waiting_members(record, spec)
+        record = with_waiting_members(record, spec)
     require_numbers(home, spec, options.masters, options.etcd_members)
     return DescribedCluster(describe_record(home, record), record)
 
@@ -210,6 +215,7 @@ def with_applied_settings(home: ClusterHome, record: ClusterRecord) -> ClusterRe
         inventory=known.inventory,
         inventory_name=known.inventory_name,
         edits=known.edits,
+        kept=known.kept,
         recorded=known.recorded,
         earlier_issuers=known.earlier_issuers,
     )
@@ -248,8 +254,12 @@ def _with_ingress(record: ClusterRecord, network: NetworkSettings, current: Clus
     return dataclasses.replace(record, edits=edits)
 
 
-def _with_waiting_members(record: ClusterRecord, spec: ClusterSpec) -> ClusterRecord:
-    """Only hosts in several sites get this default. In one site, a power loss restarts all of them together."""
+def with_waiting_members(record: ClusterRecord, spec: ClusterSpec) -> ClusterRecord:
+    """
+    Set `etcd.wait_for_all_members` for a federation in several sites, unless its inventory states it.
+
+    In one site, a power loss restarts all hosts together.
+    """
     is_stated = "wait_for_all_members" in (values_of(record.inventory).get("etcd") or {})
     if is_stated or not spec.federation or spec.provider.makes_machines or not topology.spans_networks(spec):
         return record
@@ -494,9 +504,8 @@ def _spec_of(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
             recorded_roles=record.recorded.hosts,
         )
     spec = with_absolute_paths(spec, record.inventory_name)
-    spec = dataclasses.replace(
-        spec, quorum_formed=record.quorum_formed, defaults=record.defaults, kubernetes_version=record.kubernetes_version
-    )
+    spec = dataclasses.replace(spec, quorum_formed=record.quorum_formed, kubernetes_version=record.kubernetes_version)
+    spec = with_kept_settings(spec, record.kept)
     if record.absent or record.roles:
         spec = topology.with_changes(spec, record.absent, record.roles)
         spec = topology.with_federation_roles(spec) if federation else spec  # they follow from the settings

@@ -143,12 +143,15 @@ async def _upgrade(
     run: Run, target: Target, options: UpgradeOptions, digest: str, *, dry_run: bool, as_json: bool
 ) -> Upgrade | None:
     """Return the executed upgrade, or None after a dry run."""
+    is_resumed = bool((state := read_release_state(run.home)) and state.going_to)
     with run.progress.phase("Inspect the current state"):
         await find_releases(run)
         bundle = await in_background(lambda: _target(run, target.release))
         prepared = await prepare_upgrade(run, bundle, target.change, options)
     if not should_execute_plan(prepared.plan, digest, dry_run=dry_run, as_json=as_json):
         return None
+    if prepared.defaults and not digest and not is_resumed:
+        prepared.defaults.require_no_denials()
     if len(prepared.plan):
         await prepared.execute()
     return prepared

@@ -73,8 +73,7 @@ def issue_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime, *, renew_
     authorities = {entry.name: _ensure_authority(entry, spec, pki, now) for entry in needed}
     if not only_workers:
         _ensure_shared_files(pki, now)
-    for path in _unused_files(spec, pki):
-        path.unlink()
+    remove_unused_certificates(spec, pki)
     issued = 0
     for entry, host, files in _leaves(spec, pki):
         if renew_all or _reason(spec, entry, host, files, pki, now):
@@ -185,6 +184,12 @@ def _leaves(spec: ClusterSpec, pki: Path) -> list[tuple[CertificateEntry, HostSp
 def _is_unused(entry: CertificateEntry, host: HostSpec) -> bool:
     """A host without a kubelet neither needs a node's certificates nor can renew them. Older clusters have them."""
     return entry.renewal is Renewal.REQUEST and not host.has(Role.NODE)
+
+
+def remove_unused_certificates(spec: ClusterSpec, pki: Path) -> None:
+    """Delete the stored certificates of a node that were issued to hosts without a kubelet."""
+    for path in _unused_files(spec, pki):
+        path.unlink()
 
 
 def _unused_files(spec: ClusterSpec, pki: Path) -> list[Path]:

@@ -30,7 +30,7 @@ def require_window_support(run: Run, release: str) -> None:
     if run.spec.settings.maintenance_window is None:
         return
     node, *others = run.spec.with_role(Role.NODE)
-    if not others and node.settings.kubelet.get(SHUTDOWN_PERIOD, run.spec.defaults.shutdown_grace_period) == "0s":
+    if not others and node.settings.kubelet.get(SHUTDOWN_PERIOD) == "0s":
         raise InventoryError(
             f"a maintenance window would kill the Pods of {node.name}",
             why="the only node is not drained, and its kubelet does not stop Pods before a shutdown",

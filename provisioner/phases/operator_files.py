@@ -74,18 +74,22 @@ def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
 
 
 def skipped_addons(spec: ClusterSpec) -> list[str]:
-    """Return a warning for each subdirectory with manifests that an older cluster does not apply."""
+    """Return a warning for each subdirectory with manifests that `addon_subdirectories: false` leaves out."""
+    folders = unapplied_addon_directories(spec)
+    return [f"the manifests in {folder} are not applied; add that directory to the addons" for folder in folders]
+
+
+def unapplied_addon_directories(spec: ClusterSpec) -> list[Path]:
+    """Return the subdirectories of the addons whose manifests are not applied, and the directories that are missing."""
     if spec.reads_addon_subdirectories:
         return []
     named = [Path(addon) for addon in spec.addons]
     applied = {path.resolve() for addon in named for path, _ in _manifests(addon, recursive=False)}
-    skipped = set()
+    skipped = {source for source in named if not source.exists() and not _is_manifest(source)}
     for source in named:
         with contextlib.suppress(InventoryError):  # an unreadable subdirectory is not applied either
             skipped |= {path.parent for path, _ in _manifests(source, recursive=True) if path.resolve() not in applied}
-    return [
-        f"the manifests in {folder} are not applied; add that directory to the addons" for folder in sorted(skipped)
-    ]
+    return sorted(skipped)
 
 
 def _manifests(path: Path, *, recursive: bool) -> list[tuple[Path, Path]]:

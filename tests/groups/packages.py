@@ -102,7 +102,7 @@ _GROUPS = {
     "provisioner/actions/nodes/": "maintenance masters renumbering",
     "provisioner/actions/os_update/": f"{_WINDOWS} maintained-sites",
     "provisioner/actions/upgrade/": (
-        "rolling-upgrade released-upgrade upgrade-in-use etcd-versions power-cuts-of-hosts-upgrade"
+        "rolling-upgrade released-upgrade released-defaults upgrade-in-use etcd-versions power-cuts-of-hosts-upgrade"
     ),
     "provisioner/bundle/": "building release-transfer released-upgrade installation release",
     "provisioner/cli/": f"{_OPERATIONS} guides",

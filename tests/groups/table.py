@@ -259,6 +259,7 @@ POOL = {
     "cloud-pools": _machines(5, "8_cloud_pools"),
     "proxy": _machines(3, "8_proxy"),
     "upgrade-in-use": _machines(15, "8_upgrade_in_use"),
+    "released-defaults": _machines(12, "8_released_defaults"),
     "autoscaling": _machines(10, "8_autoscaler"),
     "rebuild-with-data": _machines(5, "8_rebuild_with_data"),
     "instant-backups": _machines(2, "8_instant_copies"),
@@ -358,7 +359,15 @@ TOO_SLOW = ("libvirt",)
 _SIMULATED = tuple(name for name, group in POOL.items() if group.is_simulated)
 _BEFORE_RELEASE = (
     *("site-loss", "data-mishaps", "fencing", "instant-copies", "upgrade-with-data", "upgrade-of-protection"),
-    *("released-upgrade", "upgrade-in-use", "installation", "release", "power-cuts-of-data", "small-worlds"),
+    *(
+        "released-upgrade",
+        "released-defaults",
+        "upgrade-in-use",
+        "installation",
+        "release",
+        "power-cuts-of-data",
+        "small-worlds",
+    ),
     "upgrade-to-replicas",
 )
 """What a release needs besides all quick groups and all simulated groups."""

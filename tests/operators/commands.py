@@ -8,7 +8,7 @@ with or without a fault.
 import json
 import shlex
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +17,7 @@ from provisioner.actions.scaling.worker import apply_option
 from provisioner.operation_record import MasterChange
 from provisioner.pools.scaling import Scaling, fingerprint
 from provisioner.state import ClusterHome
+from tests.earlier_defaults import FIRST, OF_0_6
 from tests.operators.admission import POD_RESTRICTIONS
 from tests.operators.site import KILLED, Ability
 from tests.operators.team import Snapshot, Team
@@ -50,7 +51,7 @@ COMMANDS: dict[str, Command] = {}
 FOR_FEDERATIONS = (
     *("reconcile", "upgrade", "rotate_certificates", "rotate_authorities", "restore", "share_state"),
     *("add_masters", "remove_masters", "replace_host", "lose_host", "lose_etcd_data", "take_over"),
-    *("enable_offsite", "lose_everything", "rotate_login_key"),
+    *("enable_offsite", "lose_everything", "rotate_login_key", "upgrade_earlier_defaults"),
     *("renumber_hosts", "renumber_all_hosts", "swap_addresses", "reinstall_host"),
 )
 
@@ -288,6 +289,17 @@ def upgrade(team: Team) -> Sequence[str]:
     if not has_it:
         team.knows_first_release = True
     return ["upgrade", team.cluster, "--back" if has_it and team.knows_first_release else f"--to={release}"]
+
+
+@command(failpoints=90, weight=1.5, when=lambda team: team.colleague is None)
+def upgrade_earlier_defaults(team: Team) -> Sequence[str]:
+    """The cluster first gets the defaults of an earlier version. The status advises the upgrade until it has none."""
+    earlier = team.chance.choice([FIRST, OF_0_6])
+    team.note(f"the cluster has the defaults {earlier.earlier}")
+    path = team.site.state(team.operator) / "cluster.json"
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"kept": asdict(earlier)}))
+    team.succeed("cluster", team.cluster)
+    return upgrade(team)
 
 
 @command(failpoints=60, weight=2)

@@ -62,7 +62,7 @@ CLAIMED_VOLUMES:
   - .volumes.*.claim str
   - .volumes.*.is_kept bool
 CLUSTER:
-  format: 8
+  format: 9
   fields:
   - .absent[] str
   - .cloud.address_of_host.* str
@@ -107,15 +107,6 @@ CLUSTER:
   - .cloud.zone_of_host.* str
   - .cloud.zones[] str
   - .cloud_disks bool
-  - .defaults.addon_subdirectories bool
-  - .defaults.audit bool
-  - .defaults.certificate_renewal str
-  - .defaults.cis_pod_security str
-  - .defaults.feature_gates bool
-  - .defaults.hardening str
-  - .defaults.image_verification str
-  - .defaults.overlay_sources str
-  - .defaults.shutdown_grace_period str
   - .destroying bool
   - .dns_zone str
   - .earlier_issuers[] str
@@ -123,6 +114,10 @@ CLUSTER:
   - .etcd_members int
   - .inventory str
   - .inventory_name str
+  - .kept.earlier.* str
+  - .kept.exceptions.* str
+  - .kept.is_upgraded bool
+  - .kept.left_release str
   - .kubernetes_version str
   - .masters int
   - .nodes int
@@ -320,7 +315,7 @@ MOVE:
   - .workloads[][2] str
   - .workloads[][3] str
 OPERATIONS:
-  format: 10
+  format: 11
   fields:
   - .adoption.command str
   - .adoption.since str
@@ -378,15 +373,6 @@ OPERATIONS:
   - .master_change.after.cloud.zone_of_host.* str
   - .master_change.after.cloud.zones[] str
   - .master_change.after.cloud_disks bool
-  - .master_change.after.defaults.addon_subdirectories bool
-  - .master_change.after.defaults.audit bool
-  - .master_change.after.defaults.certificate_renewal str
-  - .master_change.after.defaults.cis_pod_security str
-  - .master_change.after.defaults.feature_gates bool
-  - .master_change.after.defaults.hardening str
-  - .master_change.after.defaults.image_verification str
-  - .master_change.after.defaults.overlay_sources str
-  - .master_change.after.defaults.shutdown_grace_period str
   - .master_change.after.destroying bool
   - .master_change.after.dns_zone str
   - .master_change.after.earlier_issuers[] str
@@ -394,6 +380,10 @@ OPERATIONS:
   - .master_change.after.etcd_members int
   - .master_change.after.inventory str
   - .master_change.after.inventory_name str
+  - .master_change.after.kept.earlier.* str
+  - .master_change.after.kept.exceptions.* str
+  - .master_change.after.kept.is_upgraded bool
+  - .master_change.after.kept.left_release str
   - .master_change.after.kubernetes_version str
   - .master_change.after.masters int
   - .master_change.after.nodes int
@@ -497,15 +487,6 @@ OPERATIONS:
   - .move.after.cloud.zone_of_host.* str
   - .move.after.cloud.zones[] str
   - .move.after.cloud_disks bool
-  - .move.after.defaults.addon_subdirectories bool
-  - .move.after.defaults.audit bool
-  - .move.after.defaults.certificate_renewal str
-  - .move.after.defaults.cis_pod_security str
-  - .move.after.defaults.feature_gates bool
-  - .move.after.defaults.hardening str
-  - .move.after.defaults.image_verification str
-  - .move.after.defaults.overlay_sources str
-  - .move.after.defaults.shutdown_grace_period str
   - .move.after.destroying bool
   - .move.after.dns_zone str
   - .move.after.earlier_issuers[] str
@@ -513,6 +494,10 @@ OPERATIONS:
   - .move.after.etcd_members int
   - .move.after.inventory str
   - .move.after.inventory_name str
+  - .move.after.kept.earlier.* str
+  - .move.after.kept.exceptions.* str
+  - .move.after.kept.is_upgraded bool
+  - .move.after.kept.left_release str
   - .move.after.kubernetes_version str
   - .move.after.masters int
   - .move.after.nodes int
@@ -610,15 +595,6 @@ OPERATIONS:
   - .move.before.cloud.zone_of_host.* str
   - .move.before.cloud.zones[] str
   - .move.before.cloud_disks bool
-  - .move.before.defaults.addon_subdirectories bool
-  - .move.before.defaults.audit bool
-  - .move.before.defaults.certificate_renewal str
-  - .move.before.defaults.cis_pod_security str
-  - .move.before.defaults.feature_gates bool
-  - .move.before.defaults.hardening str
-  - .move.before.defaults.image_verification str
-  - .move.before.defaults.overlay_sources str
-  - .move.before.defaults.shutdown_grace_period str
   - .move.before.destroying bool
   - .move.before.dns_zone str
   - .move.before.earlier_issuers[] str
@@ -626,6 +602,10 @@ OPERATIONS:
   - .move.before.etcd_members int
   - .move.before.inventory str
   - .move.before.inventory_name str
+  - .move.before.kept.earlier.* str
+  - .move.before.kept.exceptions.* str
+  - .move.before.kept.is_upgraded bool
+  - .move.before.kept.left_release str
   - .move.before.kubernetes_version str
   - .move.before.masters int
   - .move.before.nodes int

@@ -21,15 +21,16 @@ from cluster.pki import catalogue
 from cluster.pki.authority import load_authority, make_authority
 from cluster.pki.issue import issue_key_pair
 from cluster.process.atomic_file import write_atomically
-from inventory.defaults import ON_MASTERS
+from inventory.kept import with_kept_settings
+from inventory.kept_model import ON_MASTERS
 from inventory.model import HostSpec, Provider, Role
 from inventory.settings.service_accounts import with_earlier_issuers
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.adopt.read_hosts import (
     HostFiles,
-    defaults_of,
     differences,
     earlier_issuers,
+    kept_settings_of,
     local_files,
     mismatch_error,
     read_hosts,
@@ -116,10 +117,10 @@ async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool, sho
         raise mismatch_error(run.spec, [f"kubernetes_version is {version}, not {stated}"])
     issuers = earlier_issuers(run.spec, files_by_host)
     record = dataclasses.replace(
-        record, defaults=defaults_of(run.spec, files_by_host), earlier_issuers=issuers, kubernetes_version=version
+        record, kept=kept_settings_of(run.spec, files_by_host), earlier_issuers=issuers, kubernetes_version=version
     )
     spec = dataclasses.replace(
-        with_earlier_issuers(run.spec, issuers), defaults=record.defaults, kubernetes_version=version
+        with_kept_settings(with_earlier_issuers(run.spec, issuers), record.kept), kubernetes_version=version
     )
     run = dataclasses.replace(run, spec=spec)
     with contextlib.ExitStack() as unless_accepted:

@@ -10,9 +10,9 @@ from cluster.api import versions
 from cluster.earlier_releases import for_releases_until
 from cluster.pki import catalogue
 from cluster.settings import PKI_DIR
-from inventory.defaults import ON_MASTERS, Defaults
 from inventory.hardening.policy import SIGNING_KEY_COPY
 from inventory.hardening_model import Profile
+from inventory.kept_model import ON_MASTERS, KeptSettings
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.bundle.versions import minor_of
 from provisioner.errors import HostUnfitError, InventoryError, ProvisionError
@@ -58,12 +58,12 @@ async def read_hosts(run: Run) -> dict[str, HostFiles]:
     return dict(await for_each(run.spec.hosts, read))
 
 
-def defaults_of(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) -> Defaults:
-    """Return the defaults that a master stores. Raises HostUnfitError if they are unreadable. Pure."""
+def kept_settings_of(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) -> KeptSettings:
+    """Return the kept settings that a master stores. Raises HostUnfitError if they are unreadable. Pure."""
     for master in spec.masters:
         if (stored := files_by_host[master.name].get(ON_MASTERS)) is not None:
             try:
-                return Defaults(**json.loads(stored))
+                return KeptSettings.from_master(stored)
             except (ValueError, TypeError) as error:
                 raise HostUnfitError(
                     f"cannot read {ON_MASTERS}",
@@ -71,21 +71,21 @@ def defaults_of(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) -> De
                     next_step="Use the version of Hanse that wrote the file, or delete the file if it is damaged.",
                     host=master.name,
                 ) from error
-    return _running_defaults(spec, files_by_host[spec.masters[0].name])
+    return KeptSettings(earlier=_running_defaults(spec, files_by_host[spec.masters[0].name]))
 
 
 @for_releases_until("0.1.0")
-def _running_defaults(spec: ClusterSpec, files: HostFiles) -> Defaults:
+def _running_defaults(spec: ClusterSpec, files: HostFiles) -> dict[str, str | bool]:
     """Return the defaults of a master that stores none. What the inventory does not state stays as it runs there."""
     is_hardened = SIGNING_KEY_COPY.encode() in files.get(_CONTROLLER_MANAGER, b"")
     # The version that made hardening a default also applies subdirectories.
     is_hardened_by_default = is_hardened and spec.hardening.profile is None
     addon_folders = set(files.get(_ADDONS, b"").split(b"/")) - {b"", BUILT_IN.encode()}
-    return Defaults(
-        hardening=Profile.STANDARD.value if is_hardened else Profile.NONE.value,
-        audit=b"--audit-policy-file=/etc/kubernetes/audit-policy.yaml" in files.get(_APISERVER, b""),
-        addon_subdirectories=is_hardened_by_default or bool(addon_folders),
-    )
+    return {
+        "hardening": Profile.STANDARD.value if is_hardened else Profile.NONE.value,
+        "audit": b"--audit-policy-file=/etc/kubernetes/audit-policy.yaml" in files.get(_APISERVER, b""),
+        "addon_subdirectories": is_hardened_by_default or bool(addon_folders),
+    }
 
 
 def earlier_issuers(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) -> tuple[str, ...]:

@@ -146,7 +146,7 @@ def with_settings_of(wanted: ClusterSpec, previous: ClusterSpec) -> ClusterSpec:
     )
     rolled_out = [name for name, field in fields_of(ClusterSpec).items() if field.change is FieldChange.ROLLED_OUT]
     sections = {name: getattr(wanted, name) for name in rolled_out}
-    return dataclasses.replace(previous, hosts=hosts, settings=wanted.settings, **sections)
+    return dataclasses.replace(previous, hosts=hosts, settings=wanted.settings, kept=wanted.kept, **sections)
 
 
 class _Settings(NamedTuple):

@@ -464,6 +464,9 @@ def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
     if status.expiring_authorities:
         reason = f"CA {', '.join(status.expiring_authorities)} will expire soon."
         yield Advice(status.command("certs rotate-ca"), reason, finding="ca-expiry")
+    if status.has_earlier_defaults and not status.unfinished:
+        reason = f"The {status.kind} has the defaults of an earlier version, which protect it less."
+        yield Advice(status.command("upgrade"), reason, finding="earlier-defaults")
     if status.autoscaler_problem and not status.unfinished:
         yield Advice(status.command(RECONCILE), status.autoscaler_problem)
     yield from _offsite(status)

@@ -261,6 +261,8 @@ class ClusterStatus:
     backup_omissions: dict[str, str] = field(default_factory=dict)
     """For a BackupSchedule's NAMESPACE/NAME: which other APIs it could not read, and which hooks it does not run."""
     denied_ingresses: list[DeniedIngress] = field(default_factory=list)
+    has_earlier_defaults: bool = False
+    """Whether an upgrade still has to give the cluster the current defaults."""
     lacks_renewal_timer: bool = False
     """Whether some certificates are renewed only by a command, and this machine has no timer for that."""
     acknowledged: dict[str, str] = field(default_factory=dict)

@@ -211,6 +211,7 @@ async def read_status(run: Run) -> ClusterStatus:
         undecided_retention=backups.undecided,
         backup_omissions=backups.omissions,
         denied_ingresses=denied_ingresses,
+        has_earlier_defaults=run.spec.kept.awaits_upgrade,
         lacks_renewal_timer=home.kind == CLUSTER and not run.spec.renews_all_certificates and not is_scheduled(home),
         maintenance_window=await _window(run, has_api=nodes is not None),
         acknowledged=read_acknowledged(home, now.date()),

@@ -18,6 +18,7 @@ from inventory.model import HostSpec, Role
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.execute import execute, log_entry
 from provisioner.actions.postconditions import have_release
+from provisioner.actions.upgrade.defaults import DefaultsChange
 from provisioner.actions.upgrade.plan import (
     EtcdVersions,
     batches,
@@ -29,6 +30,7 @@ from provisioner.actions.upgrade.plan import (
     releases_of,
 )
 from provisioner.actions.upgrade.steps import UpgradeSteps, is_upgraded
+from provisioner.actions.write_files import are_written
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import UNKNOWN_VERSIONS, minor_of
 from provisioner.errors import ProvisionError
@@ -80,20 +82,30 @@ class UpgradeOptions:
 class Installation:
     """The installation of `bundle` on all hosts. Requires their facts. Raises InventoryError."""
 
-    def __init__(self, run: Run, client: ApiClient, bundle: Bundle, options: UpgradeOptions) -> None:
+    def __init__(
+        self,
+        run: Run,
+        client: ApiClient,
+        bundle: Bundle,
+        options: UpgradeOptions,
+        defaults: DefaultsChange | None,
+    ) -> None:
+        """`run` describes the cluster before the change of its `defaults`, to which a rollback returns."""
+        self._defaults = defaults
         self._run, self._client, self._bundle, self._options = run, client, bundle, options
         self._etcd = etcd_versions(run, bundle)
-        self._work = UpgradeSteps(run, bundle, client, etcd_apart=self._etcd.moves_apart)
+        self._after = defaults.run if defaults else run
+        self._work = UpgradeSteps(self._after, bundle, client, etcd_apart=self._etcd.moves_apart)
         self._sender = ReleaseSender(run, bundle, run.spec.hosts)
         pause_after = _next_pause(run, bundle, options)
-        self._batches = batches_until(batches(run.spec, options.batch_percent), pause_after)
+        self._batches = batches_until(batches(self._after.spec, options.batch_percent), pause_after)
         ahead = {host.name for batch in self._batches for host in batch}
         self._waiting = [host.name for host in run.spec.hosts if host.name not in ahead]
         self.pauses = bool(pause_after and (self._waiting or self._etcd.moves_apart))
 
     def add_to(self, builder: PlanBuilder) -> PlanBuilder:
         """Append the actions, and return `builder`."""
-        run, work, etcd = self._run, self._work, self._etcd
+        run, work, etcd = self._after, self._work, self._etcd
         members = run.spec.with_role(Role.ETCD)
         if members:
             builder.add(SNAPSHOT, run_once(partial(take_snapshot, run)))
@@ -102,6 +114,8 @@ class Installation:
             unpack = Action(f"{host.name}/release", "unpack the release", host.name)
             step = Step(partial(self._sender.send, host), partial(have_release, run, [host], self._bundle.digest))
             builder.add(unpack, step, after=before)
+        if self._defaults:
+            self._defaults.add_preparation(builder)
         current = releases_of([run.facts_of(host).release for host in run.spec.hosts])
         for batch in self._batches:
             before = builder.last
@@ -118,6 +132,8 @@ class Installation:
             for host in members:
                 move = Action(f"{host.name}/etcd", what, host.name, changes=changes)
                 builder.add(move, step_for(work.move_etcd, work.has_moved, host))
+        if self._defaults and not self.pauses:
+            self._defaults.add_result(builder)
         return builder
 
     async def execute(self) -> None:
@@ -156,6 +172,8 @@ class Installation:
         await gather_facts(run, run.spec.hosts)
         # Find the changed hosts first: rolling back etcd installs the old files without restarting the other services.
         changed = [host for host in run.spec.hosts if run.facts_of(host).release == new != before[host.name]]
+        if self._defaults and set(before.values()) == {new}:  # only the defaults were to change
+            changed = [host for host in run.spec.hosts if not are_written(run, [host])]
         if self._etcd.moves_apart:
             await self._roll_back_etcd(before, failure)
         if changed:

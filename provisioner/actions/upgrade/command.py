@@ -19,6 +19,7 @@ from provisioner.actions.upgrade.apply import (
     check_components,
     needs_upgrade,
 )
+from provisioner.actions.upgrade.defaults import DefaultsChange, plan_defaults
 from provisioner.actions.upgrade.plan import check_skew
 from provisioner.actions.upgrade.version_checks import (
     require_no_newer_objects,
@@ -50,7 +51,13 @@ class Upgrade:
     options: UpgradeOptions
     client: ApiClient
     installation: Installation | None
-    """None if the hosts have the release."""
+    """None if the hosts have the release and the defaults."""
+    defaults: DefaultsChange | None
+
+    @property
+    def installed(self) -> Run:
+        """The run with the settings that the hosts have after the installation."""
+        return self.defaults.run if self.defaults else self.run
 
     @property
     def pauses(self) -> bool:
@@ -64,7 +71,7 @@ class Upgrade:
         if self.installation:
             self.installation.add_to(builder)
         if change and change.raises and not self.pauses:
-            self._add_version_change(builder, VersionSteps(self.run, self.client, change))
+            self._add_version_change(builder, VersionSteps(self.installed, self.client, change))
         return builder.plan
 
     async def execute(self) -> None:
@@ -98,7 +105,7 @@ class Upgrade:
         await execute(self.run, builder, f"serve Kubernetes {work.change.target}", phase=phase)
 
     async def _raise_version(self, change: VersionChange) -> None:
-        work = VersionSteps(self.run, self.client, change)
+        work = VersionSteps(self.installed, self.client, change)
         try:
             await self._change_version(work)
         except ProvisionError as failure:
@@ -122,7 +129,7 @@ class Upgrade:
 
     async def _roll_back(self, change: VersionChange) -> None:
         """The release stays, because it has passed its health checks with the lower version."""
-        run = self.run
+        run = self.installed
         await gather_facts(run, run.spec.hosts)
         await require_no_newer_objects(run, change, ProvisionError)
         record_operation(run.home, change)
@@ -140,19 +147,22 @@ async def prepare_upgrade(run: Run, bundle: Bundle, change: VersionChange | None
     _require_served_versions(run, bundle, change)
     bundle = _installable(run, bundle, change, options)
     kept, is_new = read_release_state(run.home), read_operation(run.home, VersionChange) is None
-    if change is None or (change.raises and change.stage is VersionStage.LOWER):
-        installs = needs_upgrade(run, bundle)
-    else:  # the files of some hosts differ because of the version
-        installs = kept is None or bool(kept.going_to) or kept.current.digest != bundle.digest
+    client = admin_client(run)
+    has_one_version = change is None or (change.raises and change.stage is VersionStage.LOWER)
+    # Otherwise, the files of some hosts differ because of the version.
+    installs = kept is None or bool(kept.going_to) or kept.current.digest != bundle.digest
+    defaults = await plan_defaults(run, client, bundle, back=options.back) if installs or has_one_version else None
+    installs = installs or bool(defaults) or (has_one_version and needs_upgrade(run, bundle))
     if change and options.pause_after and is_new and not installs:
         raise InventoryError(
             "the upgrade cannot pause",
             why=f"--pause-after applies to the installation of a release, and the hosts already run {bundle.digest}",
             next_step="Remove the option.",
         )
-    client = admin_client(run)
-    installation = Installation(run, client, bundle, options) if installs else None
-    for warning in await upgrade_warnings(run, bundle) if installs and not options.back else ():
+    installation = Installation(run, client, bundle, options, defaults) if installs else None
+    for warning in (
+        await upgrade_warnings(defaults.run if defaults else run, bundle) if installs and not options.back else ()
+    ):
         run.progress.line(f"warning: {warning}")
     if change and change.raises and change.stage is VersionStage.LOWER:
         await require_supported_static_pods(run, change)
@@ -162,7 +172,7 @@ async def prepare_upgrade(run: Run, bundle: Bundle, change: VersionChange | None
         require_no_newer_settings(run, change.lower)
         await require_no_newer_objects(run, change, InventoryError)
     change = change and dataclasses.replace(change, release=bundle.digest)
-    return Upgrade(run, bundle, change, options, client, installation)
+    return Upgrade(run, bundle, change, options, client, installation, defaults)
 
 
 def _installable(run: Run, bundle: Bundle, change: VersionChange | None, options: UpgradeOptions) -> Bundle:

@@ -8,11 +8,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from inventory.defaults import CURRENT, ON_MASTERS
 from inventory.hardening.export import hardening_variable
 from inventory.hardening.policy import hardened_cluster, hardened_host, policy_of
 from inventory.hardening_model import Profile
+from inventory.kept_model import ON_MASTERS
 from inventory.model import HostSpec, Role
+from inventory.service_options.kubelet import VERIFICATION_POLICY
 from inventory.settings.export import settings_variable
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
@@ -65,10 +66,9 @@ def settings_of_hosts(
     policy = policy_of(run.spec, is_old_release=ReleaseFeature.HARDENING in missing)
     spec = hardened_cluster(run.spec, policy)
     # Such a release has nothing to turn off, so the hosts of an older cluster get its defaults only with the upgrade.
-    omits_defaults = ReleaseFeature.CLUSTER_DEFAULTS in missing and not spec.defaults.feature_gates
+    omits_defaults = ReleaseFeature.CLUSTER_DEFAULTS in missing and spec.kept.awaits_upgrade
     if omits_defaults:
-        without_flags = replace(spec.defaults, feature_gates=True, image_verification=CURRENT.image_verification)
-        spec = replace(spec, defaults=without_flags)
+        spec = replace(spec, settings=replace(spec.settings, feature_gates={}))
     versions = desired_versions(run)
 
     def of(host: HostSpec) -> dict[str, Any]:
@@ -86,6 +86,7 @@ def settings_of_hosts(
                 served = facts.releases.get(release, UNKNOWN_VERSIONS).at_most(version)
                 variable["flags"][service].append(f"--emulated-version={served}")
         if omits_defaults:
+            variable["kubelet"].pop(VERIFICATION_POLICY, None)
             role = variable["control_plane"]
             role["files"] = [file for file in role["files"] if file["path"] != ON_MASTERS]
         return {**variable, "hardening": hardening_variable(host, policy)}

@@ -10,6 +10,7 @@ import collections
 import hashlib
 import json
 import re
+import socket
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
@@ -102,6 +103,18 @@ async def _without_effect(call: Call) -> Output:
 @_handles(_SCRIPTS, "-name '*.snapshot'")
 async def _list_snapshots(call: Call) -> Output:
     return "inactive\n0\n"
+
+
+@_handles(_SCRIPTS, "kubepods.*pod")
+async def _threads_of_the_largest_pod(call: Call) -> Output:
+    return "1\n"
+
+
+@_handles(_SCRIPTS, "/proc/net/tcp*")
+async def _connections(call: Call) -> Output:
+    """Every host has a connection to the API server, from its own address."""
+    peers = (socket.inet_aton(host.address)[::-1].hex() for host in call.world.hosts.values())
+    return "".join(f"0: 00000000:{6443:04X} {peer}:9C40 01\n" for peer in peers)
 
 
 @_handles(_SCRIPTS, "echo *.state")

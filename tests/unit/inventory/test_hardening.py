@@ -1,6 +1,5 @@
 """Which hardening a cluster gets, and how it reaches flags, units and files."""
 
-import dataclasses
 import pathlib
 from typing import Any
 
@@ -8,21 +7,23 @@ import pytest
 import yaml
 
 import playbooks
-from inventory import defaults
 from inventory.hardening import confinement
 from inventory.hardening.export import hardening_variable
 from inventory.hardening.policy import Policy, hardened_cluster, hardened_host, policy_of
 from inventory.hardening_model import Profile
+from inventory.kept import with_kept_settings
+from inventory.kept_model import NOTHING_KEPT, KeptSettings
 from inventory.load import load_cluster
 from inventory.model import ClusterSpec
 from inventory.settings.control_plane import apiserver_files, apiserver_flags
 from playbooks.action_plugins.hanse_files import harden
 from provisioner.operations.clean_host import USERS
+from tests.earlier_defaults import FIRST
 
 
-def cluster(more: str = "", version: defaults.Defaults = defaults.CURRENT) -> ClusterSpec:
+def cluster(more: str = "", version: KeptSettings = NOTHING_KEPT) -> ClusterSpec:
     spec = load_cluster(f"hosts: [{{name: one, address: 192.0.2.1}}]\n{more}", "hosts.yaml")
-    return dataclasses.replace(spec, defaults=version)
+    return with_kept_settings(spec, version)
 
 
 def policy(spec: ClusterSpec) -> Policy:
@@ -32,22 +33,22 @@ def policy(spec: ClusterSpec) -> Policy:
 @pytest.mark.parametrize(
     ("text", "version", "expected"),
     [
-        ("", defaults.CURRENT, (Profile.STANDARD, True, True)),
-        ("", defaults.OLDEST, (Profile.NONE, False, False)),
-        ("hardening: none", defaults.CURRENT, (Profile.NONE, False, False)),
-        ("hardening: cis", defaults.OLDEST, (Profile.CIS, True, True)),
-        ("hardening: {deny_external_ips: false}", defaults.CURRENT, (Profile.STANDARD, False, True)),
-        ("hardening: {reserve_ingress_hosts: true}", defaults.OLDEST, (Profile.NONE, False, True)),
+        ("", NOTHING_KEPT, (Profile.STANDARD, True, True)),
+        ("", FIRST, (Profile.NONE, False, False)),
+        ("hardening: none", NOTHING_KEPT, (Profile.NONE, False, False)),
+        ("hardening: cis", FIRST, (Profile.CIS, True, True)),
+        ("hardening: {deny_external_ips: false}", NOTHING_KEPT, (Profile.STANDARD, False, True)),
+        ("hardening: {reserve_ingress_hosts: true}", FIRST, (Profile.NONE, False, True)),
     ],
 )
-def test_inventory_overrides_the_defaults_of_the_cluster(text: str, version: int, expected: object) -> None:
+def test_inventory_overrides_the_kept_settings_of_the_cluster(text: str, version: int, expected: object) -> None:
     hardening = policy(cluster(text, version))
 
     assert (hardening.profile, hardening.deny_external_ips, hardening.reserve_ingress_hosts) == expected
 
 
 def test_old_release_gets_no_flags_and_no_directives() -> None:
-    spec = cluster("hardening: cis", defaults.OLDEST)
+    spec = cluster("hardening: cis", FIRST)
     old = policy_of(spec, is_old_release=True)
 
     assert apiserver_flags(hardened_cluster(spec, old)) == apiserver_flags(spec)

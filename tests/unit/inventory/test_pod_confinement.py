@@ -34,7 +34,7 @@ def enforced_level(settings: dict[str, Any]) -> str | None:
         ("hardening: none", "baseline"),
         ("hardening: cis", "baseline"),
         ("control_plane: {pod_security: {warn: restricted}}", "baseline"),
-        ("control_plane: {pod_security: privileged}", "privileged"),
+        ("control_plane: {pod_security: {enforce: privileged, warn: baseline}}", "privileged"),
         ("hardening: cis\ncontrol_plane: {admission: {disable: [PodSecurity]}}", None),
     ],
 )
@@ -43,6 +43,13 @@ def test_baseline_is_enforced_unless_the_inventory_chooses_otherwise(text: str, 
 
     assert enforced_level(settings) == level
     assert any(f"--admission-control-config-file={ADMISSION}" in flag for flag in settings["flags"]["apiserver"])
+
+
+def test_the_level_privileged_needs_no_configuration() -> None:
+    settings = settings_of_host("control_plane: {pod_security: privileged}")
+
+    assert enforced_level(settings) is None
+    assert not any("admission-control-config-file" in flag for flag in settings["flags"]["apiserver"])
 
 
 def test_own_admission_file_does_not_remove_the_level() -> None:
@@ -61,4 +68,4 @@ def test_own_admission_file_does_not_remove_the_level() -> None:
     ("text", "expected"), [("", True), ("hardening: none", True), ("kubelet: {seccompDefault: false}", False)]
 )
 def test_seccomp_is_on_unless_the_inventory_turns_it_off(text: str, expected: bool) -> None:
-    assert json.loads(settings_of_host(text)["kubelet"]["seccompDefault"]) is expected
+    assert json.loads(settings_of_host(text)["kubelet"].get("seccompDefault", "false")) is expected

@@ -18,10 +18,11 @@ from cluster.kube_proxy import __main__ as kube_proxy
 from cluster.kubelet import __main__ as kubelet
 from cluster.kubelet.configuration import from_configuration
 from cluster.scheduler import __main__ as scheduler
-from inventory import defaults
 from inventory.ansible_export import as_literal
 from inventory.errors import InvalidInventoryError
 from inventory.json_schema import inventory_schema
+from inventory.kept import with_kept_settings
+from inventory.kept_model import NOTHING_KEPT, KeptSettings
 from inventory.load import load_cluster
 from inventory.model import ClusterSpec, FederationSettings
 from inventory.service_options import flags as service_flags
@@ -30,6 +31,7 @@ from inventory.settings import containerd, control_plane
 from inventory.settings.export import settings_variable
 from inventory.settings.node_labels import kubelet_labels
 from inventory.settings.quoting import systemd_word, toml_string
+from tests.earlier_defaults import FIRST
 
 HOST = {"name": "a", "address": "192.0.2.1"}
 OIDC = {"issuer_url": "https://id.example.com", "client_id": "k"}
@@ -128,14 +130,16 @@ def test_federation_rejects_the_settings_of_a_cluster() -> None:
 @pytest.mark.parametrize(
     ("version", "plane", "is_audited"),
     [
-        (defaults.OLDEST, {}, False),
-        (defaults.OLDEST, {"audit": True}, True),
-        (defaults.CURRENT, {}, True),
-        (defaults.CURRENT, {"audit": False}, False),
+        (FIRST, {}, False),
+        (FIRST, {"audit": True}, True),
+        (NOTHING_KEPT, {}, True),
+        (NOTHING_KEPT, {"audit": False}, False),
     ],
 )
-def test_only_new_clusters_are_audited_by_default(version: int, plane: dict[str, bool], is_audited: bool) -> None:
-    spec = dataclasses.replace(load(control_plane=plane), defaults=version)
+def test_clusters_are_audited_unless_they_await_the_upgrade(
+    version: KeptSettings, plane: dict[str, bool], is_audited: bool
+) -> None:
+    spec = with_kept_settings(load(control_plane=plane), version)
 
     assert ("audit-log-path" in control_plane.apiserver_flags(spec)) is is_audited
 
@@ -159,7 +163,7 @@ def test_file_that_a_flag_names_restarts_the_service() -> None:
     )
 
     assert {unit: paths for unit, paths in exported(spec)["inputs"].items() if paths} == {
-        "apiserver": ["/etc/kubernetes/admission.yaml"],
+        "apiserver": ["/etc/kubernetes/audit-policy.yaml", "/etc/kubernetes/admission.yaml"],
         "scheduler": ["/etc/scheduler.yaml"],
     }
 
@@ -275,14 +279,14 @@ def test_ansible_reads_marked_values_as_text() -> None:
 @pytest.mark.parametrize(
     ("version", "gates", "expected"),
     [
-        (defaults.CURRENT, {}, (True, True)),
-        (defaults.CURRENT, {"ConstrainedImpersonation": False}, (False, True)),
-        (defaults.OLDEST, {}, (False, False)),
-        (defaults.OLDEST, {"ServiceAccountNodeAudienceRestriction": True}, (False, True)),
+        (NOTHING_KEPT, {}, (True, True)),
+        (NOTHING_KEPT, {"ConstrainedImpersonation": False}, (False, True)),
+        (FIRST, {}, (False, False)),
+        (FIRST, {"ServiceAccountNodeAudienceRestriction": True}, (False, True)),
     ],
 )
-def test_only_new_clusters_have_the_feature_gates_by_default(version, gates, expected):
-    spec = dataclasses.replace(load(control_plane={"feature_gates": gates}), defaults=version)
+def test_clusters_have_the_feature_gates_unless_they_await_the_upgrade(version, gates, expected):
+    spec = with_kept_settings(load(control_plane={"feature_gates": gates}), version)
     flags = [f"--{name}={value}" for name, value in control_plane.apiserver_flags(spec).items() if "gates" in name]
 
     assert dataclasses.astuple(apiserver.parse(["--etcd-servers=x", *flags]).feature_gates) == expected
@@ -291,22 +295,22 @@ def test_only_new_clusters_have_the_feature_gates_by_default(version, gates, exp
 @pytest.mark.parametrize(
     ("version", "policy", "allowlist", "expected"),
     [
-        (defaults.CURRENT, None, [], (None, None)),
-        (defaults.OLDEST, None, [], ("NeverVerify", ())),
-        (defaults.OLDEST, "NeverVerifyPreloadedImages", [], (None, None)),
-        (defaults.OLDEST, "AlwaysVerify", [], ("NeverVerifyAllowlistedImages", ("hanse.local/*",))),
+        (NOTHING_KEPT, None, [], (None, None)),
+        (FIRST, None, [], ("NeverVerify", ())),
+        (FIRST, "NeverVerifyPreloadedImages", [], (None, None)),
+        (FIRST, "AlwaysVerify", [], ("NeverVerifyAllowlistedImages", ("hanse.local/*",))),
         (
-            defaults.OLDEST,
+            FIRST,
             "NeverVerifyAllowlistedImages",
             ["a/b"],
             ("NeverVerifyAllowlistedImages", ("a/b", "hanse.local/*")),
         ),
     ],
 )
-def test_only_new_clusters_verify_image_credentials_by_default(version, policy, allowlist, expected):
+def test_clusters_verify_image_credentials_unless_they_await_the_upgrade(version, policy, allowlist, expected):
     given = {"imagePullCredentialsVerificationPolicy": policy, "preloadedImagesVerificationAllowlist": allowlist}
     spec = load(kubelet={name: value for name, value in given.items() if value})
-    written = exported(dataclasses.replace(spec, defaults=version))["kubelet"]
+    written = exported(with_kept_settings(spec, version))["kubelet"]
 
     settings = from_configuration({name: yaml.safe_load(value) for name, value in written.items()})
 

@@ -7,11 +7,11 @@ import shutil
 
 import pytest
 
-from inventory.defaults import OLDEST
 from inventory.pools.model import NO_POOLS
 from provisioner.actions.etcd.restore_on_new_hosts import has_begun, planned_move
 from provisioner.operation_record import MasterChange, read_operation
 from provisioner.state import ClusterHome, ClusterRecord
+from tests.earlier_defaults import FIRST
 from tests.packages import ROOT
 from tests.released import stored_fields
 from tests.released.stored_fields import COMMAND, FORMATS, changes_without_new_format, current_fields, recorded_fields
@@ -70,7 +70,7 @@ def test_format_1_is_read_with_defaults_and_not_rewritten(old_home, tmp_path):
     move = planned_move(old_home, record, None, tmp_path / "dev.snapshot")
 
     assert (record.nodes, record.roles, record.cloud.zones) == (4, {"dev-4": ("master", "etcd")}, ("eu-west-1a",))
-    assert (record.pools, record.earlier_issuers, record.defaults) == (NO_POOLS, (), OLDEST)
+    assert (record.pools, record.earlier_issuers, record.kept) == (NO_POOLS, (), FIRST)
     assert (pending.going, pending.after) == (("dev-3",), dataclasses.replace(record, nodes=5))
     assert (has_begun(old_home, move), move.before, move.after) == (True, record, pending.after)
     assert {path: path.read_bytes() for path in tmp_path.rglob("*.json")} == stored

@@ -41,7 +41,9 @@ def plan_upgrade(spec, current, wanted, *, etcd=UNKNOWN, **options):
     facts = HostFacts(release=current, etcd_release=current, releases={current: ReleaseVersions(etcd=etcd.now)})
     run.facts.update({host.name: facts for host in spec.hosts})
     bundle = Bundle(wanted, versions=ReleaseVersions(etcd=etcd.then))
-    return Installation(run, None, bundle, UpgradeOptions(**options)).add_to(PlanBuilder("upgrade", spec.name)).plan
+    return (
+        Installation(run, None, bundle, UpgradeOptions(**options), None).add_to(PlanBuilder("upgrade", spec.name)).plan
+    )
 
 
 def plan_change(change, membership):

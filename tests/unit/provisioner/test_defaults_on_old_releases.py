@@ -5,12 +5,14 @@ import json
 
 import pytest
 
-from inventory.defaults import CURRENT, OLDEST, ON_MASTERS
+from inventory.kept import with_kept_settings
+from inventory.kept_model import NOTHING_KEPT, ON_MASTERS
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.errors import InventoryError
 from provisioner.facts.host_facts import HostFacts
 from provisioner.phases.settings.variables import settings_of_hosts
+from tests.earlier_defaults import FIRST
 from tests.unit.provisioner.counted_work import run_of
 
 NAMES = (ON_MASTERS, "--feature-gates", "imagePullCredentialsVerificationPolicy")
@@ -18,11 +20,11 @@ NAMES = (ON_MASTERS, "--feature-gates", "imagePullCredentialsVerificationPolicy"
 
 @pytest.mark.parametrize(
     ("defaults", "features", "written"),
-    [(OLDEST, None, ()), (OLDEST, list(ReleaseFeature), NAMES), (CURRENT, None, (ON_MASTERS,))],
+    [(FIRST, None, ()), (FIRST, list(ReleaseFeature), NAMES), (NOTHING_KEPT, None, (ON_MASTERS,))],
 )
 def test_defaults_are_written_unless_cluster_and_release_are_old(tmp_path, defaults, features, written):
     run = run_of(tmp_path, 1)
-    run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, defaults=defaults))
+    run = dataclasses.replace(run, spec=with_kept_settings(run.spec, defaults))
     run.facts["dev-1"] = HostFacts(releases={"digest": UNKNOWN_VERSIONS}, declared_features={"digest": features})
 
     settings = json.dumps(settings_of_hosts(run, run.spec.hosts, "digest", str))
@@ -30,10 +32,10 @@ def test_defaults_are_written_unless_cluster_and_release_are_old(tmp_path, defau
     assert tuple(name for name in NAMES if name in settings) == written
 
 
-@pytest.mark.parametrize(("defaults", "period"), [(OLDEST, None), (CURRENT, '"60s"')])
-def test_only_a_new_cluster_stops_its_pods_at_shutdown(tmp_path, defaults, period):
+@pytest.mark.parametrize(("defaults", "period"), [(FIRST, None), (NOTHING_KEPT, '"60s"')])
+def test_a_cluster_stops_its_pods_at_shutdown_unless_it_awaits_the_upgrade(tmp_path, defaults, period):
     run = run_of(tmp_path, 1)
-    run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, defaults=defaults))
+    run = dataclasses.replace(run, spec=with_kept_settings(run.spec, defaults))
     run.facts["dev-1"] = HostFacts(releases={"digest": UNKNOWN_VERSIONS}, declared_features={"digest": None})
 
     settings = settings_of_hosts(run, run.spec.hosts, "digest", str)["dev-1"]

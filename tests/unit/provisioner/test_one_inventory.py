@@ -9,24 +9,25 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from inventory import defaults
 from inventory.ansible_export import cluster_variables
 from inventory.errors import InvalidInventoryError
 from inventory.hardening.policy import hardened_cluster, hardened_host, policy_of
 from inventory.hidden_values import HIDDEN
 from inventory.json_schema import inventory_schema
+from inventory.kept_model import NOTHING_KEPT, ON_MASTERS, KeptSettings
 from inventory.model import LogSettings, Role
 from inventory.settings.export import settings_variable
 from inventory.sources.cloud import CloudSettings
 from inventory.topology import CONTROL_PLANE_TAINT
 from provisioner.actions import describe
-from provisioner.actions.adopt.read_hosts import defaults_of
+from provisioner.actions.adopt.read_hosts import kept_settings_of
 from provisioner.actions.describe import ClusterOptions, describe_options, describe_record, with_applied_settings
 from provisioner.actions.inventory_file import InventoryFile, read_inventory
 from provisioner.actions.nodes.resize import with_new_hosts, with_replaced_hosts
 from provisioner.cli import provision
 from provisioner.errors import HostUnfitError, InventoryError
 from provisioner.state import ClusterHome, ClusterRecord
+from tests.earlier_defaults import FIRST, OF_0_6
 from tests.packages import ROOT
 
 HOSTS = "hosts: [{name: a, address: 192.0.2.1}, {name: b, address: 192.0.2.2}, {name: c, address: 192.0.2.3}]\n"
@@ -47,6 +48,15 @@ CLOUD = CloudSettings(
     cluster_id="0123", region="eu-west-1", zones=("a", "b"), instance_type="m7", image="ami-1", is_prepared=True,
     admin_cidrs=("192.0.2.0/24",),
 )  # fmt: skip
+EXCEPTIONS = KeptSettings(
+    exceptions={
+        "hardening.deny_external_ips": False,
+        "kubelet.podPidsLimit": -1,
+        "network.overlay_sources": ["any"],
+        "addon_subdirectories": False,
+        "control_plane.feature_gates.ConstrainedImpersonation": False,
+    }
+)
 RECORDS = {
     "local": ClusterRecord(provider="local", nodes=3, subnet="10.89.0.0/24", zone="z", quorum_formed=True),
     "aws": ClusterRecord(provider="aws", nodes=3, cloud=CLOUD, quorum_formed=True),
@@ -116,11 +126,13 @@ def test_settings_apply_with_every_provider(home, provider):
     assert apply(home) == spec
 
 
-@pytest.mark.parametrize("created_with", [defaults.OLDEST, defaults.CURRENT], ids=["old", "new"])
+@pytest.mark.parametrize(
+    "created_with", [FIRST, OF_0_6, EXCEPTIONS, NOTHING_KEPT], ids=["first", "0.6", "upgraded", "new"]
+)
 @pytest.mark.parametrize("settings", ["", SETTINGS], ids=["defaults", "settings"])
 @pytest.mark.parametrize("provider", RECORDS)
 def test_applying_the_printed_inventory_changes_nothing(home, tmp_path, provider, settings, created_with):
-    home.write_record(dataclasses.replace(RECORDS[provider], defaults=created_with))
+    home.write_record(dataclasses.replace(RECORDS[provider], kept=created_with))
     text = settings + (HOSTS if provider == "static" else "") if settings else None
     apply(home, text, addons=("/addons",), ingress=True, logs=LogSettings(to="loki://logs.test:3100"))
 
@@ -146,7 +158,7 @@ def test_printed_inventory_creates_the_same_cluster_whatever_the_defaults(home):
 
     apply(home, text)
 
-    assert home.read_record().defaults == defaults.CURRENT
+    assert home.read_record().kept == NOTHING_KEPT
     assert printed() == text
 
 
@@ -243,28 +255,30 @@ def test_released_options_become_edits(home, tmp_path, commit):
     assert record == home.read_record()
     assert (spec.network.pod_cidr, spec.addons, spec.logs.to) == ("10.2.0.0/16", ("/a",), "loki://logs.test:3100")
     assert (len(spec.with_role(Role.INGRESS)), spec.hosts[0].monitors) == (4, True)
-    hardened = defaults.Defaults(hardening="standard", audit=True, addon_subdirectories=True)
-    assert spec.defaults == (hardened if is_hardened else defaults.OLDEST)
+    hardened = KeptSettings(
+        earlier={**FIRST.earlier, "hardening": "standard", "audit": True, "addon_subdirectories": True}
+    )
+    assert spec.kept == (hardened if is_hardened else FIRST)
     assert_printed_inventory_changes_nothing(home, tmp_path)
 
 
-@pytest.mark.parametrize("created_with", [defaults.OLDEST, defaults.CURRENT])
+@pytest.mark.parametrize("created_with", [FIRST, OF_0_6, EXCEPTIONS, NOTHING_KEPT])
 def test_adoption_reads_the_defaults_from_a_master(home, created_with):
-    home.write_record(dataclasses.replace(RECORDS["static"], defaults=created_with))
-    spec = apply(home, f"{HOSTS}control_plane: {{audit: {not created_with.audit}}}")
+    home.write_record(dataclasses.replace(RECORDS["static"], kept=created_with))
+    spec = apply(home, f"{HOSTS}control_plane: {{audit: {created_with is FIRST}}}")
     files = settings_variable(spec, spec.masters[0], str)["control_plane"]["files"]
 
-    assert defaults_of(spec, {"a": {file["path"]: file["content"].encode() for file in files}}) == created_with
+    assert kept_settings_of(spec, {"a": {file["path"]: file["content"].encode() for file in files}}) == created_with
     with pytest.raises(HostUnfitError, match="cannot read"):
-        defaults_of(spec, {"a": {defaults.ON_MASTERS: b'{"newer": true}'}})
+        kept_settings_of(spec, {"a": {ON_MASTERS: b'{"newer": true}'}})
 
 
 @pytest.mark.parametrize(
     ("settings", "addons", "expected"),
     [
-        ("", b"hanse", defaults.Defaults(hardening="standard", addon_subdirectories=True)),
-        ("hardening: standard", b"hanse", defaults.Defaults(hardening="standard")),
-        ("hardening: standard", b"hanse/own", defaults.Defaults(hardening="standard", addon_subdirectories=True)),
+        ("", b"hanse", True),
+        ("hardening: standard", b"hanse", False),
+        ("hardening: standard", b"hanse/own", True),
     ],
 )
 def test_adoption_keeps_what_a_master_without_stored_defaults_runs(home, settings, addons, expected):
@@ -272,5 +286,13 @@ def test_adoption_keeps_what_a_master_without_stored_defaults_runs(home, setting
     unit = b"--service-account-private-key-file=/etc/kubernetes/pki/controller-manager-sa.key"
     files = {"/etc/systemd/system/kube-controller-manager.service": unit, "/etc/kubernetes/addons": addons}
 
-    assert defaults_of(spec, {"a": files}) == expected
-    assert defaults_of(spec, {"a": {}}) == defaults.OLDEST
+    assert kept_settings_of(spec, {"a": files}).earlier == {
+        "hardening": "standard",
+        "audit": False,
+        "addon_subdirectories": expected,
+    }
+    assert kept_settings_of(spec, {"a": {}}).earlier == {
+        "hardening": "none",
+        "audit": False,
+        "addon_subdirectories": False,
+    }

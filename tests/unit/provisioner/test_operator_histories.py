@@ -52,6 +52,30 @@ def test_nothing_is_lost_rejections_change_nothing_and_the_advice_heals(seed, tm
     run_simulated(seed, tmp_path / "site")
 
 
+@pytest.mark.parametrize("at", ["did host-1/upgrade", "did defaults"])
+@pytest.mark.parametrize("is_federation", [False, True])
+def test_an_interrupted_upgrade_adopts_the_defaults_and_its_rollback_restores_them(at, is_federation, tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False, is_federation=is_federation) as site:
+        new = run_history(site, 2, [], size=(3, 0 if is_federation else 1))
+        defaults = new.inventory()
+        COMMANDS["upgrade_earlier_defaults"].prepare(new)
+        earlier, hosts = new.inventory(), site.fingerprint()
+        assert earlier != defaults
+
+        assert new.run(["upgrade", new.cluster, f"--to={releases.OTHER}"], at).exit_code == KILLED
+        follow_advice(new)
+        assert new.inventory() == defaults
+        assert site.fingerprint() != hosts
+        check_inventory_is_applied(new)
+
+        new.succeed("upgrade", new.cluster, "--back")
+        assert new.inventory() == earlier
+        check_inventory_is_applied(new)
+        assert [entry["finding"] for entry in new.run(["status", new.cluster]).events[-1]["advice"]] == [
+            "earlier-defaults"
+        ]
+
+
 def test_replacing_the_only_master_resumes_after_its_member_was_removed(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=True) as site:
         team = run_history(site, 1, [Step("replace_host", Fault.KILL, "after etcd/remove sim-1")], size=(1, 0))

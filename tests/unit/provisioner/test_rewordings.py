@@ -10,9 +10,11 @@ import yaml
 from cluster.kubelet import configuration
 from inventory import fields
 from inventory.edits import remaining_edits
+from inventory.load import load_cluster
 from inventory.model import Role
 from inventory.recorded import NO_FACTS
 from inventory.service_options.kubelet import KUBELET
+from inventory.settings.export import settings_variable
 from provisioner.actions.describe import ClusterOptions, current_inventory, describe_options
 from provisioner.errors import InventoryError
 from provisioner.state import FEDERATION, ClusterHome
@@ -175,8 +177,11 @@ def test_only_these_lists_have_an_order():
     assert [path for path in ordered(fields.CLUSTER) if not path.startswith(not_on_hosts)] == ["registries.mirrors"]
 
 
-def test_the_defaults_of_the_kubelets_fields_are_the_kubelets():
-    def effective(document):
+def test_stating_the_default_of_a_kubelets_field_changes_nothing():
+    def effective(stated):
+        spec = load_cluster(json.dumps({"hosts": [{"name": "a", "address": "192.0.2.1"}], "kubelet": stated}), "a.yaml")
+        written = settings_variable(spec, spec.hosts[0], str)["kubelet"]
+        document = {name: json.loads(value) for name, value in written.items()}
         settings = configuration.from_configuration({"kind": "KubeletConfiguration", **document})
         return configuration.KubeletSettings(node_name="n", **settings)
 

@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from cluster.machinery.patches import merge_patch
-from inventory import defaults
+from inventory.kept_model import NOTHING_KEPT
 from inventory.model import HostSpec
 from inventory.settings.containerd import REGISTRY_LOGINS
 from inventory.settings.service_accounts import service_account_flags
@@ -29,6 +29,7 @@ from provisioner.phases.settings.image_archive import read_archive
 from provisioner.phases.settings.images import architectures_by_image
 from provisioner.phases.settings.node_metadata import node_change
 from provisioner.state import ClusterHome
+from tests.earlier_defaults import FIRST
 
 HOST = HostSpec(name="a", address="192.0.2.1")
 
@@ -43,12 +44,12 @@ def create(folder: pathlib.Path, **recorded: Any) -> None:
     ClusterHome(folder / "home", "dev").write_record(dataclasses.replace(describe(folder).record, **recorded))
 
 
-def test_cluster_keeps_the_defaults_that_it_was_created_with(tmp_path: pathlib.Path) -> None:
-    assert describe(tmp_path).spec.defaults == defaults.CURRENT
+def test_cluster_keeps_its_earlier_defaults_until_it_is_upgraded(tmp_path: pathlib.Path) -> None:
+    assert describe(tmp_path).spec.kept == NOTHING_KEPT
 
-    create(tmp_path, defaults=defaults.OLDEST)
+    create(tmp_path, kept=FIRST)
 
-    assert describe(tmp_path).spec.defaults == defaults.OLDEST
+    assert describe(tmp_path).spec.kept == FIRST
 
 
 @pytest.mark.parametrize(

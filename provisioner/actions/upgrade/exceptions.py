@@ -1,0 +1,139 @@
+"""Find the workloads that the current defaults would break, and the narrowest exception for each. Pure."""
+
+import itertools
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from cluster.api.ingress_classes import is_managed_ingress
+from cluster.api.ingress_names import reservation_key, reserved_for
+from cluster.api.validation.pods.security_standards import violations
+from cluster.backups.kinds import SESSION
+from cluster.backups.workloads import pod_of
+from cluster.machinery.objects import Object, key_of, labels_of, name_of
+from inventory import kept
+from inventory.hardening.policy import POD_PIDS_LIMIT, policy_of
+from inventory.model import ClusterSpec
+from inventory.settings.control_plane import feature_gates_of, pod_security_of
+
+ENFORCE = "pod-security.kubernetes.io/enforce"
+_IMPERSONATION, _AUDIENCES = "ConstrainedImpersonation", "ServiceAccountNodeAudienceRestriction"
+
+
+class KeptSetting(NamedTuple):
+    path: str
+    value: Any
+    reason: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Usage:
+    """What a cluster runs. The last two fields are read only if the default that concerns them changes."""
+
+    objects: Sequence[Object] = ()
+    skipped_manifests: Sequence[str] = ()
+    """The subdirectories of the addons that are not applied, or that this machine cannot read."""
+    threads: Mapping[str, int] = field(default_factory=dict)
+    """Node name -> the processes and threads of its largest Pod."""
+    translated_nodes: Collection[str] = ()
+    """The nodes whose connections reach the other hosts from an address that their Node does not report."""
+
+    def of_kind(self, *kinds: str) -> list[Object]:
+        return [obj for obj in self.objects if obj["kind"] in kinds]
+
+
+def privileged_namespaces(before: ClusterSpec, after: ClusterSpec, usage: Usage) -> dict[str, str]:
+    """
+    Return the namespaces that need the level `privileged`, each with a reason.
+
+    Templates count even without a Pod, because a CronJob or a workload at zero replicas must be able to start again.
+    """
+    old, new = pod_security_of(before), pod_security_of(after)
+    if new is None or new.enforce == (old.enforce if old else "privileged"):
+        return {}
+    open_to_all = {"kube-system", *new.exempt_namespaces}
+    unlabelled = {name_of(obj) for obj in usage.of_kind("Namespace") if ENFORCE not in labels_of(obj)} - open_to_all
+    reasons: dict[str, str] = {}
+    for obj in sorted(filter(_may_start_pods, usage.objects), key=lambda obj: (_is_owned(obj), key_of(obj))):
+        pod, namespace = pod_of(obj) or {}, key_of(obj).namespace
+        if namespace in unlabelled and (found := violations(new.enforce, pod.get("metadata") or {}, pod["spec"])):
+            uses = ", ".join(violation.reason for violation in found)
+            reasons.setdefault(namespace, f"{obj['kind']} {name_of(obj)} needs more than {new.enforce} ({uses})")
+    return dict(sorted(reasons.items()))
+
+
+def _is_owned(obj: Object) -> bool:
+    return bool(obj["metadata"].get("ownerReferences"))
+
+
+def _may_start_pods(obj: Object) -> bool:
+    """Leave out the history of a Deployment, finished Pods, mirror Pods, and the Pods of a running backup."""
+    if pod_of(obj) is None or SESSION in labels_of(obj):
+        return False
+    if obj["kind"] == "Pod":
+        is_mirror = any(owner["kind"] == "Node" for owner in obj["metadata"].get("ownerReferences") or ())
+        return not is_mirror and (obj.get("status") or {}).get("phase") not in ("Succeeded", "Failed")
+    return not (obj["kind"] == "ReplicaSet" and _is_owned(obj) and not obj["spec"].get("replicas"))
+
+
+def needed_exceptions(before: ClusterSpec, after: ClusterSpec, usage: Usage) -> Iterator[KeptSetting]:
+    """Yield the settings that must stay as in `before`. `after` has all defaults."""
+    old, new = (policy_of(spec, is_old_release=False) for spec in (before, after))
+    if new.deny_external_ips and not old.deny_external_ips:
+        for service in [obj for obj in usage.of_kind("Service") if obj["spec"].get("externalIPs")][:1]:
+            yield KeptSetting(kept.EXTERNAL_IPS, False, f"Service {key_of(service)} has externalIPs")
+    if new.reserve_ingress_hosts and not old.reserve_ingress_hosts:
+        for reason in itertools.islice(_shared_hosts(usage), 1):
+            yield KeptSetting(kept.INGRESS_HOSTS, False, reason)
+    unlimited = {host.name for host in after.hosts if "podPidsLimit" not in host.settings.kubelet}
+    if large := [name for name, count in usage.threads.items() if name in unlimited and 2 * count > POD_PIDS_LIMIT]:
+        reason = f"a Pod on {large[0]} has {usage.threads[large[0]]} threads, and the limit would be {POD_PIDS_LIMIT}"
+        yield KeptSetting(f"{kept.KUBELET}podPidsLimit", -1, reason)
+    if usage.translated_nodes:
+        reason = f"the other hosts see {', '.join(usage.translated_nodes)} at another address"
+        yield KeptSetting(kept.OVERLAY_SOURCES, ["any"], reason)
+    if after.reads_addon_subdirectories and usage.skipped_manifests:
+        reason = f"the manifests in {usage.skipped_manifests[0]} would be applied"
+        yield KeptSetting(kept.SUBDIRECTORIES, False, reason)
+    enabled = {name for name, is_on in feature_gates_of(after).items() if is_on and not feature_gates_of(before)[name]}
+    if _IMPERSONATION in enabled:
+        for role in list(filter(_would_gain_impersonation, usage.of_kind("ClusterRole", "Role")))[:1]:
+            reason = f"{role['kind']} {key_of(role)} would gain impersonation from its verb *"
+            yield KeptSetting(kept.GATE + _IMPERSONATION, False, reason)
+    if _AUDIENCES in enabled:
+        for host in after.hosts:
+            if "image-credential-provider-config" in host.settings.extra_args.get("kubelet", {}):
+                reason = f"the image credential provider of {host.name} may request tokens for its own audience"
+                yield KeptSetting(kept.GATE + _AUDIENCES, False, reason)
+                break
+
+
+def _shared_hosts(usage: Usage) -> Iterator[str]:
+    """Describe each host that an Ingress would lose to another namespace, whichever of them came first."""
+    classes = {name_of(obj): obj for obj in usage.of_kind("IngressClass")}
+    used = {
+        (host, key_of(ingress).namespace)
+        for ingress in usage.of_kind("Ingress")
+        if is_managed_ingress(ingress, classes)
+        for host in _hosts_of(ingress["spec"])
+    }
+    for namespace in sorted({namespace for _, namespace in used}):
+        others = {reservation_key(host): holder for host, holder in used if holder != namespace}
+        for host in sorted(host for host, holder in used if holder == namespace):
+            if holder := reserved_for(others, host):
+                yield f"Ingresses in {namespace} and {holder} share the host {host}"
+
+
+def _hosts_of(spec: Object) -> Iterator[str]:
+    yield from (rule.get("host") or "*" for rule in spec.get("rules") or ())
+    yield from (host for entry in spec.get("tls") or () for host in entry.get("hosts") or ())
+
+
+def _would_gain_impersonation(role: Object) -> bool:
+    """A rule for all API groups already allows the verb `impersonate`."""
+    return any(
+        "*" in rule["verbs"] and "authentication.k8s.io" in groups and "*" not in groups
+        for rule in role.get("rules") or ()
+        for groups in [rule.get("apiGroups") or ()]
+        if {"*", "users", "groups", "serviceaccounts", "nodes"} & set(rule.get("resources") or ())
+    )
