@@ -122,6 +122,7 @@ class Apiserver:
         self.services = ServiceResolver(self.registry, to_endpoints=options.enable_aggregator_routing)
         self.webhooks: WebhookClient | None = None
         configurations = {
+            **profile.admission_defaults,
             **admission_configuration.load(options.access.default_admission_config),
             **admission_configuration.load(options.access.admission_config),
         }

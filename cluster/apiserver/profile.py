@@ -12,6 +12,7 @@ from aiohttp import web
 
 from cluster.api.resources import Resource, served
 from cluster.api.versions import enabled_rows
+from cluster.apiserver.admission.configuration import Configurations
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.authentication.authenticator import TokenSource
 from cluster.apiserver.authorization.authorizer import UserAuthorizer
@@ -77,6 +78,8 @@ class Profile:
     """Admission plugins to disable because they depend on controllers that do not run here."""
     plugins: tuple[type[Plugin], ...] = ()
     """Additional admission plugins."""
+    admission_defaults: Configurations = field(default_factory=dict)
+    """The configurations of the plugins that no file configures."""
     extensions: Callable[[ObjectReader], ObjectReader] = lambda reader: reader
     """Wraps the cache to hide the admission webhooks and APIServices that this server stores but must not call."""
     authorizer: Callable[[ObjectReader], UserAuthorizer] | None = None

@@ -91,6 +91,12 @@ class WorkQueue(Generic[K]):
     def forget(self, key: K) -> None:
         self._failures.pop(key, None)
 
+    def retry_namespace(self, namespace: str) -> None:
+        """Add the namespace's keys that wait after a failure, and reset their backoff."""
+        for key in [key for key in self._failures if self._namespace_of(key) == namespace]:
+            self.forget(key)
+            self.add(key)
+
     def failures(self, key: K) -> int:
         return self._failures.get(key, 0)
 

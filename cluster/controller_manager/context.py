@@ -5,13 +5,14 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cluster.api.resources import PODS, Resource
+from cluster.api.pod_security import level_of
+from cluster.api.resources import NAMESPACES, PODS, Resource
 from cluster.client.caching.trimming import RUNTIME_FIELDS, trim_pod
 from cluster.client.controller import Controller
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 
 CATCH_UP = 1.0
 """Requeue delay in seconds while the cache lacks a controller's own writes. A watch event usually arrives sooner."""
@@ -124,3 +125,13 @@ def enqueue_all(controller: Controller, informer: Informer) -> None:
         controller.enqueue(new)
 
     informer.add_handler(controller.enqueue, updated, controller.enqueue)
+
+
+def retry_at_new_level(controller: Controller, context: Context) -> None:
+    """End the backoff of a namespace's workloads when its Pod Security level changes, so that their Pods start."""
+
+    def updated(old: Object, new: Object) -> None:
+        if level_of(old) != level_of(new):
+            controller.queue.retry_namespace(name_of(new))
+
+    context.informers.of(NAMESPACES).add_handler(on_update=updated)

@@ -23,11 +23,14 @@ SECURITY = {
 
 async def test_event_rate_limit_and_default_pod_security_level_are_applied(etcd_url: str, tmp_path: Path) -> None:
     path = tmp_path / "admission.yaml"
-    plugins = [{"name": "EventRateLimit", "configuration": RATE}, {"name": "PodSecurity", "configuration": SECURITY}]
-    path.write_text(yaml.safe_dump({**HEAD, "plugins": plugins}))
+    path.write_text(yaml.safe_dump({**HEAD, "plugins": [{"name": "EventRateLimit", "configuration": RATE}]}))
+    replaced = {"name": "EventRateLimit", "configuration": {**RATE, "limits": []}}
+    defaults = {**HEAD, "plugins": [replaced, {"name": "PodSecurity", "configuration": SECURITY}]}
+    (tmp_path / "defaults.yaml").write_text(yaml.safe_dump(defaults))
     server_flags = [
         "--enable-admission-plugins=EventRateLimit",
         f"--admission-control-config-file={path}",
+        f"--default-admission-control-config-file={tmp_path / 'defaults.yaml'}",
         *flags(tmp_path, "kind: Policy\napiVersion: audit.k8s.io/v1\nrules: [{level: Metadata}]\n"),
     ]
     async with serving(etcd_url, tmp_path, *server_flags) as api:

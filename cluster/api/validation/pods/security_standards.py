@@ -227,6 +227,11 @@ def proc_mount(metadata: Object, spec: Object) -> Violation | None:
     return Violation("procMount", f"{_containers(bad)} must not set securityContext.procMount to {shown}")
 
 
+def proc_mount_baseline(metadata: Object, spec: Object) -> Violation | None:
+    """In a user namespace, /proc gives no access to the node."""
+    return None if spec.get("hostUsers") is False else proc_mount(metadata, spec)
+
+
 def _bad_seccomp(security: Object) -> bool:
     kind = (security.get("seccompProfile") or {}).get("type")
     return kind is not None and kind not in ("RuntimeDefault", "Localhost")
@@ -326,7 +331,7 @@ def run_as_user(metadata: Object, spec: Object) -> Violation | None:
 # The order in messages: baseline checks first, then by upstream's check name.
 _BASELINE: tuple[Check, ...] = (
     app_armor, capabilities_baseline, host_namespaces, host_path_volumes, host_ports, host_probes, privileged,
-    proc_mount, se_linux, seccomp_baseline, sysctls, windows_host_process,
+    proc_mount_baseline, se_linux, seccomp_baseline, sysctls, windows_host_process,
 )  # fmt: skip
 _RESTRICTED: tuple[Check, ...] = (
     app_armor, host_namespaces, host_ports, host_probes, privileged, proc_mount, se_linux, sysctls,

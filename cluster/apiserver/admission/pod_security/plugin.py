@@ -3,14 +3,16 @@
 from collections.abc import Mapping
 
 from cluster.api import resources
+from cluster.api.pod_references import containers_of
+from cluster.api.pod_security import LABEL_PREFIX, PRIVILEGED, REFUSAL, label_command
 from cluster.api.validation.pods.security_standards import violations
 from cluster.apiserver.admission.plugin import Plugin, PluginContext, spec_of
 from cluster.apiserver.admission.pod_security.configuration import LEVELS, MODES, Policy, settings_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, metadata_of, refuse
+from cluster.backups.kinds import MANAGED
 from cluster.machinery.field_errors import invalid, invalid_from
 from cluster.machinery.objects import Object
 
-LABEL_PREFIX = "pod-security.kubernetes.io/"
 MAX_REPORTED_PODS = 10
 
 # Resources that contain a Pod template, and the path to the template.
@@ -35,6 +37,8 @@ class PodSecurity(Plugin):
         """Raises ValueError if the configuration is invalid."""
         super().__init__(plugin_context)
         self._settings = settings_of(plugin_context.configurations.get(self.name))
+        self._advises = self.name in plugin_context.configurations
+        """A server without a configuration, such as one for envtest, has exactly upstream's messages."""
 
     async def validate(self, request: AdmissionRequest) -> None:
         if request.obj is None:
@@ -49,8 +53,8 @@ class PodSecurity(Plugin):
             self._template(request, request.obj)
 
     def _pod(self, request: AdmissionRequest, pod: Object) -> None:
-        if request.operation == UPDATE and spec_of(request.old) == spec_of(pod):
-            return
+        if request.operation == UPDATE and _images(spec_of(request.old)) == _images(spec_of(pod)):
+            return  # as upstream: a Pod from before the level can still get tolerations or a deadline
         if self._is_exempt(request, spec_of(pod)):
             return
         policy = self._policy(request.namespace)
@@ -58,7 +62,7 @@ class PodSecurity(Plugin):
         if description := _describe(policy["audit"], pod):
             request.annotations[LABEL_PREFIX + "audit-violations"] = f"would violate PodSecurity {description}"
         if description := _describe(policy["enforce"], pod):
-            raise refuse(request, f"violates PodSecurity {description}")
+            raise refuse(request, f"{REFUSAL} {description}{self._advice(request, pod)}")
         if description := _describe(policy["warn"], pod):
             request.warnings.append(f"would violate PodSecurity {description}")
 
@@ -87,7 +91,25 @@ class PodSecurity(Plugin):
             request.annotations[LABEL_PREFIX + "audit-violations"] = f"would violate PodSecurity {description}"
         # Templates only cause warnings: the Pods created from them are rejected, and the controller reports that.
         if description := _describe(policy["warn"], template):
-            request.warnings.append(f"would violate PodSecurity {description}")
+            advice = self._advice(request, template) if _describe(policy["enforce"], template) else ""
+            request.warnings.append(f"would violate PodSecurity {description}{advice}")
+
+    def _advice(self, request: AdmissionRequest, pod: Object) -> str:
+        """Return the sentences that name the command for the strictest level that admits the Pod."""
+        if not self._advises:
+            return ""
+        level = PRIVILEGED if _describe(("baseline", "latest"), pod) else "baseline"
+        where = " at the federation" if self._labels(request.namespace).get(MANAGED) == "true" else ""
+        instead = ""
+        if request.subresource:
+            instead = f" To debug without privileges, add --profile={self._enforced(request.namespace)}."
+        elif request.resource.plural == "pods" and request.name.startswith("node-debugger-"):
+            instead = " To debug a node, add --namespace=kube-system."
+        allow = f"To allow such Pods in the namespace, an administrator can run{where}"
+        return f".{instead} {allow}: {label_command(request.namespace, level)}"
+
+    def _enforced(self, namespace: str) -> str:
+        return self._policy(namespace)["enforce"][0]
 
     def _namespace(self, request: AdmissionRequest, namespace: Object) -> None:
         labels = metadata_of(request).get("labels") or {}
@@ -129,19 +151,34 @@ class PodSecurity(Plugin):
             others = "" if not more else f" (and {more} other pod{'' if more == 1 else 's'})"
             request.warnings.append(f"{first}{others}: {error}")
 
-    def _policy(self, namespace: str) -> dict[str, tuple[str, str]]:
+    def _labels(self, namespace: str) -> Object:
         namespace_object = self.reader.get(resources.NAMESPACES, "", namespace)
-        return policy_of(((namespace_object or {}).get("metadata") or {}).get("labels") or {}, self._settings.defaults)
+        return ((namespace_object or {}).get("metadata") or {}).get("labels") or {}
+
+    def _policy(self, namespace: str) -> dict[str, tuple[str, str]]:
+        return policy_of(self._labels(namespace), self._settings.defaults)
 
 
 def policy_of(labels: Object, defaults: Mapping[str, Policy]) -> dict[str, Policy]:
-    """Return mode -> (level, version). An unknown level means `restricted`; a missing one means the default."""
+    """
+    Return mode -> (level, version). An unknown level means `restricted`; a missing one means the default.
+
+    Without a label for `warn`, it is at least as strict as `enforce`. Upstream does that only if `enforce` comes from a
+    label, so a default level would accept a Deployment silently and then reject its Pods.
+    """
     policy = {}
     for mode in MODES:
         level = labels.get(LABEL_PREFIX + mode, defaults[mode][0])
         version = labels.get(f"{LABEL_PREFIX}{mode}-version", defaults[mode][1])
         policy[mode] = (level if level in LEVELS else "restricted", version)
+    level, version = policy["enforce"]
+    if f"{LABEL_PREFIX}warn" not in labels and LEVELS.index(level) > LEVELS.index(policy["warn"][0]):
+        policy["warn"] = (level, labels.get(f"{LABEL_PREFIX}warn-version", version))
     return policy
+
+
+def _images(spec: Object) -> list[tuple[object, object]]:
+    return [(container.get("name"), container.get("image")) for container in containers_of(spec)]
 
 
 def _describe(policy: tuple[str, str], pod: Object) -> str:

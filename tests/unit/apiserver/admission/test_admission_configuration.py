@@ -165,6 +165,57 @@ async def test_pod_security_applies_defaults_and_exemptions_and_adds_audit_annot
     assert violations.startswith('would violate PodSecurity "restricted:v1.30": host namespaces')
 
 
+def labelled_namespace(**levels: str) -> dict[str, Any]:
+    labels = {f"pod-security.kubernetes.io/{mode}": level for mode, level in levels.items()}
+    return {"kind": "Namespace", "apiVersion": "v1", "metadata": {"name": "shop", "labels": labels}}
+
+
+def baseline_by_default(**levels: str) -> PodSecurity:
+    fields = {**SECURITY, "defaults": {"enforce": "baseline"}}
+    return PodSecurity(plugin_context("PodSecurity", fields, labelled_namespace(**levels)))
+
+
+@pytest.mark.parametrize(
+    ("levels", "on_host", "needed"),
+    [
+        ({}, True, "privileged"),
+        ({}, False, ""),
+        ({"enforce": "privileged"}, True, ""),
+        ({"enforce": "restricted"}, False, "baseline"),
+        ({"warn": "privileged"}, True, ""),
+    ],
+)
+async def test_template_gets_a_warning_with_the_command_for_the_level_that_it_needs(levels, on_host, needed) -> None:
+    template = {"spec": {"hostNetwork": on_host, "containers": [{"name": "a", "image": "b"}]}}
+    obj = {"metadata": {"name": "web", "namespace": "shop"}, "spec": {"template": template}}
+    request = AdmissionRequest("CREATE", resources.DEPLOYMENTS, "", "shop", "web", obj, None, UserInfo("alice"))
+
+    await baseline_by_default(**levels).validate(request)
+
+    command = f"kubectl label --overwrite namespace shop pod-security.kubernetes.io/enforce={needed}"
+    assert [warning.rpartition("can run: ")[2] for warning in request.warnings] == [command] * bool(needed)
+
+
+async def test_server_without_a_configuration_has_only_upstreams_message() -> None:
+    known = FakeObjects(labelled_namespace(enforce="baseline"))
+
+    with pytest.raises(Forbidden, match=r"host namespaces \(hostNetwork=true\)$"):
+        await PodSecurity(PluginContext(known, known, None, {})).validate(pod())
+
+
+async def test_pod_from_before_the_level_can_change_but_not_run_anything_new() -> None:
+    def update(subresource: str = "", **fields: Any) -> AdmissionRequest:
+        old = pod().obj or {}
+        new = {**old, "spec": old["spec"] | fields}
+        return AdmissionRequest("UPDATE", resources.PODS, subresource, "shop", "p", new, old, UserInfo("alice"))
+
+    await baseline_by_default().validate(update(activeDeadlineSeconds=5))
+    with pytest.raises(Forbidden, match="violates PodSecurity"):
+        await baseline_by_default().validate(update(containers=[{"name": "a", "image": "other"}]))
+    with pytest.raises(Forbidden, match="violates PodSecurity"):
+        await baseline_by_default().validate(update("ephemeralcontainers", ephemeralContainers=[{"name": "debug"}]))
+
+
 @pytest.mark.parametrize(
     ("change", "told"),
     [

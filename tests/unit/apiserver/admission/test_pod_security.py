@@ -148,3 +148,11 @@ def test_windows_pods_need_no_linux_settings() -> None:
     bare = {"name": "c", "securityContext": {"runAsNonRoot": True}}
 
     assert violation_messages("restricted", {"os": {"name": "windows"}, "containers": [bare]}) == []
+
+
+def test_baseline_allows_an_unmasked_proc_only_in_a_user_namespace() -> None:
+    unmasked = spec({"procMount": "Unmasked"}, hostUsers=False)
+
+    assert violation_messages("baseline", unmasked) == []
+    assert len(violation_messages("restricted", unmasked)) == 1
+    assert len(violation_messages("baseline", {**unmasked, "hostUsers": True})) == 1
