@@ -1,10 +1,10 @@
-"""A NetworkPolicy on real nodes applies to a Pod from its very first connection."""
+"""Namespaces are kept apart on real nodes, by NetworkPolicies and by the default Pod Security level."""
 
 import uuid
 
 import yaml
 
-from tests.machines.conftest import WEB, Operator
+from tests.machines.conftest import NAME, WEB, Operator
 from tests.waiting import eventually
 
 TRY = "wget -T {seconds} -q -O /dev/null http://{address}/"
@@ -52,5 +52,40 @@ def test_network_policy_applies_to_new_pods_immediately(cluster: Operator) -> No
 
         eventually(ended, "all have tried", timeout=100)
         assert phases() == {"talk": {"Succeeded"}, "not": {"Failed"}}
+    finally:
+        cluster.kubectl("delete", "namespace", namespace, "--wait=false")
+
+
+def test_role_edit_reaches_no_node_until_an_administrator_runs_the_named_command(cluster: Operator) -> None:
+    namespace = f"team-{uuid.uuid4().hex[:6]}"
+    here, tenant = f"--namespace={namespace}", "--as=ci"
+    spec = {
+        "terminationGracePeriodSeconds": 0,
+        "containers": [{"name": "main", "image": WEB, "volumeMounts": [{"name": "logs", "mountPath": "/logs"}]}],
+        "volumes": [{"name": "logs", "hostPath": {"path": "/var/log"}}],
+    }
+    template = {"metadata": {"labels": {"app": "agent"}}, "spec": spec}
+    agent = {"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": "agent"}}
+    agent["spec"] = {"selector": {"matchLabels": {"app": "agent"}}, "template": template}
+    command = f"kubectl label --overwrite namespace {namespace} pod-security.kubernetes.io/enforce=privileged"
+    cluster.create_namespace(namespace)
+    try:
+        cluster.kubectl("create", "rolebinding", "ci", here, "--clusterrole=edit", "--user=ci")
+        eventually(lambda: cluster.try_kubectl("get", "pods", here, tenant).code == 0, "the tenant has its role")
+        refused = cluster.try_kubectl("run", "root", here, tenant, f"--image={WEB}", "--privileged")
+        accepted = cluster.try_kubectl("create", "-f-", here, tenant, stdin=yaml.safe_dump(agent))
+
+        assert (refused.code, accepted.code) == (1, 0)
+        assert command in refused.err
+        assert command in accepted.err
+        eventually(lambda: command in cluster.kubectl("describe", "daemonset/agent", here), "an Event has the command")
+        assert command in cluster.provision("status", NAME).out
+        assert "Forbidden" in cluster.try_kubectl(*command.split()[1:], tenant).err
+
+        cluster.kubectl(*command.split()[1:])
+
+        cluster.kubectl("rollout", "status", "daemonset/agent", here, "--timeout=100s")
+        assert "Seccomp:\t2" in cluster.kubectl("exec", "daemonset/agent", here, "--", "cat", "/proc/1/status")
+        assert command not in cluster.provision("status", NAME).out
     finally:
         cluster.kubectl("delete", "namespace", namespace, "--wait=false")

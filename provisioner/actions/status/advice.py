@@ -9,6 +9,7 @@ import json
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
+from cluster.api.pod_security import PRIVILEGED, label_command
 from cluster.api.storage.replicas import GIVE_UP_NODE, MISSING_WRITES
 from cluster.api.storage.volume_problems import Reason
 from cluster.backups.standby.survival import NOT_CHECKED, describe_command
@@ -470,6 +471,7 @@ def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
     if status.autoscaler_problem and not status.unfinished:
         yield Advice(status.command(RECONCILE), status.autoscaler_problem)
     yield from _offsite(status)
+    yield from _refused_workloads(status)
     if status.lacks_snapshot_copy:
         yield Advice(
             f"{status.command('etcd snapshot')} --collect",
@@ -477,6 +479,17 @@ def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
             "another machine collects them, run this from a timer, or set `etcd.offsite`.",
             finding="snapshot-copy",
         )
+
+
+def _refused_workloads(status: ClusterStatus) -> Iterator[Advice]:
+    for namespace in dict.fromkeys(entry.namespace for entry in status.refused_workloads):
+        refused = [entry for entry in status.refused_workloads if entry.namespace == namespace]
+        needed = PRIVILEGED if any(entry.needed_level == PRIVILEGED for entry in refused) else "baseline"
+        names = ", ".join(entry.workload for entry in refused)
+        reason = f"The Pod Security level {refused[0].level} of namespace {namespace} refuses the Pods of {names}."
+        if needed == PRIVILEGED:
+            reason += " With this command, everyone who can create Pods there can take over the nodes."
+        yield Advice(label_command(namespace, needed), reason, finding=f"pod-security.{namespace}")
 
 
 def _offsite(status: ClusterStatus) -> Iterator[Advice]:

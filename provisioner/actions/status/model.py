@@ -99,6 +99,16 @@ class HostStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class RefusedWorkload:
+    namespace: str
+    workload: str
+    """Its kind and name."""
+    level: str
+    """The Pod Security level that refuses its Pods."""
+    needed_level: str
+
+
+@dataclass(frozen=True, slots=True)
 class UnsupportedComponent:
     name: str
     """A key of `HostStatus.components`."""
@@ -245,6 +255,8 @@ class ClusterStatus:
     unreplicated_claims: list[str] = field(default_factory=list)
     """The other local claims, as NAMESPACE/NAME. They would not survive their nodes, which is not a fault."""
     fenced_pods: list[FencedPod] = field(default_factory=list)
+    refused_workloads: list[RefusedWorkload] = field(default_factory=list)
+    """They do not make the cluster unhealthy."""
     nodes_without_host: list[str] = field(default_factory=list)
     expiring_authorities: list[str] = field(default_factory=list)
     """The CAs that expire before a new certificate would."""

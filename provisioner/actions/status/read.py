@@ -42,10 +42,12 @@ from provisioner.actions.status.model import (
     FencedPod,
     HostStatus,
     LostClaim,
+    RefusedWorkload,
     ReplicatedClaim,
     WindowStatus,
 )
 from provisioner.actions.status.offsite import OffsiteStatus, summarize_copy
+from provisioner.actions.status.refused_pods import read_refused_workloads
 from provisioner.actions.status.replicas import read_local_claims
 from provisioner.actions.status.sandboxes import read_sandbox_failures
 from provisioner.actions.status.unfinished import unfinished_work
@@ -198,6 +200,7 @@ async def read_status(run: Run) -> ClusterStatus:
         replicated_claims=replicated,
         unreplicated_claims=unreplicated,
         fenced_pods=fenced_pods,
+        refused_workloads=await _refused_workloads(run, backups.problems) if nodes else [],
         nodes_without_host=[] if open_work else nodes_without_host(nodes or (), [host.name for host in hosts]),
         autoscaler_problem="" if nodes is None else await _autoscaler_problem(run),
         unsupported_components=unsupported_components(hosts, now.date(), monitoring=bool(run.spec.monitoring)),
@@ -275,6 +278,16 @@ async def _fenced_pods(run: Run, nodes: Sequence[Object], problems: list[str]) -
             return await read_fenced_pods(client, nodes)
     except (ApiError, OSError, ValueError) as error:
         problems.append(f"The leases of the Pods were not checked: {str(error) or 'no response'}")
+        return []
+
+
+async def _refused_workloads(run: Run, problems: list[str]) -> list[RefusedWorkload]:
+    """If the check fails, add that to `problems`."""
+    try:
+        async with asyncio.timeout(CHECKS_TIMEOUT), admin_client(run) as client:
+            return await read_refused_workloads(client)
+    except (ApiError, OSError) as error:
+        problems.append(f"The workloads without Pods were not checked: {str(error) or 'no response'}")
         return []
 
 
