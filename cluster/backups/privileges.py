@@ -6,8 +6,9 @@ The API server decides what these rights are: the objects are written as a user 
 
 import contextlib
 import datetime as dt
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 
+from cluster.api.pod_security import ALLOW_PRIVILEGED, LABEL_PREFIX, PRIVILEGED, level_of
 from cluster.api.resources import NAMESPACES, named
 from cluster.api.validation.pods.security_standards import violations
 from cluster.backups.creation import Author
@@ -30,8 +31,8 @@ _BINDING = "hanse-restore"
 _BINDINGS = named(f"rolebindings.{RBAC}")
 _BINDING_SECONDS = 30
 _ABANDONED_AFTER = dt.timedelta(hours=1)
-_LEVEL_LABELS = tuple(f"pod-security.kubernetes.io/{mode}" for mode in ("enforce", "audit", "warn"))
-_ENFORCE, _SAFE_LEVELS = _LEVEL_LABELS[0], ("baseline", "restricted")
+_LEVEL_LABELS = tuple(f"{LABEL_PREFIX}{mode}" for mode in ("enforce", "audit", "warn"))
+_SAFE_LEVELS = ("baseline", "restricted")
 _ROLES, _CLUSTER_ROLES = named(f"roles.{RBAC}"), named(f"clusterroles.{RBAC}")
 _ROLE_KINDS = (f"Role.{RBAC}", f"ClusterRole.{RBAC}")
 _STARTING_PODS = {
@@ -112,7 +113,7 @@ async def find_privileged(
         storage = await read_storage(client)
         refused += [obj for obj in asked if provided_claim(obj, namespace, storage, storage_classes)]
         target = existing or next((obj for obj in objects if kind_of(obj) == NAMESPACES.kind), {})
-        if labels_of(target).get(_ENFORCE) not in _SAFE_LEVELS:
+        if level_of(target) not in _SAFE_LEVELS:
             refused += await _bindings_that_start_pods(client, asked, namespace)
     return [obj for obj in objects if obj in refused or reaches_beyond_namespace(obj)]
 
@@ -185,10 +186,26 @@ async def _refused(author: Author, objects: Sequence[Object], namespace: str, de
 
 def reaches_beyond_namespace(obj: Object) -> bool:
     """RBAC allows an administrator every Pod, and a backup can leave out the Pod Security level. Pure."""
+    return needs_privileged_level(obj) or (kind_of(obj) != "Namespace" and not key_of(obj).namespace)
+
+
+async def allow_privileged_pods(client: ApiClient, namespace: str, trusted: Iterable[Object]) -> bool:
+    """
+    Give the namespace the level `privileged` if the objects need it, and return whether that has changed it.
+
+    The source may have no label, because its cluster has another default. A level that the namespace has stays. Raises
+    ApiError.
+    """
+    if not any(map(needs_privileged_level, trusted)) or level_of(await client.get(NAMESPACES, namespace)):
+        return False
+    await client.patch(NAMESPACES, namespace, ALLOW_PRIVILEGED)
+    return True
+
+
+def needs_privileged_level(obj: Object) -> bool:
+    """Return whether it is a Namespace with that level, or has Pods that `baseline` rejects. Pure."""
     if kind_of(obj) == "Namespace":
-        return labels_of(obj).get(_ENFORCE) == "privileged"
-    if not key_of(obj).namespace:
-        return True
+        return level_of(obj) == PRIVILEGED
     pod = obj.get("template") if kind_of(obj) == "PodTemplate" else pod_of(cleaned(obj, key_of(obj).namespace))
     return pod is not None and violates_baseline(pod)
 

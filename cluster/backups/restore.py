@@ -52,6 +52,7 @@ from cluster.backups.placing import placed_groups
 from cluster.backups.privileges import (
     EXCEEDS,
     CannotLimit,
+    allow_privileged_pods,
     find_privileged,
     is_tenant,
     namespace_administrator,
@@ -200,6 +201,8 @@ async def restore_application(
         _drop_namespace_labels(shared, report)
     wanted = [_suspended(obj) for obj in (*shared, *record.objects) if obj not in skipped]
     await create_objects(client, [obj for obj in shared if obj["kind"] in ("Namespace", _CLASSES.kind)], namespace)
+    if privileged and await allow_privileged_pods(client, namespace, record.objects):
+        report(f"{WARNING}namespace {namespace} now has the Pod Security level privileged, which its workloads need")
     async with open_session(client, namespace) as session:
         present = await _claims(session)
         claims = list(record.snapshots) if overwrite else _claims_to_restore(backup, present, record, report)

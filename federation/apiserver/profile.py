@@ -3,6 +3,7 @@
 from functools import partial
 
 from cluster.api import gated_fields, versions
+from cluster.apiserver.admission.configuration import PluginConfiguration
 from cluster.apiserver.metrics_api import kinds as metrics
 from cluster.apiserver.profile import Profile
 from cluster.apiserver.registry.services import ServiceStrategy
@@ -51,6 +52,16 @@ PLUGINS_OFF = frozenset(
         "StorageObjectInUseProtection",
     }
 )
+_POD_SECURITY = PluginConfiguration(
+    {
+        "apiVersion": "pod-security.admission.config.k8s.io/v1",
+        "kind": "PodSecurityConfiguration",
+        "defaults": {"enforce": "baseline"},
+        "exemptions": {"namespaces": ["kube-system"]},
+    },
+    "the federation's defaults",
+)
+"""As in the members, so that the author of a template sees the warning."""
 
 
 class JobTemplate(JobStrategy):
@@ -131,6 +142,7 @@ def profile(
             TemplateQuota,
             KeptDeletions,
         ),
+        admission_defaults={"PodSecurity": _POD_SECURITY},
         extensions=FederationExtensions,
         authorizer=MemberAuthorizer,
         token_sources=(ReturningMembers,),

@@ -19,6 +19,7 @@ from federation.api.resources import (
 from federation.caches.kind_rule_index import KindRuleIndex
 from federation.caches.policy_index import PolicyInformers
 from federation.caches.templates import MAX_BACKOFF, Templates
+from federation.controllers.default_namespace import DefaultNamespaceController
 from federation.controllers.end_namespaces import NamespaceDeletionController
 from federation.controllers.expire_jobs import JobTtlController
 from federation.controllers.member_sync.controller import MemberSyncController
@@ -88,6 +89,7 @@ async def run_propagation(
         members.more_conditions = propagate.conditions
         schedules = Informer(reading, SCALING_SCHEDULES, last_backoff=MAX_BACKOFF)
         namespaces = Informer(reading, resources.NAMESPACES, last_backoff=MAX_BACKOFF)
+        default_namespace = DefaultNamespaceController(client.config, namespaces, members.clusters, members.secrets)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(templates.run(), name="templates")
             tasks.create_task(namespaces.run(), name="namespaces")
@@ -95,6 +97,7 @@ async def run_propagation(
             for informer in (*read.values(), policies.propagation, policies.cluster_propagation, kind_rules):
                 tasks.create_task(informer.run(), name=informer.resource.qualified)
             tasks.create_task(placer.run(), name="placer")
+            tasks.create_task(default_namespace.run(), name="level of the namespace default")
             tasks.create_task(safeguards.run(), name="safeguards of data")
             tasks.create_task(operations.run(), name="data operations")
             tasks.create_task(applications.run(), name="protected applications")

@@ -9,10 +9,18 @@ from collections.abc import Sequence
 
 import msgspec
 
+from cluster.api.pod_security import level_of
 from cluster.api.resources import NAMESPACES
 from cluster.backups.creation import missing_objects
 from cluster.backups.objects import RBAC
-from cluster.backups.privileges import CannotLimit, find_privileged, reaches_beyond_namespace, untrusted_labels
+from cluster.backups.privileges import (
+    CannotLimit,
+    allow_privileged_pods,
+    find_privileged,
+    needs_privileged_level,
+    reaches_beyond_namespace,
+    untrusted_labels,
+)
 from cluster.backups.workloads import pod_of
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, labels_of
@@ -36,6 +44,9 @@ async def check(
     if await target.find_namespace() is None and (dropped := labels_of(namespace).keys() - labels_of(trusted).keys()):
         advice = "" if request.objects else ", unless you use --privileged"
         findings.warn(f"the namespace is created without the labels {', '.join(sorted(dropped))}{advice}")
+    needs_level = any(map(needs_privileged_level, [_typed(namespace), *objects.all]))
+    if request.privileged and needs_level and not level_of(await target.find_namespace()):
+        findings.warn(f"the namespace gets the Pod Security level privileged in {target.name}")
     privileged = await _privileged(target, request, objects.all)
     if titles := ", ".join(map(_title, privileged)):
         if request.privileged:
@@ -73,6 +84,16 @@ async def namespace_to_create(federation: ApiClient, source: Site, request: Requ
         **namespace,
         "metadata": {**namespace["metadata"], "labels": dict(labels_of(namespace).items() - untrusted)},
     }
+
+
+async def set_level(target: Site, request: Request, namespace: Object, objects: MemberObjects) -> None:
+    """With --privileged, let the target run the Pods that the source runs. `namespace` is the source's."""
+    if request.privileged:
+        await allow_privileged_pods(target.client, target.namespace, [_typed(namespace), *objects.all])
+
+
+def _typed(namespace: Object) -> Object:
+    return {**namespace, "apiVersion": "v1", "kind": NAMESPACES.kind}
 
 
 async def _privileged(target: Site, request: Request, objects: Sequence[Object]) -> list[Object]:

@@ -266,6 +266,7 @@ class _Move:
             objects = await self._read_objects()
             namespace = await privileges.namespace_to_create(self._context.federation, source, request)
             await member_objects.create_prerequisites(target, namespace, objects)
+            await privileges.set_level(target, request, namespace, objects)
             await claims.create_claims(source, target, self._record)
             await self._place_volumes()
             if objects.all:  # now with the policies of the namespace, and without the objects of an earlier move

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
+from cluster.api.pod_security import REFUSAL, level_of
 from cluster.api.resources import NODES, by_kind
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.finished_jobs import is_finished_job
@@ -82,8 +83,11 @@ async def check_target(
         if current is not None and not all(json_equal(current.get(key), obj.get(key)) for key in _CONTENT):
             findings.warn(f"{ref_of(obj)} differs in {target.name}, and stays as it is there")
     planned += [replace(each, overwrites=each.overwrites or each.ref in replaced) for each in templates]
+    gets_level = request.privileged and not level_of(await target.find_namespace())
     # The move's privileges decide whether its claims may bind existing volumes.
     for refusal in await ask(target.client, target.namespace, planned, may_bind_volumes=True):
+        if gets_level and f'{REFUSAL} "baseline:' in refusal.message:
+            continue  # the move labels the namespace, and then asks again
         report = findings.block if refusal.is_certain else findings.warn
         report(f"{target.name} {refusal.message}{_advice(refusal, request)}")
     wanted = [each.obj for each in planned]

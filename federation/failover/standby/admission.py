@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from cluster.api.pod_security import REFUSAL, label_command
 from cluster.api.resources import NAMESPACES, PODS, SECRETS, SERVICES, Resource, named
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, SCHEDULES, title_of
 from cluster.backups.objects import HELM_NAMESPACE, RBAC, cleaned
@@ -240,6 +241,8 @@ class Admission:
         if subject is not None and any(each.startswith(f"{subject.kind} ") for each in state.operated):
             return Problem(Reason.STANDBY_CANNOT_START, as_message(f"{message}; install its operator there"))
         reason = Reason.STANDBY_CANNOT_START if refusal.prevents_start else Reason.STANDBY_REFUSES
+        if f'{REFUSAL} "baseline:' in message:
+            return Problem(reason, as_message(message), label_command(self._key.namespace))
         return Problem(reason, as_message(message), copy_command(refusal, state.cluster, self._cluster))
 
 

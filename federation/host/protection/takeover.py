@@ -9,10 +9,11 @@ import orjson
 
 from cluster.api.acme.kinds import issuers_in
 from cluster.api.acme.names import ISSUER
+from cluster.api.pod_security import ENFORCE, PRIVILEGED, level_of
 from cluster.api.resources import NAMESPACES, SECRETS, Resource
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, SCHEDULES, kind_of
 from cluster.backups.objects import HELM_NAME, HELM_NAMESPACE
-from cluster.backups.privileges import EXCEEDS
+from cluster.backups.privileges import EXCEEDS, allow_privileged_pods, needs_privileged_level
 from cluster.backups.saved_objects import SavedObjects, is_custom
 from cluster.backups.selection import Application, list_all
 from cluster.backups.writers import keys_written_by, remove_keys
@@ -115,6 +116,8 @@ class Takeover:
         """Raises Refused after a rollback, Unfinished or ApiError."""
         federation, records = self.promoter.federation, self.releases.records
         await self.repairs.execute(federation)
+        if await allow_privileged_pods(federation, name_of(self.namespace), [self.namespace]):
+            report(f"Namespace {name_of(self.namespace)} now has the Pod Security level privileged in every member.")
         for definition in self.definitions.local:
             await _create(federation, DEFINITIONS, definition)
         for standby, definition in self.definitions.missing:
@@ -202,6 +205,9 @@ async def plan_takeover(
     federated = set(map(name_of, await list_all(federation, SECRETS, name)))
     federated -= {name_of(obj) for obj in repairs.returned if kind_of(obj) == SECRETS.kind}
     namespace, dropped = namespace_template(application.namespace, privileged=options.privileged)
+    running = [*application.objects, *application.pods]
+    if options.privileged and not level_of(namespace) and any(map(needs_privileged_level, running)):
+        namespace["metadata"].setdefault("labels", {})[ENFORCE] = PRIVILEGED  # its cluster has that default
     limits = gitops_warnings(application.objects, cluster)
     if dropped and not await get_or_none(federation, NAMESPACES, name):
         limits.append(

@@ -426,6 +426,22 @@ async def test_pods_from_a_backup_may_create_pods_only_where_a_level_is_enforced
     assert found == ([] if level == "baseline" else starting)
 
 
+@pytest.mark.parametrize(("own", "expected"), [("", "privileged"), ("baseline", "baseline")])
+async def test_privileged_restore_sets_the_level_that_the_workloads_need(client, monkeypatch, own, expected):
+    name, labels = f"agents-{expected}", {"pod-security.kubernetes.io/enforce": own} if own else {}
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}}
+    pod = {"spec": {"hostPID": True, "containers": [{"name": "a", "image": "b"}]}}
+    objects = [saved("PodTemplate", "agent", "v1", template=pod)]
+    record = Record(namespace=namespace, objects=objects, groups=[], snapshots={}, as_root=True)
+    backup = Backup(name="a", time=utc_now(), consistency=Consistency.LIVE, origin="a")
+    monkeypatch.setattr(restore, "find_backup", AsyncMock(return_value=restore.Found(backup, record)))
+
+    await restore.restore_application(client, restore_request(name), print, privileged=True)
+
+    restored = await client.get(resources.NAMESPACES, name)
+    assert restored["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] == expected
+
+
 async def test_a_binding_that_passed_the_check_is_still_written_with_limited_rights(client, monkeypatch):
     namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "late"}}
     objects = [role("late", "pods"), binding("Role", "late"), saved("ResourceQuota", "a", "v1")]

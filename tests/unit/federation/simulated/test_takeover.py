@@ -7,6 +7,7 @@ from unittest import mock
 
 import pytest
 
+from cluster.api.pod_security import level_of
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, SECRETS, SERVICE_ACCOUNTS, Resource, named
 from cluster.backups.carrying import rules
 from cluster.backups.carrying.table import Way
@@ -251,6 +252,19 @@ async def test_what_exceeds_the_namespace_needs_consent_and_a_changed_plan_is_no
 
     await protect_while(BINDINGS, binding("reader", "ClusterRole", "view"))
     await protect_while(BINDINGS, admin, privileged=True)
+
+
+@in_member()
+async def test_a_privileged_takeover_gives_the_standby_the_level_that_the_workloads_need(sites):
+    _, agent = manifests.deployment("agent")
+    agent["spec"]["template"]["spec"]["hostPID"] = True
+    await install(sites.history, [(DEPLOYMENTS, agent)])
+
+    lines = await protect(sites.history, privileged=True, drills=False, loss_seconds=60)
+
+    assert lines[-1] == f"Namespace {NAMESPACE} is Protected."
+    for client in (sites.api, sites.client(sites.west)):
+        assert level_of(await client.get(NAMESPACES, NAMESPACE)) == "privileged"
 
 
 @in_member()
