@@ -63,7 +63,7 @@ class PodSecurity(Plugin):
             request.annotations[LABEL_PREFIX + "audit-violations"] = f"would violate PodSecurity {description}"
         if description := _describe(policy["enforce"], pod):
             raise refuse(request, f"{REFUSAL} {description}{self._advice(request, pod)}")
-        if description := _describe(policy["warn"], pod):
+        if policy["warn"] != policy["enforce"] and (description := _describe(policy["warn"], pod)):
             request.warnings.append(f"would violate PodSecurity {description}")
 
     def _is_exempt(self, request: AdmissionRequest, spec: Object) -> bool:
