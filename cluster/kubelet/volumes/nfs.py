@@ -23,6 +23,9 @@ END_SECONDS = 5.0
 
 
 def mount_command(source: Object, target: Path, options: Sequence[str]) -> list[str]:
+    """Raises VolumeError. The Pod Security level `baseline` lets any Pod choose the server."""
+    if source["server"].startswith("-"):
+        raise VolumeError(f"the NFS server {source['server']!r} is not a host name or an address")
     server = f"[{source['server']}]" if ":" in source["server"] else source["server"]
     chosen = ["-o", ",".join(options)] if options else []
     return ["mount", "-t", "nfs", *chosen, f"{server}:{source['path']}", str(target)]

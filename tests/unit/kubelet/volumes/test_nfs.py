@@ -59,3 +59,10 @@ async def test_failed_unmount_falls_back_to_lazy(tmp_path, programs, monkeypatch
     _program(programs, "umount", f'echo "$@" >> {tmp_path}/asked; test "$1" = --lazy')
     await nfs.unmount_nfs(tmp_path)
     assert (tmp_path / "asked").read_text() == f"{tmp_path}/a\n--lazy {tmp_path}/a\n"
+
+
+async def test_server_cannot_be_an_option_of_mount(tmp_path, programs):
+    with pytest.raises(VolumeError, match="not a host name"):
+        await nfs.mount_nfs({"server": "--verbose", "path": "/export"}, tmp_path / "volume", (), read_only=False)
+
+    assert not (tmp_path / "asked").exists()
