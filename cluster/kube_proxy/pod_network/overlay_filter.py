@@ -23,11 +23,14 @@ DECLARATIONS = f"""\
   set overlay-own {{ type ipv4_addr; }}
   set overlay-tunnelled {{ type ipv4_addr; }}
   set overlay-networks {{ type ipv4_addr; flags interval; }}
+  chain pod-sources {{
+    type filter hook prerouting priority -300; policy accept;
+    iifname "veth*" fib saddr . iif oif missing drop
+  }}
   chain overlay-input {{
     udp dport != @overlay-ports return
     ip daddr != @overlay-own drop
     ip daddr @overlay-tunnelled meta iiftype != {_NO_LINK_LAYER} drop
-    iifname "veth*" fib saddr . iif oif missing drop
     ip saddr != @overlay-nodes ip saddr != @overlay-networks drop
   }}
   chain overlay-forward {{
@@ -37,6 +40,9 @@ DECLARATIONS = f"""\
 """
 Empty sets turn the filter off. A Pod could otherwise pass it in two ways: with a forged source on its own node, and
 with the masqueraded address of its node on any other.
+
+`pod-sources` always applies. Containers have NET_RAW, and a forged source would also pass the NetworkPolicies of both
+ends. Older kernels allow its lookup only in prerouting.
 """
 
 

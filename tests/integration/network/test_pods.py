@@ -14,6 +14,7 @@ import threading
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from ipaddress import ip_address
 from typing import Any
 
 import pytest
@@ -152,6 +153,20 @@ def _accepted_senders(lab: Lab) -> set[str]:
         return {name.decode() for name in iter(lambda: server.recv(100), b"end")}
 
 
+def test_pod_can_send_only_from_its_own_address(lab: Lab) -> None:
+    neighbour = str(ip_address(lab.addresses[0]) + 1)
+    with lab.pods[1].socket(socket.SOCK_DGRAM) as server:
+        server.bind(("", 9101))
+        server.settimeout(TIMEOUT)
+        for source in (neighbour, "192.0.2.9", lab.addresses[0]):
+            with lab.pods[0].socket(socket.SOCK_DGRAM) as client:
+                client.setsockopt(socket.SOL_IP, socket.IP_TRANSPARENT, 1)
+                client.bind((source, 0))
+                client.sendto(source.encode(), (lab.addresses[1], 9101))
+
+        assert server.recv(100).decode() == lab.addresses[0]
+
+
 def test_overlay_packets_are_accepted_only_from_nodes(lab: Lab) -> None:
     node = lab.nodes[1]
     eventually(lambda: _accepted_senders(lab) == {"node"}, "only the node's packet arrives")
@@ -165,7 +180,7 @@ def test_overlay_packets_are_accepted_only_from_nodes(lab: Lab) -> None:
     assert _accepted_senders(lab) == set()
 
     for sources, more in (
-        ("any", {"outside", "Pod with a node's address"}),
+        ("any", {"outside"}),
         ("nodes,192.0.2.8/31,192.0.2.9", {"outside"}),
     ):
         node.running.close()
