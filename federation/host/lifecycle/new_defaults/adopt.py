@@ -8,8 +8,9 @@ from federation.errors import FederateError, UnreachableError
 from federation.host.fleet import Fleet, fleet
 from federation.host.home import Home
 from federation.host.lifecycle.new_defaults.change import Change, Check
+from federation.host.lifecycle.new_defaults.pod_security import privileged_namespaces
 
-CHECKS: Sequence[Check] = ()
+CHECKS: Sequence[Check] = (privileged_namespaces,)
 
 
 async def find_changes(members: Fleet) -> list[Change]:
