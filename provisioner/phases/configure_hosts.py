@@ -30,7 +30,7 @@ from provisioner.facts.collect_facts import inputs_in
 from provisioner.facts.host_facts import HostFacts
 from provisioner.phases.addon_files import addon_files
 from provisioner.phases.gather_facts import gather_facts
-from provisioner.phases.issue_certificates import host_files, replace_outdated_copies
+from provisioner.phases.issue_certificates import ensure_installable, host_files
 from provisioner.phases.offsite.send import send_new_keys
 from provisioner.phases.operator_files import LOGS, kept_operator_files
 from provisioner.phases.revoke_certificates import ensure_revocations
@@ -159,7 +159,7 @@ async def configure_hosts(
         keep_templates(run, release, templates)
         ensure_revocations(run.home.pki, utc_now())  # older clusters have no revocation list
         for host in hosts:
-            replace_outdated_copies(run.spec, host, run.facts_of(host), run.home.pki, utc_now())
+            ensure_installable(run.spec, host, run.facts_of(host), run.home.pki, utc_now())
         _report_missing_renewal(run, release, hosts)
         await asyncio.to_thread(run.home.checkpoint)
         await send_new_keys(run)

@@ -82,27 +82,38 @@ def issue_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime, *, renew_
     return issued
 
 
-def replace_outdated_copies(spec: ClusterSpec, host: HostSpec, facts: HostFacts, pki: Path, now: dt.datetime) -> None:
+def ensure_installable(spec: ClusterSpec, host: HostSpec, facts: HostFacts, pki: Path, now: dt.datetime) -> None:
     """
-    Reissue the stored certificates that are past their renewal time and would be installed on the host.
+    Issue the certificates that are about to be installed on the host, unless the state has a usable copy.
 
-    The stored copies age while hosts renew their own. They are sent again to a host that lost its files, or that last
-    received others, as after importing an old state.
+    A host that takes over a service from another one has no copy, or one from the last time that it ran the service.
+    The stored copies also age while hosts renew their own. They are sent again to a host that lost its files, or that
+    last received others, as after importing an old state.
     """
     for entry in catalogue.certificates_for(_facts(host)):
-        path, on_host = _host_folder(pki, host) / f"{entry.path}.crt", f"{PKI_DIR}/{entry.path}.crt"
-        if not path.exists():
+        if _is_installable(spec, entry, host, facts, pki, now):
             continue
-        stored, served = path.read_bytes(), facts.certificates.get(on_host)
-        was_sent = facts.sent_certificates.get(on_host) == hashlib.sha256(stored).hexdigest()
-        if served is not None and (was_sent or served.encode() == stored):
-            continue
-        with contextlib.suppress(ValueError):  # a corrupt copy is replaced too
-            if now < read_validity(stored).due_at:
-                continue
         authority = _ensure_authority(catalogue.authority_named(entry.authority), spec, pki, now)
         if now < authority.certificate.not_valid_after_utc:  # otherwise a rotation is installing the next CA
             _issue(spec, authority, entry, host, pki, now)
+
+
+def _is_installable(
+    spec: ClusterSpec, entry: CertificateEntry, host: HostSpec, facts: HostFacts, pki: Path, now: dt.datetime
+) -> bool:
+    files, on_host = PairFiles.at(_host_folder(pki, host) / entry.path), f"{PKI_DIR}/{entry.path}.crt"
+    if not files.certificate.exists():
+        return _is_unused(entry, host)
+    stored, served = files.certificate.read_bytes(), facts.certificates.get(on_host)
+    if served is None and _reason(spec, entry, host, files, pki, now):
+        return False
+    was_sent = facts.sent_certificates.get(on_host) == hashlib.sha256(stored).hexdigest()
+    if served is not None and (was_sent or served.encode() == stored):
+        return True
+    try:
+        return now < read_validity(stored).due_at
+    except ValueError:  # a corrupt copy
+        return False
 
 
 def _issue(

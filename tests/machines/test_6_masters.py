@@ -1,7 +1,7 @@
 """
 Add, remove and replace masters under fifty writes per second. No acknowledged write is lost, whatever is killed.
 
-Uses its own cluster of three masters and a worker. The tests run in order.
+Uses its own cluster of three masters and a worker, with monitoring. The tests run in order.
 """
 
 import dataclasses
@@ -9,6 +9,7 @@ import json
 import os
 import pathlib
 import subprocess
+import urllib.parse
 from collections.abc import Iterator
 from typing import Any
 
@@ -76,6 +77,12 @@ class Masters(KubectlUser):
         argv = [str(BIN / "provision"), *args]
         return subprocess.run(argv, env=env, capture_output=True, timeout=600, check=False).returncode
 
+    def scraped(self, job: str) -> list[str]:
+        """Return the hosts of a job's samples in the last hour."""
+        query = urllib.parse.quote(f'count by (instance) (count_over_time(up{{job="{job}"}}[1h]))')
+        series = json.loads(self.kubectl("get", "--raw", f"/prometheus/api/v1/query?query={query}"))["data"]["result"]
+        return sorted(each["metric"]["instance"] for each in series)
+
     def assert_converged(self) -> None:
         again = self.provision("cluster", NAME)
         assert "Nothing to do" in again.out, again.out + again.err
@@ -86,7 +93,7 @@ class Masters(KubectlUser):
 def masters(operator: Operator) -> Iterator[Masters]:
     person = Masters(operator)
     person.provision("destroy", NAME, "--purge")
-    done = person.provision("cluster", NAME, "--nodes", "4", "--masters", "3", "--no-merge")
+    done = person.provision("cluster", NAME, "--nodes", "4", "--masters", "3", "--monitoring", "--no-merge")
     assert done.code == 0, done.err
     yield person
     person.provision("destroy", NAME, "--purge")
@@ -105,6 +112,17 @@ def test_dead_first_master_is_replaced(masters: Masters) -> None:
     assert (writes.lost, first in masters.names(), len(masters.names())) == ([], False, 3)
     masters.assert_converged()
     print(f"first master replaced in {done.seconds:.1f} s, longest gap of writes {writes.longest_gap:.2f} s")
+
+
+def test_prometheus_keeps_its_metrics_when_its_master_is_replaced(masters: Masters) -> None:
+    first, second, _ = masters.names()
+    eventually(lambda: masters.scraped("prometheus") == [first], "Prometheus has scraped itself", timeout=120)
+
+    done = masters.provision("nodes", "replace", NAME, first)
+
+    assert done.code == 0, done.err + done.out
+    eventually(lambda: masters.scraped("prometheus") == sorted([first, second]), "both have samples", timeout=120)
+    masters.assert_converged()
 
 
 def test_dead_etcd_leader_is_replaced(masters: Masters) -> None:

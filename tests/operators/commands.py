@@ -141,6 +141,11 @@ def change_settings(team: Team) -> Sequence[str]:
     return ["cluster", team.cluster, team.inventory_option(inventory)]
 
 
+@command(failpoints=60)
+def switch_monitoring(team: Team) -> Sequence[str]:
+    return ["cluster", team.cluster, "--no-monitoring" if team.status["monitoring"] else "--monitoring"]
+
+
 @command(failpoints=1, weight=0.4, is_invalid=True)
 def invalid_change(team: Team) -> Sequence[str]:
     return team.chance.choice(

@@ -69,7 +69,7 @@ def run_simulated(seed: int, folder: Path) -> Team:
     """
     One third of the seeds use machines, and the others existing hosts. One in five has a federation's hosts.
 
-    A cluster with an odd seed begins with a database.
+    A cluster with an odd seed begins with a database. Two of each four seeds in a row begin with monitoring.
     """
     with simulated_site(folder, makes_machines=seed % 3 == 0, is_federation=seed % 5 == 4) as site:
         return run_history(site, seed)
@@ -84,8 +84,9 @@ def run_history(
         is_drawn, masters_and_workers = isinstance(steps, int), size or team.chance.choice(_SIZES)
         creation = Command(lambda _: create(team, *masters_and_workers), _CREATION_FAILPOINTS)
         _run_step(team, creation, Step("create", Fault.KILL if is_drawn and team.chance.random() < 0.3 else Fault.NONE))
-        if is_drawn and seed % 2 and COMMANDS["add_database"].is_possible(team):
-            _run_step(team, COMMANDS["add_database"], Step("add_database"))
+        for name, is_wanted in (("switch_monitoring", seed % 4 >= 2), ("add_database", seed % 2)):
+            if is_drawn and is_wanted and COMMANDS[name].is_possible(team):
+                _run_step(team, COMMANDS[name], Step(name))
         if not is_drawn or team.chance.random() < 0.5:
             take_snapshot(team)
         for step in (_draw(team) for _ in range(steps)) if is_drawn else steps:

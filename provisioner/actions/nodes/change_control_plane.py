@@ -45,11 +45,12 @@ from provisioner.phases.configure_hosts import BatchedFiles, configure_hosts
 from provisioner.phases.connect import HostLocks, connect_reachable_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.join_nodes import start_node_services, start_runtime
+from provisioner.phases.move_metrics import move_metrics
 from provisioner.phases.push_bundle import ReleaseSender
 from provisioner.phases.revoke_certificates import is_revoked, revoke_host
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import start_etcd
-from provisioner.phases.start_monitoring import start_monitoring
+from provisioner.phases.start_monitoring import monitoring_differs, start_monitoring
 from provisioner.phases.start_name_servers import start_name_servers
 from provisioner.phases.surviving_data import with_surviving_data
 from provisioner.run import Run
@@ -152,7 +153,7 @@ class ControlPlaneSteps:
         self._sender = ReleaseSender(self._then, bundle, change.coming)
         self._revoking = asyncio.Lock()
         self._pki = run.home.pki
-        self._has_reconfigured = False
+        self._has_reconfigured = self._has_started_monitoring = False
 
     async def execute(self, builder: PlanBuilder) -> None:
         """The caller holds the cluster lock and records the change. Raises ProvisionError; the same command resumes."""
@@ -300,7 +301,6 @@ class ControlPlaneSteps:
         await start_name_servers(only)
         await start_runtime(only)
         await start_node_services(only)
-        await start_monitoring(only)
         self._has_reconfigured = True
 
     async def are_reconfigured(self) -> bool:
@@ -310,6 +310,20 @@ class ControlPlaneSteps:
             return False
         units = (self._then.facts_of(host).unit(unit) for host in hosts for unit in units_of(host))
         return self._has_reconfigured or not any(unit.stale for unit in units)
+
+    async def start_monitoring(self) -> None:
+        if move := self.change.prometheus_move:
+            await move_metrics(self._then, *move)
+        await gather_facts(self._then, self._connected_hosts())
+        await start_monitoring(self._then.narrowed(self._connected_hosts()))
+        self._has_started_monitoring = True
+
+    async def is_monitored(self) -> bool:
+        move = self.change.prometheus_move
+        if move and move[1].name not in self.run.transports:
+            return self._has_started_monitoring
+        await gather_facts(self._then, self._connected_hosts())
+        return not monitoring_differs(self._then.narrowed(self._connected_hosts()))
 
 
 def _serving_units(host: HostSpec) -> list[str]:

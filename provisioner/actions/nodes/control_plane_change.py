@@ -55,6 +55,12 @@ class ControlPlaneChange:
         return any(host.serves_api or host.has(Role.ETCD) for host in (*self.coming, *self.going))
 
     @property
+    def prometheus_move(self) -> tuple[HostSpec, HostSpec] | None:
+        """The hosts that run Prometheus before and after the change, if they differ."""
+        old, new = (next((host for host in spec.hosts if host.monitors), None) for spec in (self.before, self.after))
+        return (old, new) if old and new and old.name != new.name else None
+
+    @property
     def staying(self) -> tuple[HostSpec, ...]:
         names = {host.name for host in self.coming}
         return tuple(host for host in self.after.hosts if host.name not in names)

@@ -61,12 +61,14 @@ class ControlPlanePlan:
         joined = [self._join(host) for host in change.coming if host.has(Role.NODE)]
         if change.concerns_masters:
             self._reconfigure_hosts()
+            self._start_monitoring(joined)
         for host in change.going:
             gone = [
                 f"etcd/remove {host.name}",
                 *(f"{host.name}/{step}" for step in ("cordon", "pods", "drain", "stop")),
             ]
-            self._add_in_order(steps.leaving(host).end(), gone if host.name in change.dead else [*gone, "clients"])
+            gone += [] if host.name in change.dead else ["clients", "prometheus"]
+            self._add_in_order(steps.leaving(host).end(), gone)
         for reserve in taints[len(freed) :]:
             self._add(reserve, taint_step(steps.client, reserve), joined)
 
@@ -179,6 +181,15 @@ class ControlPlanePlan:
         )
         update = Action("clients", "update the list of masters on every host", changes=changes)
         self._add(update, Step(self._steps.reconfigure_hosts, self._steps.are_reconfigured), dependencies)
+
+    def _start_monitoring(self, joined: Sequence[str]) -> None:
+        change, action = self._change, Action("prometheus", "start Prometheus")
+        if move := change.prometheus_move:
+            old, new = move
+            what = "start Prometheus without the earlier metrics" if old.name in change.dead else "move Prometheus"
+            action = Action(action.id, what, new.name, changes=(Difference("prometheus", old.name, new.name),))
+        if change.after.monitoring:
+            self._add(action, Step(self._steps.start_monitoring, self._steps.is_monitored), ["clients", *joined])
 
 
 def _names(spec: ClusterSpec, role: Role) -> str:

@@ -17,7 +17,7 @@ from cluster.machinery.objects import copy_object, labels_of
 from cluster.machinery.patches import json_patch, merge_patch
 from cluster.machinery.timestamps import format_time
 from tests.operators.simulated import storage
-from tests.operators.simulated.trust import ClientTls
+from tests.operators.simulated.trust import ClientTls, is_accepted
 from tests.operators.simulated.world import NODES, Etcd, Host, World
 
 Response = tuple[int, Any]
@@ -43,6 +43,8 @@ def request(
         return 200, sample + world.metrics
     if parts.path == "/version":
         return 200, dict(zip(("major", "minor"), master.processes[master.api_unit].version.split("."), strict=True))
+    if parts.path.startswith("/prometheus/"):
+        return _prometheus(world, master)
     if (etcd := world.storage_of(master)) is None:
         return _failure(500, "InternalError", "[-]etcd failed")
     if parts.path == "/readyz":
@@ -81,6 +83,18 @@ def request(
     if subresource:
         raise world.unknown(f"{method} {url}")
     return _object(master, etcd, method, path, body)
+
+
+def _prometheus(world: World, master: Host) -> Response:
+    """Prometheus has no targets and no alerts. It responds if it runs where the API server looks, with valid keys."""
+    url = re.search(rb"--prometheus-url=https://([0-9.]+):", master.processes[master.api_unit].unit_file)
+    host = world.hosts.get(url[1].decode()) if url else None
+    if host is None or not host.is_active("hanse-prometheus"):
+        return _failure(503, "ServiceUnavailable", "Prometheus is unreachable")
+    for stem in ("prometheus", "prometheus-server"):
+        if not is_accepted(host.identity(stem), master.pki("ca.crt"), world.time_on(master)):
+            return _failure(503, "ServiceUnavailable", f"{stem}.crt is not valid")
+    return 200, {"data": {"activeTargets": [], "alerts": []}}
 
 
 def _copies(

@@ -40,7 +40,11 @@ class SimulatedAnsible:
             if host is None or not host.is_on:
                 results[name] = HostResult(failed="no route to host", unreachable=True, visited=True)
                 continue
-            files = dict(_files(inventory["all"]["vars"] | own)) if self._playbook == "site.yml" else {}
+            try:
+                files = dict(_files(inventory["all"]["vars"] | own)) if self._playbook == "site.yml" else {}
+            except FileNotFoundError as error:
+                results[name] = HostResult(failed=f"cannot read {error.filename}", visited=True)
+                continue
             results[name] = HostResult(self._install(host, files), visited=True)
             failpoints.reach(f"after {self._playbook} on {name}")
         return results
@@ -86,7 +90,8 @@ def _files(variables: Mapping[str, Any]) -> Iterator[tuple[str, bytes]]:
         servers = ",".join(sorted(f"https://{member['address']}:2379" for member in cluster["etcd"]))
         yield "/etc/kubernetes/etcd-servers.env", servers.encode()
         issuer = f"--service-account-issuer={cluster['service_account_issuer']}"
-        yield unit("kube-apiserver", words=" ".join([issuer, *flags["apiserver"]]))
+        prometheus = [f"--prometheus-url={cluster['monitoring']['url']}"] if cluster["monitoring"] else []
+        yield unit("kube-apiserver", words=" ".join([issuer, *prometheus, *flags["apiserver"]]))
         yield unit("kube-controller-manager", flags["controller_manager"])
         yield unit("kube-scheduler", flags["scheduler"])
     if "federation" in roles:
@@ -105,6 +110,10 @@ def _files(variables: Mapping[str, Any]) -> Iterator[tuple[str, bytes]]:
         yield unit("kubelet", host["address"], settings["kubelet"], flags["kubelet"])
         yield unit("kube-proxy", flags["kube_proxy"])
         yield from map(unit, ("hanse-images", "cluster-dns"))
+    if host["measured"]:
+        yield unit("hanse-node-exporter")
+    if host["monitors"]:
+        yield unit("hanse-prometheus", cluster["monitoring"], words=cluster["monitoring"]["url"])
     if window := settings.get("maintenance_window"):
         config = {"host": host["name"], "roles": roles, "window": window}
         config |= {key: cluster[key] for key in ("api_servers", "hosts_without_node")}

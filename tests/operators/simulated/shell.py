@@ -28,6 +28,7 @@ from tests.operators.simulated.world import (
     CURRENT,
     ETCD_DATA,
     MEMBER_FILE,
+    METRICS,
     PKI,
     REBOOT_REQUIRED,
     RECORD,
@@ -122,6 +123,16 @@ async def _read_offsite(call: Call) -> Output:
     (folder, report, _), host = call.arguments, call.host
     names = " ".join(path.rpartition("/")[2] for path in host.below(folder))
     return f"inactive\n{names}\n{host.text(f'{folder}/{report}')}" if OFFSITE_CONFIG in host.files else None
+
+
+@_handles(_PROGRAMS, "tar")
+async def _pack_metrics(call: Call) -> Output:
+    return call.host.files[METRICS]
+
+
+@_handles(_SCRIPTS, "chown -Rh hanse-prometheus")
+async def _unpack_metrics(call: Call) -> Output:
+    call.host.files[METRICS] = call.stdin
 
 
 @_handles(_SCRIPTS, "cat > received")

@@ -19,6 +19,8 @@ RECORD = "/var/lib/hanse/files/roles.json"
 ETCD_DATA = "/var/lib/etcd"
 MEMBER_FILE = "member/wal/0.wal"
 """Holds the ID of the member whose data the directory contains."""
+METRICS = "/var/lib/hanse/prometheus/wal"
+"""Holds the name of the host on which Prometheus began to collect them."""
 NEXT_START = "/run/hanse-etcd-start.env"
 BOOT_ID, REBOOT_REQUIRED = "/proc/sys/kernel/random/boot_id", "/run/reboot-required"
 NODES = "/api/v1/nodes"
@@ -252,6 +254,8 @@ class World:
             return  # it cannot listen
         if unit == "etcd" and not self.member_on(host) and not self._join(host):
             return
+        if unit == "hanse-prometheus":
+            host.files.setdefault(METRICS, host.name.encode())
         is_ready = unit not in ("etcd", host.api_unit)
         process = Process(unit_file, next(self._numbers), is_ready, host.pki("etcd/ca.crt"))
         if unit == "etcd" and "HTTPS_PROXY=" in host.text(NEXT_START):

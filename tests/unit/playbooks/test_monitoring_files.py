@@ -46,6 +46,14 @@ def test_every_target_is_scraped_over_tls_with_the_job_names_of_stock_dashboards
     }  # fmt: skip
 
 
+@pytest.mark.parametrize("name", ["ingress", "log-shipper"])
+def test_services_of_all_nodes_follow_the_nodes_and_are_scraped_only_if_enabled(name: str) -> None:
+    """Adding or removing a worker does not change the files of the master that runs Prometheus."""
+    [job] = [job for job in scraped() if job["job_name"] == name]
+    assert job["http_sd_configs"][0]["url"].endswith("/metrics/nodes")
+    assert f"job_name: {name}\n" not in rendered("monitoring", "prometheus.yml.j2", node_services=False)
+
+
 def test_alerts_and_samples_are_sent_to_the_configured_endpoints() -> None:
     config = yaml.safe_load(rendered("monitoring", "prometheus.yml.j2"))
     assert config["alerting"]["alertmanagers"] == [{"static_configs": [{"targets": ["192.0.2.9:9093"]}]}]

@@ -21,11 +21,11 @@ from provisioner.actions.status.read import add_certificate_status
 from provisioner.errors import ProvisionError
 from provisioner.facts.host_facts import HostFacts
 from provisioner.phases.issue_certificates import (
+    ensure_installable,
     host_files,
     hosts_with_certificates,
     issue_certificates,
     pending_certificates,
-    replace_outdated_copies,
 )
 from provisioner.phases.revoke_certificates import LIST, revoke_host
 from provisioner.phases.served_certificates import record_served_certificates
@@ -212,9 +212,25 @@ def test_outdated_copy_is_never_sent_to_a_host(spec, tmp_path, is_installed, was
         sent_certificates={path: hashlib.sha256(stored if was_sent else b"from a newer state").hexdigest()},
     )
 
-    replace_outdated_copies(spec, spec.hosts[0], facts, tmp_path, NOW + dt.timedelta(days=200))
+    ensure_installable(spec, spec.hosts[0], facts, tmp_path, NOW + dt.timedelta(days=200))
 
     assert (copy.read_bytes() == stored) == (is_installed and was_sent)
+
+
+@pytest.mark.parametrize("earlier_address", ["", "10.89.0.99"])
+def test_a_host_that_takes_over_a_service_gets_valid_certificates_for_it(spec, tmp_path, earlier_address) -> None:
+    issue_certificates(spec, tmp_path, NOW)
+    host = dataclasses.replace(spec.hosts[0], monitors=True)
+    if earlier_address:  # it ran the service before
+        moved = dataclasses.replace(host, address=earlier_address)
+        issue_certificates(dataclasses.replace(spec, hosts=(moved,)), tmp_path, NOW)
+        issue_certificates(spec, tmp_path, NOW)
+    spec = dataclasses.replace(spec, hosts=(host, *spec.hosts[1:]))
+    assert pending_certificates(spec, tmp_path, NOW)
+
+    ensure_installable(spec, host, HostFacts(), tmp_path, NOW)
+
+    assert pending_certificates(spec, tmp_path, NOW) == []
 
 
 def test_ca_whose_key_is_stored_elsewhere_is_not_replaced(spec, tmp_path) -> None:

@@ -37,7 +37,7 @@ from tests.operators.properties import (
 from tests.operators.simulated import packages, releases, shell
 from tests.operators.simulated.seams import replaced
 from tests.operators.simulated.site import simulated_site
-from tests.operators.simulated.world import AUTHORIZED_KEYS, NODES, NotSimulatedError, World
+from tests.operators.simulated.world import AUTHORIZED_KEYS, METRICS, NODES, NotSimulatedError, World
 from tests.operators.site import KILLED
 from tests.operators.windows import WindowFault, open_window, run_window
 
@@ -82,6 +82,38 @@ def test_replacing_the_only_master_resumes_after_its_member_was_removed(tmp_path
 
     assert any("killed after etcd/remove sim-1" in line for line in team.log)
     assert team.hosts() == ["sim-2"]
+
+
+def metrics_of(site, host):
+    return site._world.named(host).text(METRICS)
+
+
+@pytest.mark.parametrize("killed_at", ["did clients", "begun prometheus", "did prometheus", "did sim-1/clean"])
+def test_prometheus_and_its_metrics_pass_to_the_next_master(killed_at, tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, [Step("switch_monitoring")], size=(3, 0))
+
+        assert team.run(["nodes", "replace", "sim", "sim-1"], killed_at).exit_code == KILLED
+        team.succeed("nodes", "replace", "sim", "sim-1")
+
+        assert team.succeed("status", "sim").events[-1]["monitoring"]["fault"] == ""
+        assert metrics_of(site, "sim-2") == "sim-1"
+
+
+def test_a_replacement_that_failed_for_lack_of_certificates_finishes(tmp_path):
+    """Release 0.6.0 left clusters in this state."""
+    replace = ["nodes", "replace", "sim", "sim-1", "--dead"]
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, [Step("switch_monitoring")], size=(3, 0))
+        site.power_off("sim-1")
+        with replaced("provisioner.phases.issue_certificates:ensure_installable", lambda *_: None):
+            assert "prometheus.crt" in str(team.run(replace))
+
+        team.succeed(*replace)
+
+        assert team.succeed("status", "sim").events[-1]["monitoring"]["fault"] == ""
+        assert metrics_of(site, "sim-2") == "sim-2"
+        team.succeed("upgrade", "sim", f"--to={site.other_release(0)}")
 
 
 @pytest.mark.parametrize(("size", "command"), [((1, 0), "replace_host"), ((1, 1), "remove_worker")])

@@ -20,11 +20,12 @@ monitoring_node_jobs:
   - {job: kube-proxy, path: /metrics/kube-proxy}
   - {job: kube-dns, path: /metrics/cluster-dns}
   - {job: node-exporter, path: /metrics/node-exporter}
+  # These run on all nodes or on none.
+  - {job: ingress, path: /metrics/ingress}
+  - {job: log-shipper, path: /metrics/log-shipper}
 # Proxied endpoints of services that run on only some nodes. `hosts` is the name of their list.
 monitoring_some_nodes_jobs:
   - {job: etcd, path: /metrics/etcd, hosts: etcd}
-  - {job: ingress, path: /metrics/ingress, hosts: ingress}
-  - {job: log-shipper, path: /metrics/log-shipper, hosts: log_shippers}
 # The sample limit per Pod. A scrape with more samples is dropped.
 monitoring_pod_samples: 5000
 # Ignore the short-lived interfaces and mounts of Pods, which cAdvisor's metrics cover.

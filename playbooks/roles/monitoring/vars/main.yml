@@ -29,15 +29,11 @@ monitoring_files:
     content: "{{ lookup('ansible.builtin.file', 'roles/monitoring/files/records.yml') }}\n"
   - path: /etc/kubernetes/monitoring/web.yml
     content: "{{ lookup('hanse_template', 'web.yml.j2') }}"
-  # Prometheus reloads these files when hosts are added or removed.
+  # Prometheus reloads these files when masters are added or removed. The API server lists the nodes.
   - path: /etc/kubernetes/monitoring/masters.json
     content: "{{ lookup('hanse_template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.masters}) }}"
   - path: /etc/kubernetes/monitoring/etcd.json
     content: "{{ lookup('hanse_template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.etcd}) }}"
-  - path: /etc/kubernetes/monitoring/ingress.json
-    content: "{{ lookup('hanse_template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.ingress}) }}"
-  - path: /etc/kubernetes/monitoring/log_shippers.json
-    content: "{{ lookup('hanse_template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.log_shippers}) }}"
   - path: /etc/kubernetes/monitoring/application_alerts.yml
     content: "{{ lookup('ansible.builtin.file', 'roles/monitoring/files/application_alerts.yml') }}\n"
 monitoring_offsite_files:
