@@ -9,7 +9,7 @@ import boto3
 import pytest
 
 from cluster.controller_manager.cloud.aws import CLUSTER_TAG, AwsCloud
-from cluster.controller_manager.cloud.provider import PROXY_HEALTH, Balancer, HealthCheck, Port
+from cluster.controller_manager.cloud.provider import PROXY_HEALTH, Balancer, HealthCheck, Port, UnenforceableError
 from provisioner.machines.aws.identity import control_policy
 from tests.moto_server import moto_server, simulate
 
@@ -95,16 +95,20 @@ def test_load_balancer_is_created_updated_and_fully_deleted(account: list[str]) 
     assert state() == {
         "listeners": {(80, "TCP"), (443, "TCP")},
         "targets": {"tcp-80", "tcp-443"},
-        "open": {(port, source) for port in (30080, 30443) for source in ("192.0.2.0/24", "10.1.0.0/16")}
-        | {(10256, "10.1.0.0/16")},
+        "open": {(30080, "192.0.2.0/24"), (30443, "192.0.2.0/24"), (10256, "10.1.0.0/16")},
     }
     made = len(calls)
     cloud.ensure_balancer(wanted)
     assert all(":Describe" in call for call in calls[made:])
 
+    name = cloud.ensure_balancer(dataclasses.replace(wanted, sources=("0.0.0.0/0",)))
+    assert (30443, "10.1.0.0/16") in state()["open"]
+    assert cloud.ensure_balancer(UnenforceableError("", wanted).closed) == name
+    assert state() == {"listeners": set(), "targets": set(), "open": {(10256, "10.1.0.0/16")}}
+
     cloud.ensure_balancer(other)
-    cloud.ensure_balancer(dataclasses.replace(wanted, ports=(WEB,), nodes=frozenset(account[:1]), sources=()))
-    assert (30443, "10.1.0.0/16") not in state()["open"]
+    cloud.ensure_balancer(dataclasses.replace(wanted, ports=(WEB,), nodes=frozenset(account[:1])))
+    assert {port for port, _ in state()["open"]} == {30080, 31000, 10256}
     cloud.remove_balancer("5678")
     assert (10256, "10.1.0.0/16") in state()["open"]
     cloud.remove_balancer("1234")

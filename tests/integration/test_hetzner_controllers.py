@@ -153,6 +153,16 @@ def test_the_controllers_use_the_current_token_of_the_secret(project, cluster, n
             address = balancer["public_net"]["ipv4"]["ip"]
             assert stored["status"]["loadBalancer"]["ingress"] == [{"ip": address, "ipMode": "Proxy"}]
 
+            for ranges, ports in ((["192.0.2.0/24"], []), ([], [80])):
+                [stored] = api.list(resources.SERVICES)
+                await api.update(
+                    resources.SERVICES, {**stored, "spec": {**stored["spec"], "loadBalancerSourceRanges": ranges}}
+                )
+                await asyncio.sleep(40)
+                [balancer] = project.of("load_balancers").values()
+                assert [each["listen_port"] for each in balancer["services"]] == ports
+                assert balancer["public_net"]["ipv4"]["ip"] == address
+
             await api.delete(resources.SERVICES, "default", "web")
             await asyncio.sleep(5)
             assert (api.list(resources.SERVICES), project.of("load_balancers")) == ([], {})

@@ -15,7 +15,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from cluster.controller_manager.cloud.balancer_annotations import PREFIX, PRESERVE_CLIENT_IP, read_balancer
-from cluster.controller_manager.cloud.provider import PROXY_HEALTH, Balancer, CloudError, Port
+from cluster.controller_manager.cloud.provider import EVERYWHERE, PROXY_HEALTH, Balancer, CloudError, Port
 from cluster.machinery.objects import Object
 from cluster.net.aws_subnets import public_subnets
 
@@ -270,17 +270,19 @@ class AwsCloud:
 
     def _open(self, wanted: Balancer, vpc: str) -> None:
         """
-        Open the node ports to the allowed sources, and the node and health check ports to the VPC.
+        Open the node ports to the allowed sources, and the ports of health checks to the VPC.
 
-        Health checks come from the VPC, as does all traffic when client IPs are not preserved.
+        Without a restriction, the node ports are open to the VPC too: it is the source if client IPs are not preserved.
         """
         blocks = self._ec2.describe_vpcs(VpcIds=[vpc])["Vpcs"][0]["CidrBlockAssociationSet"]
         networks = {block["CidrBlock"] for block in blocks if block["CidrBlockState"]["State"] == "associated"}
         health = {("tcp", int(wanted.health.port), network) for network in networks if wanted.health.port.isdecimal()}
         rules: set[_Rule] = set() if wanted.health.port == PROXY_HEALTH else set(health)
+        is_restricted = EVERYWHERE not in wanted.sources and wanted.health.port.isdecimal()
+        sources = {*wanted.sources} if is_restricted else {*networks, *wanted.sources}
         for port in wanted.ports:
             protocol = "udp" if port.protocol == "UDP" else "tcp"
-            rules |= {(protocol, port.node_port, source) for source in {*networks, *wanted.sources}}
+            rules |= {(protocol, port.node_port, source) for source in sources}
         for group in self._groups():
             self._revoke(group, _rules_of(group, wanted.uid) - rules, wanted.uid)
             existing = {rule for rule, _ in _all_rules(group)}  # AWS rejects duplicate rules

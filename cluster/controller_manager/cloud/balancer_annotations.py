@@ -6,7 +6,14 @@ Source: cloud-provider-aws, docs/service_controller.md.
 
 from collections.abc import Iterable, Mapping
 
-from cluster.controller_manager.cloud.provider import PROXY_HEALTH, Balancer, HealthCheck, Port
+from cluster.controller_manager.cloud.provider import (
+    EVERYWHERE,
+    PROXY_HEALTH,
+    Balancer,
+    HealthCheck,
+    Port,
+    UnenforceableError,
+)
 from cluster.controller_manager.pods import condition
 from cluster.machinery.objects import Object
 from cluster.net.families import IPV4
@@ -17,7 +24,8 @@ EXTERNALLY_MANAGED_TYPES = ("external", "nlb-ip")
 """Types that belong to the AWS Load Balancer Controller."""
 EXCLUDED = "node.kubernetes.io/exclude-from-external-load-balancers"
 PRESERVE_CLIENT_IP = "preserve_client_ip.enabled"
-_TRUE = ("true", "0.0.0.0/0", "yes")
+_RESTRICTIONS = ("security-groups", "security-group-prefix-lists")
+"""Annotations with which other controllers limit the clients."""
 
 
 def is_wanted(service: Object) -> bool:
@@ -36,26 +44,31 @@ def read_balancer(service: Object, nodes: Iterable[Object]) -> Balancer:
     annotations = Annotations(service, PREFIX)
     spec, metadata = service["spec"], service["metadata"]
     ports = _ports(spec.get("ports") or (), annotations)
-    is_internal = annotations.text("scheme") == "internal" or annotations.text("internal").lower() in _TRUE
+    if (scheme := annotations.text("scheme")) not in ("", "internal", "internet-facing"):
+        raise ValueError(f"{PREFIX}scheme must be internal or internet-facing, got {scheme!r}")
+    is_internal = scheme == "internal" or annotations.text("internal").lower() not in ("", "false")
+    ranges = source_ranges(service, IPV4)  # these load balancers are IPv4-only
+    sources = (EVERYWHERE,) if ranges is None else ranges
     target = annotations.pairs("target-group-attributes")
     if target.get(PRESERVE_CLIENT_IP) == "false" and all(port.protocol == "UDP" for port in ports):
         raise ValueError(f"{PREFIX}target-group-attributes cannot disable {PRESERVE_CLIENT_IP} for UDP")
-    if is_internal:  # otherwise hairpin connections to a Pod's own node hang
+    if EVERYWHERE not in sources:  # the nodes' security group enforces them, so it must see the clients
+        target = {PRESERVE_CLIENT_IP: "true", **target}
+    elif is_internal:  # otherwise hairpin connections to a Pod's own node hang
         target = {PRESERVE_CLIENT_IP: "false", **target}
     if proxy := annotations.text("proxy-protocol"):
         if proxy != "*":
             raise ValueError(f"{PREFIX}proxy-protocol must be *, got {proxy!r}")
         target = {"proxy_protocol_v2.enabled": "true", **target}
-    sources = source_ranges(service, IPV4)  # these load balancers are IPv4-only
     crossing = annotations.text("cross-zone-load-balancing-enabled")
-    return Balancer(
+    balancer = Balancer(
         uid=metadata["uid"],
         service=f"{metadata['namespace']}/{metadata['name']}",
         ports=ports,
         nodes=target_ids(nodes),
         health=_health(spec, annotations),
         is_internal=is_internal,
-        sources=("0.0.0.0/0",) if sources is None else sources,
+        sources=sources,
         subnets=annotations.items("subnets"),
         certificate=annotations.text("ssl-cert"),
         tls_policy=annotations.text("ssl-negotiation-policy"),
@@ -63,6 +76,11 @@ def read_balancer(service: Object, nodes: Iterable[Object]) -> Balancer:
         target_attributes=target,
         tags=annotations.pairs("additional-resource-tags"),
     )
+    if restriction := next(filter(annotations.text, _RESTRICTIONS), ""):
+        raise UnenforceableError(f"{PREFIX}{restriction} cannot be enforced, so use loadBalancerSourceRanges", balancer)
+    if EVERYWHERE not in sources and target[PRESERVE_CLIENT_IP] != "true":
+        raise UnenforceableError(f"loadBalancerSourceRanges cannot be enforced without {PRESERVE_CLIENT_IP}", balancer)
+    return balancer
 
 
 def is_eligible_target(node: Object) -> bool:

@@ -7,7 +7,7 @@ Source: hcloud-cloud-controller-manager, internal/annotation/load_balancer.go.
 from collections.abc import Iterable
 
 from cluster.controller_manager.cloud.balancer_annotations import Annotations, health_port, node_port, target_ids
-from cluster.controller_manager.cloud.provider import Balancer, HealthCheck, Port
+from cluster.controller_manager.cloud.provider import Balancer, HealthCheck, Port, UnenforceableError
 from cluster.machinery.objects import Object
 from cluster.net.families import FAMILIES
 from cluster.net.source_ranges import source_ranges
@@ -31,7 +31,7 @@ def read_balancer(service: Object, nodes: Iterable[Object]) -> Balancer:
     spec, metadata = service["spec"], service["metadata"]
     annotations = Annotations(service, PREFIX)
     _reject_unsupported(service, annotations)
-    return Balancer(
+    balancer = Balancer(
         uid=metadata["uid"],
         service=f"{metadata['namespace']}/{metadata['name']}",
         ports=tuple(Port(port=port["port"], node_port=node_port(port), protocol="TCP") for port in spec["ports"]),
@@ -44,6 +44,9 @@ def read_balancer(service: Object, nodes: Iterable[Object]) -> Balancer:
             "algorithm-type": _choice(annotations, "algorithm-type", "round_robin", "least_connections"),
         },
     )
+    if any(source_ranges(service, family) for family in FAMILIES):
+        raise UnenforceableError("loadBalancerSourceRanges cannot be enforced: Hetzner has no such filter", balancer)
+    return balancer
 
 
 def _reject_unsupported(service: Object, annotations: Annotations) -> None:
@@ -56,8 +59,6 @@ def _reject_unsupported(service: Object, annotations: Annotations) -> None:
         raise ValueError(f"{PREFIX}location cannot be combined with network-zone")
     if _flag(annotations, "disable-private-ingress") and _flag(annotations, "disable-public-network"):
         raise ValueError(f"{PREFIX}disable-private-ingress cannot be combined with disable-public-network")
-    if any(source_ranges(service, family) for family in FAMILIES):
-        raise ValueError("loadBalancerSourceRanges cannot be enforced: Hetzner load balancers accept all clients")
     if service["spec"].get("loadBalancerIP"):
         raise ValueError("loadBalancerIP is not supported: Hetzner chooses the address")
     for port in service["spec"]["ports"]:

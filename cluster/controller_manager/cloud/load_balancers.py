@@ -10,7 +10,7 @@ from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.cloud.balancer_annotations import is_eligible_target, is_wanted
 from cluster.controller_manager.cloud.known_clouds import open_cloud
-from cluster.controller_manager.cloud.provider import Balancer, CloudError
+from cluster.controller_manager.cloud.provider import Balancer, CloudError, UnenforceableError
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.endpoints.load_balancer import BALANCED
 from cluster.controller_manager.pods import condition
@@ -71,7 +71,9 @@ class CloudLoadBalancerController:
             wanted = cloud.read_balancer(service, self._nodes.list())
         except ValueError as error:
             self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"Error syncing load balancer: {error}")
-            return None
+            if not (isinstance(error, UnenforceableError) and has_finalizer):
+                return None
+            wanted = error.closed
         now, known = asyncio.get_running_loop().time(), self._applied.get(wanted.uid)
         if known and known[0] == wanted and now < known[1] and _ingress(service):
             return Requeue(known[1] - now)

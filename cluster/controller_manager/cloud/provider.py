@@ -5,12 +5,13 @@ On AWS, a master authenticates with its instance role. Hetzner has no roles, so 
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 
 from cluster.machinery.objects import Object
 from cluster.settings import PROXY_HEALTHZ_PORT
 
+EVERYWHERE = "0.0.0.0/0"
 PROXY_HEALTH = str(PROXY_HEALTHZ_PORT)
 """The port of kube-proxy's health endpoint on every node."""
 
@@ -59,7 +60,7 @@ class Balancer:
     """The providerIDs of the target nodes."""
     health: HealthCheck
     is_internal: bool = False
-    sources: tuple[str, ...] = ("0.0.0.0/0",)
+    sources: tuple[str, ...] = (EVERYWHERE,)
     """The allowed source CIDRs."""
     subnets: tuple[str, ...] = ()
     """The subnets to use; empty for the nodes' subnets."""
@@ -69,6 +70,15 @@ class Balancer:
     """Load balancer attributes."""
     target_attributes: Mapping[str, str] = field(default_factory=dict)
     tags: Mapping[str, str] = field(default_factory=dict)
+
+
+class UnenforceableError(ValueError):
+    """The Service restricts its clients in a way that the load balancer cannot enforce."""
+
+    def __init__(self, message: str, balancer: Balancer) -> None:
+        super().__init__(f"{message}; the load balancer accepts no connections")
+        self.closed = replace(balancer, ports=())
+        """It keeps the address of an existing load balancer."""
 
 
 class Cloud(Protocol):

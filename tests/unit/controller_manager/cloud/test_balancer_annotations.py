@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from cluster.controller_manager.cloud.balancer_annotations import PREFIX, is_wanted, read_balancer
-from cluster.controller_manager.cloud.provider import Balancer
+from cluster.controller_manager.cloud.provider import Balancer, UnenforceableError
 from cluster.machinery.objects import Object
 
 
@@ -68,6 +68,37 @@ def test_internal_balancer_does_not_preserve_client_ips_by_default() -> None:
 
     assert read({"scheme": "internal"}).target_attributes == {"preserve_client_ip.enabled": "false"}
     assert read(reported).target_attributes == {"preserve_client_ip.enabled": "true"}
+
+
+@pytest.mark.parametrize(("value", "is_internal"), [("10.0.0.0/16", True), ("1", True), ("False", False), ("", False)])
+def test_any_value_but_false_makes_a_balancer_internal(value: str, is_internal: bool) -> None:
+    assert read({"internal": value}).is_internal == is_internal
+
+
+def test_an_unknown_scheme_does_not_make_a_balancer_public() -> None:
+    with pytest.raises(ValueError, match="must be internal or internet-facing"):
+        read({"scheme": "Internal"})
+
+
+def test_internal_balancer_with_source_ranges_preserves_client_ips() -> None:
+    balancer = read({"scheme": "internal"}, loadBalancerSourceRanges=["10.1.0.0/16"])
+
+    assert balancer.target_attributes == {"preserve_client_ip.enabled": "true"}
+
+
+@pytest.mark.parametrize(
+    ("annotations", "spec"),
+    [
+        ({"security-groups": "sg-1"}, {}),
+        ({"security-group-prefix-lists": "pl-1"}, {}),
+        ({"target-group-attributes": "preserve_client_ip.enabled=false"}, {"loadBalancerSourceRanges": ["10.0.0.0/8"]}),
+    ],
+)
+def test_a_restriction_that_cannot_be_enforced_closes_the_balancer(annotations: dict[str, str], spec: Any) -> None:
+    with pytest.raises(UnenforceableError, match="cannot be enforced") as raised:
+        read(annotations, **spec)
+
+    assert raised.value.closed.ports == ()
 
 
 def test_services_of_other_controllers_are_ignored() -> None:
