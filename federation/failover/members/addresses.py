@@ -32,7 +32,8 @@ async def read_shared_fate(
 ) -> list[Finding]:
     """Return what a failover needs, and would be lost with the cluster. Raises ApiError."""
     nodes, services = (await list_all(member, NODES), await list_all(member, SERVICES)) if member else ([], [])
-    servers = await _resolved(urlsplit(server).hostname or "" for server in servers_of(cluster["spec"]))
+    urls = servers_of(cluster["spec"]) if "serverAddressByClientCIDRs" in cluster["spec"] else ()  # none in pull mode
+    servers = await _resolved(urlsplit(url).hostname or "" for url in urls)
     machines = {*servers, *_node_addresses(nodes)}
     others = [node for nodes in await asyncio.gather(*map(_standby_nodes, standbys)) for node in nodes]
     site = SiteAddresses(
