@@ -1,16 +1,21 @@
-"""Finds out what a key may do by sending requests, because S3 cannot be asked. Each function raises BucketError."""
+"""Finds out what a key may do by sending requests, because S3 cannot be asked. Functions raise BucketError."""
 
 import asyncio
+import itertools
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 from http import HTTPStatus
+from urllib.parse import urlsplit
 
 from cluster.backups.presigning import presigned
-from cluster.backups.repository import Bucket
+from cluster.backups.repository import REGION, Bucket
+from cluster.backups.waiting import for_each
 from cluster.clock import utc_now
 from cluster.fencing import bucket as s3
 from cluster.fencing.bucket import BucketError, content_md5
 from cluster.fencing.trial import SAME_KEY_SECONDS
+from cluster.net.buckets import provider_of
 
 NO_NAMESPACE = "hanse.absent"
 """The name of a namespace has no dot, so no policy for one names this prefix."""
@@ -33,6 +38,54 @@ async def reaches(bucket: Bucket, namespace: str) -> bool:
             raise
         return False
     return True
+
+
+async def reaches_other(own: Bucket, other: Bucket, namespace: str) -> bool:
+    """
+    Return whether the key of `own` may read the namespace's repository in `other`. Raises BucketError.
+
+    A tenant chooses its URL, and must not learn the ID of another key. So a request goes only to the key's own endpoint
+    or provider. Another endpoint may be a second name of that server, which then has the repository.
+    """
+    (endpoint, *_), (other_endpoint, name, prefix) = own.parts, other.parts
+    if endpoint == other_endpoint:
+        return await reaches(replace(own, url=other.url), namespace)
+    if provider_of(endpoint) and provider_of(other_endpoint):
+        if provider_of(endpoint) != provider_of(other_endpoint):
+            return False
+        url = f"https://{urlsplit(other_endpoint).hostname}/{name}/{prefix}".rstrip("/")
+        return await reaches(replace(own, url=url, variables={**own.variables, REGION: ""}), namespace)
+    try:
+        if await has_repository(replace(own, url=f"{endpoint}/{name}/{prefix}".rstrip("/")), namespace):
+            return True
+    except BucketError as error:
+        if not is_out_of_reach(error):
+            raise
+        return False
+    if not await has_repository(other, namespace):
+        raise BucketError("the repository does not exist yet, so its endpoint may be that of the same server")
+    return False
+
+
+async def neighbors(bucket: Bucket, namespace: str) -> list[str]:
+    """Return other namespaces whose repositories the key finds next to this one's, whichever cluster writes them."""
+    endpoint, name, prefix = bucket.parts
+    listing = {"delimiter": "/", "list-type": "2", "max-keys": "100"} | ({"prefix": prefix} if prefix else {})
+    try:
+        page = await _request(replace(bucket, url=f"{endpoint}/{name}"), "GET", "", arguments=listing, most=2**17)
+    except BucketError as error:
+        if not is_out_of_reach(error):
+            raise
+        return []
+    folders = re.findall(
+        r"<CommonPrefixes>\s*<Prefix>(?:[^<]*/)?([-a-z0-9]+)/<", (page or b"").decode(errors="replace")
+    )
+    others = sorted(set(folders) - {namespace})
+
+    async def is_readable(other: str) -> bool:
+        return await reaches(bucket, other) and await has_repository(bucket, other)
+
+    return list(itertools.compress(others, await for_each(others, is_readable)))
 
 
 def is_out_of_reach(error: BucketError) -> bool:
@@ -79,12 +132,17 @@ async def try_key(bucket: Bucket, namespace: str) -> None:
 
 
 async def _request(
-    bucket: Bucket, method: str, name: str, body: bytes = b"", arguments: Mapping[str, str] | None = None
+    bucket: Bucket,
+    method: str,
+    name: str,
+    body: bytes = b"",
+    arguments: Mapping[str, str] | None = None,
+    most: int = s3.MAX_BYTES,
 ) -> bytes | None:
     async def send(region: str) -> bytes | None:
         headers = {"content-md5": content_md5(body)} if body else {}
         url = presigned(bucket, method, name, utc_now(), headers, region, arguments=arguments)
-        return await s3.request(method, url, bucket.ca, body)
+        return await s3.request(method, url, bucket.ca, body, most=most)
 
     try:
         return await send("")

@@ -60,7 +60,7 @@ from cluster.backups.privileges import (
     untrusted_labels,
 )
 from cluster.backups.provided_volumes import require_new_volumes
-from cluster.backups.repository import Repository
+from cluster.backups.repository import PASSWORD, Repository
 from cluster.backups.saved_objects import SavedObjects, restore_objects
 from cluster.backups.selection import list_all
 from cluster.backups.service_names import uses_of_original
@@ -200,6 +200,7 @@ async def restore_application(
         skipped = await _reject_privileged(client, [*shared, *record.objects], request)
         _drop_namespace_labels(shared, report)
     wanted = [_suspended(obj) for obj in (*shared, *record.objects) if obj not in skipped]
+    wanted = _without_repository_keys(wanted, request, report)
     await create_objects(client, [obj for obj in shared if obj["kind"] in ("Namespace", _CLASSES.kind)], namespace)
     if privileged and await allow_privileged_pods(client, namespace, record.objects):
         report(f"{WARNING}namespace {namespace} now has the Pod Security level privileged, which its workloads need")
@@ -330,6 +331,17 @@ async def _warn_of_copies(
     if request.namespace != request.source_namespace:
         for use in uses_of_original(copies, request.source_namespace):
             report(f"{WARNING}{use}, so the copy can change the original's data. Edit that, or use --preview.")
+
+
+def _without_repository_keys(objects: list[Object], request: RestoreRequest, report: Report) -> list[Object]:
+    """Return the objects without the Secrets with which a copy could read and delete the original's backups."""
+    if request.namespace == request.source_namespace:
+        return objects
+    keys = [obj for obj in objects if kind_of(obj) == "Secret" and PASSWORD in (obj.get("data") or {})]
+    for secret in keys:
+        why = f"it opens the backups of {request.source_namespace}"
+        report(f"{title_of(secret)} is left out, because {why}. `provision backup schedule` creates one for the copy.")
+    return [obj for obj in objects if obj not in keys]
 
 
 def _suspended(obj: Object) -> Object:

@@ -131,13 +131,15 @@ class Response:
         return _rejection(self)
 
 
-async def request(method: str, url: str, ca: str, body: bytes = b"", *, stamped: bool = False) -> bytes | None:
+async def request(
+    method: str, url: str, ca: str, body: bytes = b"", *, stamped: bool = False, most: int = MAX_BYTES
+) -> bytes | None:
     """
     Return the start of the object, or None if there is none. A write returns its version, if any. Raises BucketError.
 
     `stamped` appends the server's record of the write, so that an object differs from an earlier one with its content.
     """
-    response = await send(method, url, ca, body)
+    response = await send(method, url, ca, body, most=most)
     if response.status == HTTPStatus.NOT_FOUND and method != "PUT" and response.code != "NoSuchBucket":
         return None
     if response.status != HTTPStatus.OK and (method, response.status) != ("DELETE", HTTPStatus.NO_CONTENT):

@@ -77,6 +77,7 @@ def _installation(home: homes.Home, report: Callable[[str], None]) -> Installati
     metavar="s3:URL",
     help="Bucket for the backups, with $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY. The first becomes the default.",
 )
+@click.option("--share-keys", is_flag=True, help="Accept a key with which namespaces can delete each other's backups.")
 @click.option("--cacert", metavar="FILE", help="CA certificate of the bucket's server.")
 @click.option(
     "--notify",

@@ -125,7 +125,7 @@ def test_lost_contents_are_reported_and_restored_and_damage_is_found(database, c
     store = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "store"}, "spec": spec}
     source.kubectl("create", "-f", "-", stdin=json.dumps(store))
     source.sh("head -c 3000000 /dev/urandom > /data/table")
-    source.backup("schedule", "--cron=@yearly", "--keep-last=1")
+    source.backup("schedule", "--cron=@yearly", "--keep-last=1", "--share-keys")
     good = source.wait_for_reason("Checked")["lastBackup"]["name"]
 
     def edit(**spec):

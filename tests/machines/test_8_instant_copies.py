@@ -196,7 +196,7 @@ def test_schedule_confirms_the_backup_of_an_idle_claim_until_it_changes(cluster,
 
     with minio(tmp_path) as endpoint, strict_bucket(endpoint, (), gateway_of(cluster)) as bucket:
         idle = Database(cluster, "idle", f"s3:{bucket.url}/{BUCKET}").install(IDLE)
-        idle.backup("schedule", "--cron=@every 1s", "--keep-last=5")
+        idle.backup("schedule", "--cron=@every 1s", "--keep-last=5", "--share-keys")
         assert idle.wait_for_reason("Checked")["consistency"] == "Instant"
         first = confirmed(0)
         bucket.answers.clear()

@@ -101,7 +101,7 @@ def test_rebuild_restores_the_claims_that_have_backups_and_names_the_others(owne
     for namespace in CLASSES:
         in_database(owner, namespace, "echo first > /data/row")
     for namespace in SCHEDULED:
-        options = f"--repository={repository}", "--cron=@yearly", "--keep-last=1"
+        options = f"--repository={repository}", "--cron=@yearly", "--keep-last=1", "--share-keys"
         owner.provision("backup", "schedule", NAME, "-n", namespace, *options)
     for namespace in SCHEDULED:
         owner.kubectl("-n", namespace, "wait", "backupschedule/backup", "--for=condition=Ready", "--timeout=180s")
@@ -150,7 +150,9 @@ def test_the_claim_of_a_dead_worker_is_restored_on_another_node(owner, repositor
     owner.kubectl("create", "namespace", "site")
     owner.kubectl("-n", "site", "create", "-f", "-", stdin=DATABASE % (WEB, "local"))
     in_database(owner, "site", "echo on the worker > /data/row")
-    owner.provision("backup", "schedule", NAME, "-n", "site", f"--repository={repository}", "--cron=@yearly")
+    owner.provision(
+        "backup", "schedule", NAME, "-n", "site", f"--repository={repository}", "--cron=@yearly", "--share-keys"
+    )
     owner.kubectl("-n", "site", "wait", "backupschedule/backup", "--for=condition=Ready", "--timeout=180s")
     assert "still up" in owner.try_provision("backup", "restore-lost", NAME, f"--dead={worker}").err
     owner.provision("machines", "kill", NAME, worker)

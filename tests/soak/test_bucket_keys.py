@@ -143,6 +143,8 @@ def test_shared_keys_are_named_narrowed_and_replaced(store):
     assert warning in store.protect("blog")
     assert warning in str(store.operator.json("status")["dataWarnings"])
     assert "run `federate bucket-keys --issue blog`" in store.federate("bucket-keys")
+    assert "Run `federate bucket-keys --issue blog` first" in store.protect("news", code=2)
+    assert warning in str(store.operator.json("upgrade", "--dry-run")["new_defaults"])
 
     assert f"Do not revoke the key {store.name}" in store.federate("bucket-keys", "--issue", "blog")
     store.assert_denied("blog", "edge")
@@ -170,7 +172,10 @@ def test_a_user_creates_the_keys_where_the_server_issues_none(store):
     policy["Statement"].append({"Effect": "Deny", "Action": ["admin:*"]})
     wide = store.user(json.dumps(policy))
     store.federate("bucket-keys", "--replace", "--default", f"--bucket={store.url}", key=wide)
-    assert "also reaches the backups of mail." in store.protect("mail-2")
+    assert "would get a key that can delete the backups of mail" in store.protect("mail-2", code=2)
+    assert "also reaches the backups of mail." in store.protect("mail-2", "--share-keys")
+    output = store.protect("mail-3", key=store.own_user("mail-3"), code=2)
+    assert "could be deleted with the key in mail-2" in output
     store.back_up("mail-2")
     assert "bucket-keys --policy mail-2" in store.federate("bucket-keys", "--issue", "mail-2", code=2)
 

@@ -8,10 +8,12 @@ from string import Template
 
 import pytest
 from botocore.exceptions import ClientError
+from click.testing import CliRunner
 
+from cluster.api.resources import SECRETS
 from cluster.backups.backup import BackupRequest
 from cluster.backups.errors import BackupError
-from cluster.backups.repository import KEY_ID, SECRET_KEY, Repository
+from cluster.backups.repository import KEY_ID, PASSWORD, SECRET_KEY, Repository
 from cluster.backups.restic import NO_REPOSITORY
 from cluster.clock import utc_now
 from cluster.fencing import trial
@@ -19,6 +21,7 @@ from cluster.fencing.bucket import BucketError
 from cluster.fencing.witness import REVOCATION, TermObjects
 from cluster.snapshots.s3 import S3Access, new_client
 from federation.host.protection.keys.choice import bucket_at
+from provisioner.cli.backup.commands import backup
 from provisioner.cli.backup.schedule_objects import apply_schedule
 from tests.docs.guides import guide
 from tests.s3_server import GARAGE_KEYS, garage, garage_command, seaweedfs, weed_shell
@@ -140,10 +143,49 @@ def test_a_bucket_for_each_namespace_is_narrow_until_a_key_reaches_another(serve
     plan = commands.protect(wiki, f"--bucket={server.url(wiki)}", "--dry-run", key=key)
     assert f"also reaches the backups of {shop}" in plan
 
+    output = commands.federate("bucket-keys", "--replace", shop, key=key, code=2)
+    assert f"would get a key that can delete the backups of {wiki}" in output
+
     server.share(shop, f"{shop}-2", new := server.create(f"{shop}-2"))
     commands.federate("bucket-keys", "--replace", shop, key=new)
     assert commands.secret(shop)[KEY_ID] == new[KEY_ID]
     assert commands.restic(shop, "dump", "latest", "stdin") == shop
+
+
+@pytest.mark.parametrize("name", ["Garage", "SeaweedFS"])
+def test_a_second_namespace_gets_no_key_to_the_backups_of_the_first(servers, commands, name):
+    server, (first, second) = servers[name], (f"{each}-{name.lower()}" for each in ("first", "second"))
+    url, key = f"--bucket={server.url(first)}", server.create(first)
+    assert f"delete the backups of {second}" in commands.protect(first, second, url, key=key, code=2)
+    commands.protect(first, url, key=key)
+    commands.back_up(first)
+    server.share(first, f"{first}-2", other := server.create(f"{first}-2"))
+
+    for options, given in (((), None), ((url,), key), ((url,), other), ((f"{url}/folder",), other)):
+        output = commands.protect(second, *options, key=given, code=2)
+        assert f"namespace {second} would get a key that can delete the backups of {first}" in output
+    assert commands.secret(second) == {}
+    narrow = server.create(f"{first}-3")
+    server.share(f"{first}-3", first, key)
+    assert f"could be deleted with the key in {first}" in commands.protect(second, f"{url}-3", key=narrow, code=2)
+    assert "share the bucket key" in commands.protect(second, "--share-keys", "--dry-run")
+
+    [block] = guide("bucket-keys")[name]
+    advice = commands.protect(second, code=2)
+    for line in re.findall(r"(?m)^(?:garage|s3\.).*?(?= -access_key|$)", block.replace("shop", second)):
+        assert line in advice
+    protect_apart(commands, server, second)
+    assert commands.secret(first)[PASSWORD] != commands.secret(second)[PASSWORD]
+    commands.protect(first, second, "--no-drill", "--dry-run")
+
+
+def test_backups_that_the_federation_does_not_know_count_too(servers, commands):
+    server = servers["Garage"]
+    with server.client(key := server.create("known")) as s3:
+        for name in ("team/deleted/config", "team/photos/cat.jpg"):
+            s3.put_object(Bucket="known", Key=name, Body=b"a")
+    output = commands.protect("known", f"--bucket={server.url('known')}/team", key=key, code=2)
+    assert "can delete the backups of deleted. " in output
 
 
 def test_a_key_that_the_users_of_a_member_can_read_never_becomes_the_default(servers, federation, commands):
@@ -159,10 +201,51 @@ def test_a_key_that_the_users_of_a_member_can_read_never_becomes_the_default(ser
     assert "does not become the default" in protect_apart(commands, server, "team")
     assert "has no bucket" in commands.protect("next", code=2)
     url, key = f"--bucket={server.url('team')}", commands.secret("team")
-    assert "does not become the default" in commands.protect("next", url, "--dry-run", key=key)
+    assert "does not become the default" in commands.protect("next", url, "--dry-run", "--share-keys", key=key)
     output = commands.federate("bucket-keys", "--replace", "--default", url, key=key, code=2)
     assert "the users of namespace team can read the key" in output
     assert commands.default() == {}
+
+
+@pytest.mark.parametrize("name", ["Garage", "SeaweedFS"])
+def test_a_cluster_gives_no_namespace_the_key_or_the_password_of_another(servers, federation, name):
+    server, member = servers[name], federation[1]["west"]
+    one, two = (f"lone-{each}-{name.lower()}" for each in ("one", "two"))
+    member.create_yaml(f"""
+        {{apiVersion: v1, kind: Namespace, metadata: {{name: {one}}}}}\n---
+        {{apiVersion: v1, kind: Namespace, metadata: {{name: {two}}}}}\n---
+        apiVersion: rbac.authorization.k8s.io/v1
+        kind: RoleBinding
+        metadata: {{name: ada, namespace: {two}}}
+        roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: edit}}
+        subjects: [{{apiGroup: rbac.authorization.k8s.io, kind: User, name: ada}}]
+    """)
+
+    def run(verb, namespace, bucket, key, password, *more, code):
+        words = [
+            verb,
+            f"--kubeconfig={member.kubeconfig}",
+            "-n",
+            namespace,
+            f"--repository={server.url(bucket)}",
+            *more,
+        ]
+        words += ["--cron=@yearly", "--no-verify"] if verb == "schedule" else []
+        result = CliRunner().invoke(backup, words, env={**key, PASSWORD: password}, catch_exceptions=False)
+        assert result.exit_code == code, result.output
+        return " ".join(result.output.split())
+
+    wide, own = server.create(one), server.create(two)
+    run("schedule", one, one, wide, one, code=0)
+    assert f"a key that can delete the backups of {one}" in run("schedule", two, one, wide, two, code=1)
+    assert f"password also opens the backups of {one}" in run("schedule", two, two, own, one, code=1)
+    assert f"the users of namespace {two} could read a key" in run("create", two, one, wide, two, code=1)
+    assert member.get(SECRETS, "backup-repository", two) is None
+    run("schedule", two, two, own, two, code=0)
+
+    run("schedule", two, one, wide, one, "--name=shared", "--share-keys", code=0)
+    for namespace, more in ((one, ()), (two, ("--name=shared",))):
+        run("schedule", namespace, one, wide, one, "--keep-last=3", *more, code=0)
 
 
 def test_a_full_bucket_is_named_and_can_still_be_restored(servers, commands):

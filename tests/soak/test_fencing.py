@@ -80,7 +80,7 @@ def assert_nothing_lost(guestbook: Guestbook, writes: list[Write]) -> None:
 
 
 def test_a_user_can_test_the_bucket(guestbook: Guestbook) -> None:
-    schedule = 'provision backup schedule west -n default --repository "$REPOSITORY" --cron @yearly'
+    schedule = 'provision backup schedule west -n default --repository "$REPOSITORY" --cron @yearly --share-keys'
     output = guestbook.terminal.run(
         f"""
         (

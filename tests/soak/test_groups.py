@@ -100,7 +100,7 @@ def test_both_are_protected_after_one_drill(guestbook: Guestbook) -> None:
     alone = terminal.run(f'federate protect {FRONT} --bucket "$REPOSITORY" --dry-run')
     assert f"Deployment {FRONT}/web uses Service {DATA}/db (named in the variable PGHOST)" in alone
 
-    options = f"--bucket \"$REPOSITORY\" --check '{CHECK}' --check-from deployment/web --timeout 240 --yes"
+    options = f"--bucket \"$REPOSITORY\" --share-keys --check '{CHECK}' --check-from deployment/web --timeout 240 --yes"
     print(terminal.run(f"federate protect {FRONT} {DATA} {options}"))
     guestbook.federation.kubectl(
         "-n", FRONT, "create", "ingress", "web", f"--rule={HOST}/*=web:8080,tls=web-tls",

@@ -243,7 +243,7 @@ def test_another_namespace_gets_a_backup_of_its_own(member, monkeypatch):
     target = (EAST, "--namespace=default", f"--repository={member.sites.repository}/own")
     with member.undisturbed():
         member.provision("backup", "create", *target)
-        member.provision("backup", "schedule", *target, "--cron=@yearly")
+        member.provision("backup", "schedule", *target, "--cron=@yearly", "--share-keys")
 
 
 def test_a_worker_is_added_replaced_and_removed(member):

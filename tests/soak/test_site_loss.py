@@ -97,7 +97,7 @@ def test_a_helm_release_is_taken_over_and_converted(guestbook: Guestbook, helm: 
     assert in_notes(east, "echo kept > /files/note; echo $MOTTO") == "first"
     before = containers(east, IN_NOTES)
 
-    print(output := terminal.run("federate protect notes"))
+    print(output := terminal.run("federate protect notes --share-keys"))
 
     assert output.endswith("Namespace notes is Protected.\n")
     assert "--convert gives it instant copies; downtime: a restart of the Pods" in output

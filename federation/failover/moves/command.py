@@ -10,13 +10,14 @@ from typing import Any
 from msgspec.structs import replace
 
 from cluster.api.resources import SECRETS
-from cluster.backups.repository import CA, Repository
+from cluster.backups.repository import CA, Bucket, Repository
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.shared_keys import risk_of_lending
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import DATA_OPERATIONS
 from federation.errors import FederateError, UnreachableError, WrongInputError
@@ -103,6 +104,7 @@ class Command:
             plans = [plan, *[await self._plan_part(part, plan.findings) for part in group]]
             moving = {ref for each in plans for ref in each.record.objects}
             await check_services(plan.findings, self.federation, moving, source, target)
+            plan.findings.blockers += await self._lent_keys([request.namespace, *(part.namespace for part in group)])
             findings = {"blockers": plan.findings.blockers, "warnings": plan.findings.warnings}
             lines = [f"Namespace {part.namespace} moves too, because it is in the same group." for part in group]
             lines += [line for each in plans for line in each.lines() if dry_run]
@@ -116,6 +118,14 @@ class Command:
                 await self._create(request, self.settings, plan.record.templates.origins, group), findings
             )
         return await self._finish(operation, {"blockers": [], "warnings": []})
+
+    async def _lent_keys(self, namespaces: Sequence[str]) -> list[str]:
+        """Return a blocker for each namespace whose users must not see the key, which its copy Pods get."""
+        if self.repository is None or not isinstance(bucket := self.repository.location, Bucket):
+            return []
+        clients = [self.federation, *map(self.connect, (self.request.source, self.request.target))]
+        risks = [await risk_of_lending(bucket, namespace, clients) for namespace in namespaces]
+        return [f"{risk}: use a bucket and a key for only this move, or no --repository" for risk in risks if risk]
 
     async def _plan_part(self, part: Part, findings: Findings) -> Plan:
         """Plan another namespace of the group as the operation will, and add its findings."""

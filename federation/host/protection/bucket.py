@@ -38,6 +38,7 @@ from federation.host.protection.keys.holders import (
     values_of,
 )
 from federation.host.protection.keys.servers import server_warnings
+from federation.host.protection.keys.sharing import require_apart
 from federation.host.protection.keys.users import of_tenants, with_users
 from federation.host.protection.options import Options, rejected
 
@@ -86,6 +87,8 @@ async def plan_repository(
     if not (is_kept or key.issues) and is_federations(values, holders):
         readers = {namespace, *(() if options.bucket else namespaces_reading(values, holders))}
         _require_no_users(key, await with_users(readers, federation, members))
+    if not (options.share_keys or (is_kept and stored.get("url") == url)):
+        await require_apart(key, holders, options.group)
     if options.bucket and not (find(holders, DEFAULT) or key.reach.is_limited_to_prefix):
         readers = namespaces_reading(options.bucket.variables, holders)
         # A tenant may have brought the key, even if its namespace gets an issued one.

@@ -17,6 +17,8 @@ class Options(Choices):
     bucket: Bucket | None = None
     password: str = field(default="", repr=False)
     """Used only for a repository that already exists."""
+    share_keys: bool = False
+    """Whether the user accepts that namespaces can delete each other's backups."""
     receivers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The URL for each key of the notifications' Secret."""
     check: str = ""

@@ -22,6 +22,7 @@ from provisioner.cli.backup.lost import restore_lost
 from provisioner.cli.backup.restore import restore
 from provisioner.cli.backup.rewind import rewind
 from provisioner.cli.backup.schedule_objects import apply_schedule
+from provisioner.cli.backup.shared_keys import SHARE_KEYS, require_lendable_key, require_own_keys
 from provisioner.cli.backup.target import TARGET, targeting, valid_name
 from provisioner.cli.frame import YES, confirm
 from provisioner.errors import ProvisionError
@@ -85,6 +86,7 @@ backup.add_command(rewind)
 @backup.command()
 @TARGET
 @_SELECTION
+@SHARE_KEYS
 def create(selector: Selector, consistency: Consistency | None, **given: Any) -> None:
     """
     Back up a namespace's objects and the files of its claims.
@@ -99,6 +101,8 @@ def create(selector: Selector, consistency: Consistency | None, **given: Any) ->
             consistency=consistency,
             image=target.image,
         )
+        if not given["share_keys"]:
+            target.run(lambda client: require_lendable_key(client, request, target.report))
         taken = target.run(lambda client: back_up(client, request, target.report))
         created, omissions = taken.backup, list(filter(None, (taken.omission, taken.unrun_hooks)))
         if why := why_inconsistent(created, taken.hook_failures):
@@ -170,6 +174,7 @@ def delete(chosen: str, sure: bool, **given: Any) -> None:
     help="The name of the schedule.",
 )
 @click.option("--no-verify", is_flag=True, help="Do not first test the bucket from a Pod.")
+@SHARE_KEYS
 @_RETENTION
 def schedule(
     selector: Selector, consistency: Consistency | None, cron: str, time_zone: str, schedule_name: str, **given: Any
@@ -189,6 +194,8 @@ def schedule(
             schedule=schedule_name,
             retention={rule: given[rule] for rule in PERIODS if given[rule]},
         )
+        if not given["share_keys"]:
+            target.run(lambda client: require_own_keys(client, request))
         target.run(lambda client: apply_schedule(client, request, cron, time_zone, verify=not given["no_verify"]))
         notes = [] if consistency else target.run(lambda client: _notes_on(client, request))
         target.print_result(

@@ -155,7 +155,7 @@ class Applications:
     def protect(self, namespaces: Sequence[str]) -> None:
         def protect(namespace: str) -> None:
             bucket = f"--bucket={self.sites.repository}"
-            self.sites.federate("protect", namespace, bucket, f"--federation={NAME}", *self._options)
+            self.sites.federate("protect", namespace, bucket, "--share-keys", f"--federation={NAME}", *self._options)
 
         protect(namespaces[0])
         with concurrent.futures.ThreadPoolExecutor(4) as pool:

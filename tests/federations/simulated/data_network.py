@@ -31,7 +31,9 @@ def simulated_network(
     """
     objects, writes = storage.objects, itertools.count()
 
-    async def request(method: str, url: str, _ca: str, body: bytes = b"", *, stamped: bool = False) -> bytes | None:
+    async def request(
+        method: str, url: str, _ca: str, body: bytes = b"", *, stamped: bool = False, **_: int
+    ) -> bytes | None:
         await asyncio.sleep(storage.latency)
         if storage.is_down or is_among(current_place(), storage.cut_off_nodes):
             await asyncio.sleep(bucket.TIMEOUT)

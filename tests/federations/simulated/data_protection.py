@@ -1,6 +1,7 @@
 """Installs an application in a member, and runs the real `federate protect` for it."""
 
 import asyncio
+from dataclasses import replace
 
 from cluster.api.resources import PODS
 from cluster.backups.helm_records import write_release
@@ -29,10 +30,20 @@ class NoConversion:
         raise AssertionError("only real hosts convert a claim")
 
 
+class WithOneKey(Protector):
+    """The simulated bucket limits no key, so a user would add --share-keys."""
+
+    async def preview(self, options: Options) -> Object:
+        return await super().preview(replace(options, share_keys=True))
+
+    async def protect(self, options: Options, seconds: float) -> Object:
+        return await super().protect(replace(options, share_keys=True), seconds)
+
+
 async def protector(history: DataHistory, lines: list[str]) -> Protector:
     clusters = {name_of(cluster): cluster for cluster in await list_all(history.stack.api, CLUSTERS)}
     federation = Federation(history.stack.api, clusters, history.commands.members)
-    return Protector(federation=federation, converter=NoConversion(), report=lines.append)
+    return WithOneKey(federation=federation, converter=NoConversion(), report=lines.append)
 
 
 async def protect(history: DataHistory, seconds: float = 600, **options: object) -> list[str]:

@@ -195,7 +195,7 @@ async def _protect(site: Site, namespace: str) -> list[str]:
         protector = Protector(
             federation=Federation(api, clusters, clients), converter=NoConversion(), report=lines.append
         )
-        await protector.protect(Options(namespace=namespace, bucket=BUCKET, privileged=True), 0)
+        await protector.protect(Options(namespace=namespace, bucket=BUCKET, privileged=True, share_keys=True), 0)
         return lines
 
 

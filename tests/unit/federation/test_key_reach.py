@@ -27,7 +27,7 @@ FSN, NBG = "fsn1.your-objectstorage.com", "nbg1.your-objectstorage.com"
 async def test_a_key_goes_only_to_its_own_server_or_provider(monkeypatch, own, other, stored, verdict, contacted):
     hosts = set()
 
-    async def request(method, url, *_):
+    async def request(method, url, *_, **__):
         assert method == "GET"
         parts = urlsplit(url)
         hosts.update([parts.hostname] if "Credential=of-shop" in parts.query else [])

@@ -7,10 +7,11 @@ from cluster.machinery.status_errors import ApiError
 from federation.errors import FederateError, UnreachableError
 from federation.host.fleet import Fleet, fleet
 from federation.host.home import Home
+from federation.host.lifecycle.new_defaults import exported_services, shared_keys
 from federation.host.lifecycle.new_defaults.change import Change, Check
 from federation.host.lifecycle.new_defaults.pod_security import privileged_namespaces
 
-CHECKS: Sequence[Check] = (privileged_namespaces,)
+CHECKS: Sequence[Check] = (privileged_namespaces, exported_services.check, shared_keys.check)
 
 
 async def find_changes(members: Fleet) -> list[Change]:

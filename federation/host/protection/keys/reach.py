@@ -3,11 +3,10 @@
 import asyncio
 import contextlib
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from urllib.parse import urlsplit
+from dataclasses import dataclass, field
 
 from cluster import bucket_trials
-from cluster.backups.repository import REGION, Bucket
+from cluster.backups.repository import Bucket
 from cluster.backups.waiting import for_each
 from cluster.fencing.bucket import BucketError
 from cluster.machinery.objects import Key, Object
@@ -66,35 +65,8 @@ async def reach_of(bucket: Bucket, namespace: str, holders: Iterable[Holder]) ->
 
 async def _reaches_any(own: Bucket, holder: Holder) -> bool:
     for other in holder.buckets():
-        if await _reaches(own, other, holder.secret.namespace):
+        if await bucket_trials.reaches_other(own, other, holder.secret.namespace):
             return True
-    return False
-
-
-async def _reaches(own: Bucket, other: Bucket, namespace: str) -> bool:
-    """
-    Return whether the key of `own` may read the namespace's repository in `other`. Raises BucketError.
-
-    A tenant chooses its URL, and must not learn the ID of another key. So a request goes only to the key's own endpoint
-    or provider. Another endpoint may be a second name of that server, which then has the repository.
-    """
-    (endpoint, *_), (other_endpoint, name, prefix) = own.parts, other.parts
-    if endpoint == other_endpoint:
-        return await bucket_trials.reaches(replace(own, url=other.url), namespace)
-    if provider_of(endpoint) and provider_of(other_endpoint):
-        if provider_of(endpoint) != provider_of(other_endpoint):
-            return False
-        url = f"https://{urlsplit(other_endpoint).hostname}/{name}/{prefix}".rstrip("/")
-        return await bucket_trials.reaches(replace(own, url=url, variables={**own.variables, REGION: ""}), namespace)
-    try:
-        if await bucket_trials.has_repository(replace(own, url=f"{endpoint}/{name}/{prefix}".rstrip("/")), namespace):
-            return True
-    except BucketError as error:
-        if not bucket_trials.is_out_of_reach(error):
-            raise
-        return False
-    if not await bucket_trials.has_repository(other, namespace):
-        raise BucketError("the repository does not exist yet, so its endpoint may be that of the same server")
     return False
 
 

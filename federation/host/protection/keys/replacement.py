@@ -36,6 +36,7 @@ from federation.host.protection.keys.holders import (
 )
 from federation.host.protection.keys.plan import Change
 from federation.host.protection.keys.servers import server_warnings
+from federation.host.protection.keys.sharing import require_no_wider
 from federation.host.protection.keys.users import with_users
 from federation.host.protection.options import rejected
 from federation.migration.progress import Unfinished
@@ -80,6 +81,7 @@ class KeyReplacer:
     async def _run(self, changes: Sequence[Change], default: Bucket | None = None) -> Object:
         holders = await read_holders(self.federation)
         changes, warnings = await self._without_users(changes, default, holders)
+        await require_no_wider([(each.holder, each.choice) for each in changes if each.choice], holders)
         buckets = [*(bucket for change in changes for bucket in change.holder.buckets()), *filter(None, [default])]
         warnings += [*_sharing(changes, holders), *await server_warnings(buckets)]
         for step in (steps := [*_steps(changes, default), *(f"Warning: {each}" for each in warnings)]):

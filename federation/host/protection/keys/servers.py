@@ -12,8 +12,10 @@ from cluster.net.buckets import provider_of
 MINIO_API = "minio/admin/v3"
 _POLICY = "the policy that `federate bucket-keys --policy {namespace}` prints"
 _OWN_BUCKET = "Create a bucket for {namespace}, and a key for only that bucket"
-_REPLACE = "run `federate bucket-keys --replace {namespace}` with the key"
-_MOVE = "run `federate protect {namespace} --bucket URL` with the key"
+_REPLACE = (
+    "run `federate bucket-keys --replace {namespace}` with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+)
+_MOVE = "run `federate protect {namespace} --bucket URL` with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,16 +36,27 @@ class Server:
 
 UNKNOWN = Server("", f"Create a key that reaches only {{namespace}}. If the server takes policies, use {_POLICY}")
 MINIO = Server("MinIO", issues_keys=True)
-_GARAGE = Server("Garage", _OWN_BUCKET, takes_policy=False, needs_own_bucket=True)
-_SEAWEEDFS = replace(_GARAGE, name="SeaweedFS")
+_BY_BUCKET = Server("", _OWN_BUCKET, takes_policy=False, needs_own_bucket=True)
+_GARAGE = replace(
+    _BY_BUCKET,
+    name="Garage",
+    own_key=f"{_OWN_BUCKET}, with `garage bucket create {{namespace}} && garage key create {{namespace}} && "
+    "garage bucket allow --read --write --key {namespace} {namespace}`",
+)
+_SEAWEEDFS = replace(
+    _BY_BUCKET,
+    name="SeaweedFS",
+    own_key=f"{_OWN_BUCKET}, with `s3.bucket.create -name {{namespace}}` and `s3.configure -user {{namespace}} "
+    "-buckets {namespace} -actions Read,Write,List -access_key ID -secret_key SECRET -apply` in `weed shell`",
+)
 _BY_PROVIDER = {
     server.name: server
     for server in (
         Server("Amazon S3"),
         Server("Wasabi"),
         Server("Backblaze B2", "Create an application key for only the folder of {namespace}", takes_policy=False),
-        replace(_GARAGE, name="Cloudflare R2"),
-        replace(_GARAGE, name="Hetzner", own_key="Create a project for {namespace}, with a bucket and a key"),
+        replace(_BY_BUCKET, name="Cloudflare R2"),
+        replace(_BY_BUCKET, name="Hetzner", own_key="Create a project for {namespace}, with a bucket and a key"),
     )
 }
 

@@ -2,15 +2,12 @@
 
 from collections.abc import Collection, Iterable
 
-from cluster.api import resources
 from cluster.api.resources import NAMESPACES
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object, annotations_of, name_of
+from cluster.machinery.objects import annotations_of, name_of
+from cluster.shared_keys import ROLE_BINDINGS, has_user
 from federation.placement.tenancy import allowed_clusters
-
-_ROLE_BINDINGS = resources.named("rolebindings.rbac.authorization.k8s.io")
-_EVERYONE = ("system:authenticated", "system:unauthenticated", "system:anonymous")
 
 
 async def with_users(namespaces: Collection[str], federation: ApiClient, members: Iterable[ApiClient]) -> list[str]:
@@ -24,7 +21,7 @@ async def with_users(namespaces: Collection[str], federation: ApiClient, members
         return []
     found = await of_tenants(federation)
     for client in (federation, *members):
-        found |= {each["metadata"]["namespace"] for each in await list_all(client, _ROLE_BINDINGS) if _has_user(each)}
+        found |= {each["metadata"]["namespace"] for each in await list_all(client, ROLE_BINDINGS) if has_user(each)}
     return sorted(found.intersection(namespaces))
 
 
@@ -32,8 +29,3 @@ async def of_tenants(federation: ApiClient) -> set[str]:
     """Return the namespaces that are limited to some clusters. Unlike a RoleBinding, a tenant cannot remove that."""
     limits = {allowed_clusters.NAMES, allowed_clusters.SELECTOR}
     return {name_of(each) for each in await list_all(federation, NAMESPACES) if limits & annotations_of(each).keys()}
-
-
-def _has_user(binding: Object) -> bool:
-    names = (each["name"] for each in binding.get("subjects") or () if each["kind"] != "ServiceAccount")
-    return any(name in _EVERYONE or not name.startswith("system:") for name in names)

@@ -1,0 +1,17 @@
+"""Names the namespaces that share a bucket key. Only the bucket's owner can create narrower ones."""
+
+from federation.host.fleet import Fleet
+from federation.host.lifecycle.new_defaults.change import Change
+from federation.host.protection.keys.holders import namespaces_with, read_holders, sharing_warnings
+
+
+async def check(fleet: Fleet) -> list[Change]:
+    """Return a line with the remedy for each such key. It stays, so that backups and leases continue."""
+    holders = await read_holders(fleet.federation)
+    warnings = dict.fromkeys(
+        warning
+        for holder in holders
+        if holder.has_repository
+        for warning in sharing_warnings(holder.values, namespaces_with(holder.values, holders), holders)
+    )
+    return [Change(f"{warning} Until then the key stays, as if you had given --share-keys.") for warning in warnings]
