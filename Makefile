@@ -28,6 +28,10 @@ RUN_GROUPS = $(WITH_ETCD) $(BIN)/python -m tests.groups
 SOAK_ARGUMENTS = --rounds=$(ROUNDS) $(if $(MINUTES),--minutes=$(MINUTES)) $(if $(SEED),--seed=$(SEED)) $(PART)
 # Bundles and machines of the tests. Not under /tmp, which may be a tmpfs or overlay that cannot hold overlay mounts.
 export HANSE_TEST_HOME ?= /var/tmp/hanse-test-home
+# Tests and benchmarks download nothing from upstream, so their hosts get Debian's containerd.
+ifeq ($(filter release,$(MAKECMDGOALS)),)
+export HANSE_CONTAINERD_MIRROR ?= none
+endif
 ON_SCRATCH_DISK := $(BIN)/python -m tests.machines.scratch_disk
 # What `make check` takes from the integration tests.
 RECORDED_TESTS := $(addprefix tests/integration/,apiserver/test_golden_replay.py apiserver/test_upstream_answers.py \

@@ -110,6 +110,9 @@ def _component(description: str, pattern: str, oldest: str) -> Field:
 COMPONENTS: Final[Mapping[str, Field]] = {
     "containerd": _component("Upstream's containerd-VERSION-linux-ARCH.tar.gz.", r"v?2\.[0-9]+\.[0-9]+", "2.0.0"),
     "runc": _component("Upstream's runc.ARCH.", r"v?1\.([2-9]|[1-9][0-9])\.[0-9]+", "1.2.0"),
+    "prometheus": _component(
+        "Upstream's prometheus-VERSION.linux-ARCH.tar.gz.", r"v?3\.([5-9]|[1-9][0-9])\.[0-9]+", "3.5.0"
+    ),
 }
 
 _OF_SPEC: Final = fields_of(ClusterSpec)
@@ -139,7 +142,7 @@ CLUSTER: Final[Mapping[str, Field]] = {
         kind="section",
         section=COMPONENTS,
         change=Change.NEXT_UPGRADE,
-        description="Upstream builds to use instead of Debian's.",
+        description="Upstream builds to use instead of the defaults.",
     ),
     "hooks": Field(kind="section", section=HOOKS, description="Your own Ansible playbooks, run at these points."),
     **settings.TOP_LEVEL,

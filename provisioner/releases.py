@@ -17,16 +17,16 @@ been installed on the operator's machine.
 import contextlib
 import os
 import shutil
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from cluster.process.atomic_file import rename_durably, sync_path, write_atomically
 from cluster.stored_formats import RELEASES, Content
-from inventory.model import ComponentBuild
 from provisioner.bundle.architectures import Architecture, architecture_of
 from provisioner.bundle.archive import content_digest
-from provisioner.bundle.build import built_bundle, ensure_bundle, ensure_runtime_archive, expected_digest
+from provisioner.bundle.build import builds_of_release, built_bundle, ensure_bundle, ensure_runtime_archive
+from provisioner.bundle.builds import DEBIAN, Builds
 from provisioner.bundle.download import file_sha256
 from provisioner.bundle.files import imported, imported_digests
 from provisioner.bundle.layers import Report
@@ -202,26 +202,24 @@ def recorded_bundle(home: ClusterHome) -> Bundle | None:
     return state.current
 
 
-def bundle_of(home: ClusterHome, report: Report, components: Sequence[ComponentBuild] = ()) -> Bundle:
+def bundle_of(home: ClusterHome, report: Report, builds: Builds = DEBIAN) -> Bundle:
     """Return the release that hosts should run, and build it if it is the installed one. See `known_bundle`."""
-    return known_bundle(home, report, components) or ensure_bundle(home.cache, report, (), components)
+    return known_bundle(home, report, builds) or ensure_bundle(home.cache, report, (), builds)
 
 
-def known_bundle(
-    home: ClusterHome, report: Report, components: Sequence[ComponentBuild], initial_release: str = ""
-) -> Bundle | None:
+def known_bundle(home: ClusterHome, report: Report, builds: Builds, initial_release: str = "") -> Bundle | None:
     """
     Return the release that hosts should run: the recorded one, or for a new cluster the installed one if it is built.
 
     Args:
         report: Called if the recorded release differs from the installed one.
-        components: The inventory's upstream builds.
+        builds: The upstream builds that the cluster gets.
         initial_release: The digest of an imported release to use for a new cluster.
     """
     recorded = recorded_bundle(home)
     if recorded is None:
-        return find_bundle(home, initial_release, {}) if initial_release else built_bundle(home.cache, components)
-    if expected_digest(home.cache, components) != recorded.digest:
+        return find_bundle(home, initial_release, {}) if initial_release else built_bundle(home.cache, builds)
+    if builds_of_release(home.cache, builds, recorded.digest) is None:
         report(
             f"{home.kind} {home.name} stays on its release {recorded.digest}; "
             f"run `{home.command('upgrade')}` to upgrade it to the installed one"
@@ -233,7 +231,7 @@ def with_architectures(
     home: ClusterHome,
     bundle: Bundle,
     architectures: Collection[Architecture],
-    components: Sequence[ComponentBuild],
+    builds: Builds,
     report: Report,
     copy: CopyRelease = copy_nothing,
 ) -> Bundle:
@@ -246,7 +244,7 @@ def with_architectures(
         if architecture not in _as_stored(home, bundle).architectures:
             _link_archives(home, _as_stored(home, bundle))
             bundle = replace(bundle, directory=_archives(home))
-            bundle = _with_archive(home, bundle, architecture, components, report, copy)
+            bundle = _with_archive(home, bundle, architecture, builds, report, copy)
     return _as_stored(home, bundle)
 
 
@@ -254,20 +252,20 @@ def _with_archive(
     home: ClusterHome,
     bundle: Bundle,
     architecture: Architecture,
-    components: Sequence[ComponentBuild],
+    builds: Builds,
     report: Report,
     copy: CopyRelease,
 ) -> Bundle:
     """Store a missing archive with the cluster, from the source that costs least."""
-    source = _cached(
-        bundle.digest, architecture, imported(home.cache, bundle.digest), built_bundle(home.cache, components)
-    )
+    own_builds = builds_of_release(home.cache, builds, bundle.digest)
+    built = built_bundle(home.cache, own_builds) if own_builds else None
+    source = _cached(bundle.digest, architecture, imported(home.cache, bundle.digest), built)
     if source is None and _may_be_on_hosts(bundle, architecture):
         copy(bundle.digest, architecture)
         if architecture in _as_stored(home, bundle).architectures:
             return bundle
-    if source is None and expected_digest(home.cache, components) == bundle.digest:
-        source = _cached(bundle.digest, architecture, ensure_bundle(home.cache, report, [architecture], components))
+    if source is None and own_builds:
+        source = _cached(bundle.digest, architecture, ensure_bundle(home.cache, report, [architecture], own_builds))
     if source is None:
         raise ProvisionError(
             f"release {bundle.digest} is not available for {architecture}",
@@ -323,7 +321,7 @@ def find_bundle(
     home: ClusterHome,
     digest: str,
     on_hosts: Mapping[str, ReleaseVersions],
-    components: Sequence[ComponentBuild] = (),
+    builds: Builds = DEBIAN,
 ) -> Bundle:
     """
     Find a release by digest: stored with the cluster, imported, unpacked on hosts, or built here.
@@ -336,7 +334,8 @@ def find_bundle(
             return replace(release, versions=on_hosts.get(digest, release.versions))
     if bundle := imported(home.cache, digest):
         return bundle
-    if (installed := built_bundle(home.cache, components)) is not None and installed.digest == digest:
+    own_builds = builds_of_release(home.cache, builds, digest)
+    if own_builds and (installed := built_bundle(home.cache, own_builds)):
         return installed
     if digest in on_hosts:
         return unpacked_bundle(home, digest, on_hosts[digest])

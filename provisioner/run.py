@@ -7,6 +7,7 @@ from pathlib import Path
 
 from inventory.model import ClusterSpec, HostSpec
 from provisioner.ansible_runs import Ansible
+from provisioner.bundle.builds import Builds, builds_of
 from provisioner.facts.host_facts import FRESH, HostFacts
 from provisioner.machines.base import MachineProvider
 from provisioner.progress import Progress
@@ -54,6 +55,10 @@ class Run:
     def present(self) -> "Run":
         """The run without the hosts that are left out. Files must be generated from the whole run, to list them too."""
         return self.narrowed(host for host in self.spec.hosts if host.name not in self.left_out)
+
+    @property
+    def builds(self) -> Builds:
+        return builds_of(self.spec)
 
     def transport(self, host: HostSpec) -> Transport:
         return self.transports[host.name]

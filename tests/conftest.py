@@ -29,6 +29,8 @@ IS_WORKER = "PYTEST_XDIST_WORKER" in os.environ
 HYPOTHESIS_PROFILE = os.environ.get("HANSE_HYPOTHESIS", "steady")
 TEARDOWN_SECONDS = 60.0  # seconds; xdist itself would kill its workers after ten
 
+os.environ["HANSE_CONTAINERD_MIRROR"] = "none"  # no test downloads from upstream
+
 settings.register_profile(
     "steady", deadline=None, derandomize=True, database=None, suppress_health_check=[HealthCheck.too_slow]
 )

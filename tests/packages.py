@@ -47,4 +47,5 @@ def installed(environment: pathlib.Path, *packages: str | pathlib.Path) -> pathl
 
 def outside() -> dict[str, str]:
     """Return environment variables with which a program cannot import this source tree by accident."""
-    return {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "PYTEST", "HANSE"))}
+    kept = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "PYTEST", "HANSE"))}
+    return kept | {"HANSE_CONTAINERD_MIRROR": "none"}

@@ -154,6 +154,6 @@ def _inputs_hash(work: Convergence) -> str:
         dict(run.zone_keys or {}),
         playbooks,
         [archive.digest for archive in wanted_archives(run.spec)] if run.operator_files is not None else [],
-        expected_digest(run.home.cache, run.spec.components) if work.bundle is UNBUILT else work.bundle.digest,
+        expected_digest(run.home.cache, run.builds) if work.bundle is UNBUILT else work.bundle.digest,
         {name: (facts.files_hash, work.observed.wanted_inputs[name]) for name, facts in run.facts.items()},
     )

@@ -22,6 +22,7 @@ from inventory.model import ComponentBuild
 from provisioner.bundle import services
 from provisioner.bundle.architectures import Architecture, local_architecture
 from provisioner.bundle.archive import extract_runtime, join_segments, write_segment
+from provisioner.bundle.builds import DEBIAN, Builds, Pinned, identity
 from provisioner.bundle.bytecode import UNCOMPILED
 from provisioner.bundle.cached_files import delete_unused, hold
 from provisioner.bundle.debian.lock import LOCK_FILE
@@ -31,6 +32,7 @@ from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.layers import Layers, Report, hash_files, hash_of, recipe
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.templates import IN_RELEASE, PLAYBOOKS, templates_in
+from provisioner.bundle.upstream_builds import available_builds
 from provisioner.bundle.versions import versions_in
 from provisioner.file_lock import file_lock
 
@@ -41,7 +43,7 @@ def ensure_bundle(
     cache: Path,
     report: Report,
     architectures: Collection[Architecture] = (),
-    components: Sequence[ComponentBuild] = (),
+    builds: Builds = DEBIAN,
 ) -> Bundle:
     """
     Return the release of the installed Hanse, and build the archives that the cache lacks.
@@ -50,17 +52,21 @@ def ensure_bundle(
         cache: Kept between runs. If several runs need a build, one builds and the others wait.
         report: Called with a message for each slow step, and for each package that differs from the lock file.
         architectures: The archives to build. The default is this machine's architecture on Linux, otherwise amd64.
-        components: Upstream builds to use instead of Debian's.
+        builds: Upstream builds to use instead of Debian's.
 
     Raises:
         DownloadError, BundleBuildError, InventoryError: A failed or killed build leaves nothing that a later one uses.
     """
     _require_generated()
     sources = _sources_hash()
-    index = _index_path(cache, sources, components)
+    wanted = sorted(architectures) or [local_architecture() or Architecture.AMD64]
     with _locked(cache, report):
+        built = _read_index(_index_path(cache, sources, builds.components))
+        unbuilt = set(wanted).difference(built.architectures if built else ())
+        components = available_builds(builds, unbuilt, cache, report).components
+        index = _index_path(cache, sources, components)
         bundle = _read_index(index)
-        for architecture in sorted(architectures) or [local_architecture() or Architecture.AMD64]:
+        for architecture in wanted:
             if bundle is None or architecture not in bundle.architectures:
                 remove_remains(cache)
                 bundle = _add_archive(bundle, index, Layers(cache, architecture, report), sources, components)
@@ -69,15 +75,25 @@ def ensure_bundle(
     return bundle
 
 
-def built_bundle(cache: Path, components: Sequence[ComponentBuild] = ()) -> Bundle | None:
+def built_bundle(cache: Path, builds: Builds = DEBIAN) -> Bundle | None:
     """Return the release of the installed Hanse if it has been built for any architecture."""
-    return _read_index(_index_path(cache, _sources_hash(), components))
+    return _read_index(_index_path(cache, _sources_hash(), builds.components))
 
 
-def expected_digest(cache: Path, components: Sequence[ComponentBuild] = ()) -> str:
+def expected_digest(cache: Path, builds: Builds = DEBIAN) -> str:
     """Return the digest of the installed release without building it. If it is unbuilt, assume the locked packages."""
-    index = _index_path(cache, _sources_hash(), components)
+    index = _index_path(cache, _sources_hash(), builds.components)
     return bundle.digest if (bundle := _read_index(index)) else hash_of(index.stem, {})
+
+
+def builds_of_release(cache: Path, builds: Builds, digest: str) -> Builds | None:
+    """
+    Return the builds with which the installed Hanse makes this release, or None if it does not.
+
+    It makes two releases for an inventory: one with the pinned containerd, and one with Debian's.
+    """
+    candidates = (dataclasses.replace(builds, pinned=pinned) for pinned in (Pinned.UNUSED, Pinned.REQUIRED))
+    return next((candidate for candidate in candidates if expected_digest(cache, candidate) == digest), None)
 
 
 def ensure_runtime_archive(cache: Path, architecture: Architecture, releases: Sequence[Bundle], report: Report) -> Path:
@@ -174,10 +190,9 @@ def _sources_hash() -> str:
 
 
 def _index_path(cache: Path, sources: str, components: Sequence[ComponentBuild]) -> Path:
-    """Return the file that describes the release with these inputs. The URL of a build is not an input."""
-    builds = [(build.name, build.version, [download.sha256 for download in build.downloads]) for build in components]
+    """Return the file that describes the release with these inputs."""
     locks = hash_files((LOCK_FILE, services.LOCK_FILE))
-    inputs = hash_of(recipe(), sources, templates_in(PLAYBOOKS).checksum, locks, builds)
+    inputs = hash_of(recipe(), sources, templates_in(PLAYBOOKS).checksum, locks, identity(components))
     return cache / "bundles" / f"{inputs}.json"
 
 

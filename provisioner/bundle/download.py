@@ -3,7 +3,9 @@
 import hashlib
 import http.client
 import io
+import queue
 import shutil
+import threading
 import time
 import urllib.error
 import urllib.request
@@ -15,6 +17,7 @@ from cluster.net.urls import without_credentials
 from provisioner.bundle.errors import DownloadError, FileMissingError
 
 _TIMEOUT = 60.0  # seconds without data
+_ACCESS_TIMEOUT = 10.0  # seconds
 _RETRY_DELAYS = (0.5, 2.0, 5.0)  # seconds
 _MISSING = (http.HTTPStatus.NOT_FOUND, http.HTTPStatus.GONE)
 _CHECK_SERVER = "Check that the server is reachable from this machine, then run the command again."
@@ -22,18 +25,43 @@ _CHECK_SERVER = "Check that the server is reachable from this machine, then run 
 
 def download(url: str, checksum: str, target: Path, *, proxy: str = "") -> Path:
     """Download a file to `target`, unless it is already there with this SHA-256 or SHA-512. Raise DownloadError."""
-    algorithm = _algorithm(checksum)
-    if target.exists() and _file_digest(target, algorithm) == checksum:
+    if is_downloaded(checksum, target):
         return target
     target.parent.mkdir(parents=True, exist_ok=True)
     partial = target.with_name(f".{target.name}.partial")
     try:
         with partial.open("wb") as out:
             _copy(url, out, proxy)
-        require_sha256(url, _file_digest(partial, algorithm), checksum)
+        require_sha256(url, _file_digest(partial, _algorithm(checksum)), checksum)
         return partial.replace(target)
     finally:
         partial.unlink(missing_ok=True)
+
+
+def is_downloaded(checksum: str, target: Path) -> bool:
+    return target.exists() and _file_digest(target, _algorithm(checksum)) == checksum
+
+
+def access_error(url: str) -> str:
+    """Return why no server begins to send the file, or "". There is one short attempt, because firewalls are silent."""
+    results: queue.SimpleQueue[str] = queue.SimpleQueue()
+
+    def attempt() -> None:
+        try:
+            _opener(url, "").open(without_credentials(url), timeout=_ACCESS_TIMEOUT).close()
+            results.put("")
+        except urllib.error.HTTPError as error:
+            error.close()
+            results.put(str(error))
+        except (OSError, ValueError, http.client.HTTPException) as error:
+            results.put(str(getattr(error, "reason", error)) or repr(error))
+
+    # A socket's timeout covers neither the name lookup nor the sum of the attempts at several addresses.
+    threading.Thread(target=attempt, daemon=True).start()
+    try:
+        return results.get(timeout=_ACCESS_TIMEOUT)
+    except queue.Empty:
+        return "timed out"
 
 
 def read_url(url: str, *, proxy: str = "") -> bytes:

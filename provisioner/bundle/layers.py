@@ -19,6 +19,7 @@ from provisioner.bundle import agent_image, contents, runtime, services
 from provisioner.bundle.architectures import Architecture, local_architecture
 from provisioner.bundle.archive import write_segment
 from provisioner.bundle.base_images import base_images, restic_image
+from provisioner.bundle.builds import identity
 from provisioner.bundle.bytecode import Compiler, compile_modules, find_compiler
 from provisioner.bundle.debian.deb_file import unpack_deb
 from provisioner.bundle.debian.fetch import deb_path, fetch_locked
@@ -124,7 +125,7 @@ class Layers:
 
     def programs(self, components: Sequence[ComponentBuild]) -> Layer:
         build = functools.partial(self._build_programs, components)
-        return self.layer("programs", (self._package_inputs, components), build, "Adding programs and images")
+        return self.layer("programs", (self._package_inputs, identity(components)), build, "Adding programs and images")
 
     @functools.cached_property
     def dependencies(self) -> Layer:
@@ -167,7 +168,7 @@ class Layers:
     def _build_programs(self, components: Sequence[ComponentBuild], tree: Path) -> None:
         upstream: dict[str, bytes] = {}
         for build in components:
-            upstream |= upstream_programs(build, self.architecture, self._cache / "downloads" / self.architecture)
+            upstream |= upstream_programs(build, self.architecture, self._cache)
         for path, name in contents.PROGRAMS.items():
             program = runtime.relocated(upstream.get(name) or self._root.program(name), self.runtime_key)
             _write_files(tree, {path: program}, lambda _: True)

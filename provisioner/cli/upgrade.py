@@ -20,7 +20,8 @@ from provisioner.actions.upgrade.state import describe_upgrade, upgrade_state
 from provisioner.actions.upgrade.target import Target, choose_target
 from provisioner.background import in_background
 from provisioner.bundle.architectures import Architecture
-from provisioner.bundle.build import ensure_bundle, expected_digest
+from provisioner.bundle.build import builds_of_release, ensure_bundle
+from provisioner.bundle.builds import Builds, Pinned
 from provisioner.bundle.files import export_bundle, forget_imported, import_bundle, imported_digests
 from provisioner.bundle.model import Bundle
 from provisioner.cli.frame import (
@@ -159,15 +160,17 @@ async def _upgrade(
 
 def _target(run: Run, release: str) -> Bundle:
     """Return the release with this digest, by default the installed one. Blocks. Raises ProvisionError."""
-    cache, components = run.home.cache, run.spec.components
+    cache, architectures = run.home.cache, architectures_of(run, run.spec.hosts)
     masters = [run.facts_of(host) for host in run.spec.hosts if host.serves_api]
     on_hosts = {digest: versions for facts in masters for digest, versions in facts.releases.items()}
+    if not release:
+        running = (facts.releases[facts.release] for facts in run.facts.values() if facts.release in facts.releases)
+        builds = run.builds.not_older_than(versions.containerd for versions in running)
+        return ensure_bundle(cache, run.progress.line, architectures, builds)
     is_elsewhere = release in on_hosts or release in imported_digests(cache)
-    if not release or (not is_elsewhere and release == expected_digest(cache, components)):
-        installed = ensure_bundle(cache, run.progress.line, architectures_of(run, run.spec.hosts), components)
-        if not release:
-            return installed
-    return find_bundle(run.home, release, on_hosts, components)
+    if not is_elsewhere and (own_builds := builds_of_release(cache, run.builds, release)):
+        ensure_bundle(cache, run.progress.line, architectures, own_builds)
+    return find_bundle(run.home, release, on_hosts, run.builds)
 
 
 @click.group()
@@ -198,10 +201,8 @@ def export(file: Path, architectures: tuple[str, ...], inventory: Path | None, a
             hosts = with_addresses(read_inventory(inventory), (), None, progress.line)
             with located_errors(hosts.text, hosts.original):
                 components = load_cluster(hosts.text, str(inventory)).components
-        wanted = set(map(Architecture, architectures))
-        exported = run_to_end(
-            asyncio.to_thread(ensure_bundle, home_of("none").cache, progress.line, wanted, components)
-        )
+        wanted, builds = set(map(Architecture, architectures)), Builds(components, Pinned.PREFERRED)
+        exported = run_to_end(asyncio.to_thread(ensure_bundle, home_of("none").cache, progress.line, wanted, builds))
         export_bundle(
             dataclasses.replace(
                 exported, checksums={architecture: exported.checksums[architecture] for architecture in sorted(wanted)}

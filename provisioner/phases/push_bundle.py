@@ -99,9 +99,9 @@ def _fresh_partial(target: Path) -> Path:
 
 async def bundle_for(run: Run, bundle: Bundle, architectures: set[Architecture]) -> Bundle:
     """Return the release with archives for these architectures. Raise ProvisionError if one is not available."""
-    components, report = run.spec.components, run.progress.line
+    builds, report = run.builds, run.progress.line
     return await in_background(
-        functools.partial(with_architectures, run.home, bundle, architectures, components, report, run.copy_release)
+        functools.partial(with_architectures, run.home, bundle, architectures, builds, report, run.copy_release)
     )
 
 

@@ -30,9 +30,7 @@ async def etcdutl_on(run: Run, transport: Transport) -> str:
         if (await transport.run(["test", "-x", path])).exit_code == 0:
             return path
     architecture = architecture_of((await transport.run(["uname", "-m"])).stdout.strip()) or Architecture.AMD64
-    bundle = await asyncio.to_thread(
-        ensure_bundle, run.home.cache, run.progress.line, [architecture], run.spec.components
-    )
+    bundle = await asyncio.to_thread(ensure_bundle, run.home.cache, run.progress.line, [architecture], run.builds)
     content = _program(bundle.archive(architecture), architecture)
     result = await transport.stream_in(["sh", "-c", _RECEIVE, "sh", ON_HOST], content)
     next_step = "Check the free space in /var/lib on the host, then run the command again."

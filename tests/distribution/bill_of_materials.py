@@ -23,6 +23,7 @@ from packaging.utils import canonicalize_name
 
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.archive import read_members
+from provisioner.bundle.builds import pinned_containerd
 from provisioner.bundle.debian.lock import read_lock
 
 _WHEEL_METADATA = re.compile(r"\./site-packages/[^/]+\.dist-info/METADATA")
@@ -38,7 +39,7 @@ def bill_of_materials(archive: Path, file_sha256: str, commit: str) -> str:
     }
     release, packages = json.loads(files.pop(_RELEASE)), json.loads(files.pop(_PACKAGES))
     components = [
-        *_debian_packages(packages, Architecture(release["architecture"])),
+        *_packages(packages, Architecture(release["architecture"])),
         *(_python_package(email.message_from_bytes(metadata)) for metadata in files.values()),
     ]
     properties = {name: release[name] for name in ("digest", "architecture", "kubernetes")} | {"commit": commit}
@@ -60,10 +61,16 @@ def bill_of_materials(archive: Path, file_sha256: str, commit: str) -> str:
     return document
 
 
-def _debian_packages(versions: Mapping[str, str], architecture: Architecture) -> Iterator[Component]:
+def _packages(versions: Mapping[str, str], architecture: Architecture) -> Iterator[Component]:
     """Only a package at its locked version has a known Debian release and checksum."""
     lock = read_lock()[architecture]
+    pinned = pinned_containerd()
     for name, version in versions.items():
+        if (name, version) == (pinned.name, pinned.version):
+            purl = PackageURL("github", name, name, f"v{version}")
+            hashes = [_sha256(each.sha256) for each in pinned.downloads if each.architecture == architecture]
+            yield Component(name=name, version=version, purl=purl, bom_ref=str(purl), hashes=hashes)
+            continue
         qualifiers, hashes = {"arch": architecture.value}, []
         if (locked := lock.get(name)) and locked.version == version:
             qualifiers = {"arch": Path(locked.path).stem.rpartition("_")[2], "distro": locked.suite.partition("-")[0]}

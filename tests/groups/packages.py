@@ -104,7 +104,7 @@ _GROUPS = {
     "provisioner/actions/upgrade/": (
         "rolling-upgrade released-upgrade released-defaults upgrade-in-use etcd-versions power-cuts-of-hosts-upgrade"
     ),
-    "provisioner/bundle/": "building release-transfer released-upgrade installation release",
+    "provisioner/bundle/": "building release-transfer released-upgrade installation release upstream-builds",
     "provisioner/cli/": f"{_OPERATIONS} guides",
     "provisioner/cloud_disks/": "providers cloud-pools",
     "provisioner/diagnosis/": "maintenance",

@@ -249,6 +249,7 @@ POOL = {
     "host-repair": _machines(4, "8_repair"),
     "host-pasts": _machines(5, "8_host_pasts"),
     "renumbering": _machines(15, "8_renumbering"),
+    "upstream-builds": _machines(3, "8_upstream_builds"),
     "wireguard": _machines(5, "8_wireguard"),
     "single-master": _machines(5, "7_single_master"),
     "masters": _machines(20, "6_masters", "6_zones"),

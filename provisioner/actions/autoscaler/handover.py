@@ -22,6 +22,7 @@ from provisioner.actions.autoscaler.location import Location, location_of
 from provisioner.actions.describe import describe_record
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.autoscaler import program_digest
+from provisioner.bundle.builds import builds_of
 from provisioner.errors import ProvisionError
 from provisioner.execution.failpoints import reach
 from provisioner.machines.ssh_keys import ensure_operator_key
@@ -202,7 +203,7 @@ def _install(home: ClusterHome, replicas: Replicas, progress: Progress) -> None:
     store_new_files(home, spec, with_future_hosts(home, record, spec).hosts)
     copy = ReleaseCopier(home, spec.hosts, SshAccess(known_hosts=home.known_hosts), progress)
     archives = {
-        needed: partial(with_architectures, home, releases.current, [needed], spec.components, progress.line, copy)
+        needed: partial(with_architectures, home, releases.current, [needed], builds_of(spec), progress.line, copy)
         for needed in sorted({Architecture(pool.machine.architecture) for pool in record.pools.autoscaled})
     }
     for _, transport in _reached(replicas, progress):

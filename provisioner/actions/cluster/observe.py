@@ -102,11 +102,11 @@ def _dry_run_notice(run: Run, running: Sequence[HostSpec]) -> str:
 
 def _find_bundle(run: Run) -> Bundle | None:
     """Return the cluster's release. For a new cluster, return the requested release, or else the installed one."""
-    return known_bundle(run.home, run.progress.line, run.spec.components, run.initial_release)
+    return known_bundle(run.home, run.progress.line, run.builds, run.initial_release)
 
 
 def build_bundle(run: Run) -> Bundle:
-    return ensure_bundle(run.home.cache, run.progress.line, architectures_of(run, run.spec.hosts), run.spec.components)
+    return ensure_bundle(run.home.cache, run.progress.line, architectures_of(run, run.spec.hosts), run.builds)
 
 
 async def _observe_hosts(run: Run, hosts: Sequence[HostSpec], *, may_be_cut_off: bool) -> None:

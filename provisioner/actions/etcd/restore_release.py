@@ -35,7 +35,7 @@ async def find_release(run: Run, digest: str) -> Bundle:
     Find a release stored with the cluster, imported, or present on all hosts. Connects to them. Raises InventoryError.
     """
     await find_releases(run)
-    bundle = find_bundle(run.home, digest, releases_on_all_hosts(run), run.spec.components)
+    bundle = find_bundle(run.home, digest, releases_on_all_hosts(run), run.builds)
     templates_of(run, bundle.digest)  # raises if this machine cannot configure the release
     return bundle
 

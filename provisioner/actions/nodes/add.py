@@ -75,7 +75,7 @@ async def add_nodes(
     async with expecting_files(run), admin_client(run) as client:
         with contextlib.suppress(NotFound):  # no host can join unless the API responds
             await client.get(resources.NODES, new[0].name)
-        bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.spec.components)
+        bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.builds)
         store_new_files(run.home, run.spec, new)
         if command:
             operation_record.record_operation(

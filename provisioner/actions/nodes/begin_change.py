@@ -190,7 +190,7 @@ async def execute_change(
     pending = dataclasses.replace(pending, dead=tuple(sorted(change.dead)))
     record_operation(run.home, pending)
     change, pending, next_run = await _with_endpoints(run, change, pending)
-    bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.spec.components)
+    bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.builds)
     steps = ControlPlaneSteps(run, change, next_run, bundle, drain_timeout)
     await steps.execute(ControlPlanePlan(steps).builder)
     if change.concerns_masters:

@@ -3,8 +3,10 @@
 from collections.abc import Sequence
 from datetime import date
 
+from inventory.fields import COMPONENTS
 from inventory.model import Role
-from provisioner.actions.status.model import HostStatus, UnsupportedComponent
+from provisioner.actions.status.model import HostStatus, Remedy, UnsupportedComponent
+from provisioner.bundle.builds import CONTAINERD_VERSION, Builds, Pinned
 from provisioner.bundle.versions import minor_of
 
 END_OF_LIFE: dict[str, dict[tuple[int, int], date | None]] = {
@@ -30,7 +32,9 @@ schedules those for the end of April and October, and the notes of 1.5.0 confirm
 _ROLES = {"containerd": Role.NODE, "runc": Role.NODE, "haproxy": Role.NODE, "etcd": Role.ETCD}
 
 
-def unsupported_components(hosts: Sequence[HostStatus], today: date, *, monitoring: bool) -> list[UnsupportedComponent]:
+def unsupported_components(
+    hosts: Sequence[HostStatus], today: date, builds: Builds, *, monitoring: bool
+) -> list[UnsupportedComponent]:
     """Return each unsupported version once. Every release contains all components, but only those in use count."""
     in_use = {
         (component, version)
@@ -44,5 +48,15 @@ def unsupported_components(hosts: Sequence[HostStatus], today: date, *, monitori
         ends, minor = END_OF_LIFE[component], minor_of(version)
         end = ends.get(minor)
         if minor < min(ends) or (end is not None and end < today):
-            unsupported.append(UnsupportedComponent(component, version, end.isoformat() if end else ""))
+            day = end.isoformat() if end else ""
+            unsupported.append(UnsupportedComponent(component, version, day, _remedy(component, minor, builds)))
     return unsupported
+
+
+def _remedy(component: str, minor: tuple[int, int], builds: Builds) -> Remedy:
+    if component == "containerd" and builds.may_pin:
+        if builds.pinned is Pinned.UNUSED:
+            return Remedy.NOT_NEEDED
+        if minor < minor_of(CONTAINERD_VERSION):
+            return Remedy.UPGRADE
+    return Remedy.COMPONENTS if component in COMPONENTS else Remedy.NEWER_HANSE

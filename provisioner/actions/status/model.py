@@ -1,6 +1,7 @@
 """What `provision status` observes. The field names are the keys of its JSON output."""
 
 from dataclasses import dataclass, field
+from enum import StrEnum
 
 from cluster.maintenance.packages.model import MissingFix
 from cluster.maintenance.packages.updaters import Updater
@@ -98,6 +99,17 @@ class HostStatus:
         return bool(self.reachable) and self.machine == MachineState.RUNNING
 
 
+class Remedy(StrEnum):
+    """How a cluster gets a supported version of a component."""
+
+    UPGRADE = "upgrade"
+    """The hosts have Debian's containerd instead of the pinned one."""
+    COMPONENTS = "components"
+    NEWER_HANSE = "newer-hanse"
+    NOT_NEEDED = "not-needed"
+    """Local machines always get Debian's containerd."""
+
+
 @dataclass(frozen=True, slots=True)
 class RefusedWorkload:
     namespace: str
@@ -115,6 +127,7 @@ class UnsupportedComponent:
     version: str
     end_of_life: str
     """The last day of upstream's support, as YYYY-MM-DD; empty if unknown."""
+    remedy: Remedy
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from cluster.wording import pluralize
 from provisioner.actions.status.advice import Advice, advise, take_over, unacknowledged
-from provisioner.actions.status.model import ClusterStatus
+from provisioner.actions.status.model import ClusterStatus, Remedy
 from provisioner.actions.status.text import advice_lines, describe_unsupported, left_behind
 from provisioner.state import FEDERATION
 
@@ -56,7 +56,7 @@ def _reminders(status: ClusterStatus, installed_release: str) -> Iterator[Advice
     if not status.upgrade and (running := {host.release for host in status.hosts} - {"", installed_release}):
         reason = f"The hosts run release {', '.join(sorted(running))}, and the installed Hanse has another one."
         yield Advice(status.command("upgrade"), reason, finding="release")
-    for component in status.unsupported_components:
+    for component in (each for each in status.unsupported_components if each.remedy is not Remedy.NOT_NEEDED):
         reason, manual_step = describe_unsupported(component)
         yield Advice(status.command("upgrade"), reason, manual_step, finding=f"end-of-life.{component.name}")
     if status.lacks_renewal_timer:

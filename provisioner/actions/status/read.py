@@ -55,7 +55,7 @@ from provisioner.actions.status.volume_moves import read_volume_moves
 from provisioner.actions.status.volumes import volume_findings
 from provisioner.actions.upgrade.state import UpgradeState, upgrade_state
 from provisioner.actions.upgrade.version_checks import version_of_server
-from provisioner.bundle.build import expected_digest
+from provisioner.bundle.build import builds_of_release
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.files import imported_digests
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
@@ -203,7 +203,9 @@ async def read_status(run: Run) -> ClusterStatus:
         refused_workloads=await _refused_workloads(run, backups.problems) if nodes else [],
         nodes_without_host=[] if open_work else nodes_without_host(nodes or (), [host.name for host in hosts]),
         autoscaler_problem="" if nodes is None else await _autoscaler_problem(run),
-        unsupported_components=unsupported_components(hosts, now.date(), monitoring=bool(run.spec.monitoring)),
+        unsupported_components=unsupported_components(
+            hosts, now.date(), run.builds, monitoring=bool(run.spec.monitoring)
+        ),
         failed_checks=[
             result
             for result in (*check_facts(run.spec, run.facts, _CLOCK_CHECKS), *firewalls)
@@ -336,7 +338,7 @@ def _lacks_release(run: Run, upgrade: UpgradeState) -> bool:
     if upgrade.back or upgrade.there or any(facts is None or upgrade.going_to in facts.releases for facts in masters):
         return False
     cache = run.home.cache
-    return upgrade.going_to not in (*imported_digests(cache), expected_digest(cache, run.spec.components))
+    return not (upgrade.going_to in imported_digests(cache) or builds_of_release(cache, run.builds, upgrade.going_to))
 
 
 def read_lock_holder(home: ClusterHome, report: Callable[[str], None]) -> tuple[str, str]:

@@ -5,9 +5,10 @@ from dataclasses import asdict
 
 from cluster.wording import pluralize
 from provisioner.actions.status.advice import Advice, advise, take_over, unacknowledged, volume_warnings
-from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus, UnsupportedComponent
+from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus, Remedy, UnsupportedComponent
 from provisioner.actions.status.packages import package_findings, package_lines
 from provisioner.actions.status.replicas import claim_lines
+from provisioner.bundle.builds import CONTAINERD_VERSION, MIRROR_VARIABLE
 from provisioner.operations.prometheus_probe import Monitoring
 
 _COLUMNS = ("HOST", "ADDRESS", "ROLES", "MACHINE", "ETCD", "APISERVER", "NODE", "RELEASE", "CERTIFICATES")
@@ -172,8 +173,13 @@ def _components(hosts: list[HostStatus]) -> list[str]:
 def describe_unsupported(component: UnsupportedComponent) -> tuple[str, str]:
     """Return the problem, and what must precede an upgrade."""
     day = f" on {component.end_of_life}" if component.end_of_life else ""
-    is_selectable = component.name in ("containerd", "runc")
-    fix = "Select a supported build with `components` in the inventory." if is_selectable else "Install a newer Hanse."
+    fix = {
+        Remedy.UPGRADE: f"It is Debian's build. `provision upgrade` installs {CONTAINERD_VERSION} if this machine can "
+        f"download it from github.com or ${MIRROR_VARIABLE}. Otherwise import a bundle from a machine that can.",
+        Remedy.COMPONENTS: "Select a supported build with `components` in the inventory.",
+        Remedy.NEWER_HANSE: "Install a newer Hanse.",
+        Remedy.NOT_NEEDED: f"Only local machines use this build; other hosts get {CONTAINERD_VERSION}.",
+    }[component.remedy]
     title = f"{_COMPONENTS[component.name]} {component.version}"
     return f"{title} reached its end of life{day} and gets no security fixes from upstream.", fix
 

@@ -28,7 +28,7 @@ from provisioner.actions.describe import current_inventory, describe_record, wit
 from provisioner.actions.status.ingresses import Denied, read_denied_ingresses
 from provisioner.actions.upgrade.exceptions import ENFORCE, Usage, needed_exceptions, privileged_namespaces
 from provisioner.actions.upgrade.usage import read_usage
-from provisioner.bundle.build import expected_digest
+from provisioner.bundle.build import builds_of_release
 from provisioner.bundle.model import Bundle
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.execution.actions import Action, Difference
@@ -123,7 +123,7 @@ async def plan_defaults(run: Run, client: ApiClient, bundle: Bundle, *, back: bo
     current = state.current.digest if state else run.facts_of(run.spec.hosts[0]).release
     if record.kept.is_upgraded and bundle.digest == record.kept.left_release:
         return _change(run, client, record, replace(record, kept=replace(record.kept, is_upgraded=False)))
-    stays = bundle.digest == current and current != expected_digest(run.home.cache, run.spec.components)
+    stays = bundle.digest == current and builds_of_release(run.home.cache, run.builds, current) is None
     if back or stays or (state and state.back and state.going_to == bundle.digest):
         return None
     after = with_waiting_members(record, run.spec)

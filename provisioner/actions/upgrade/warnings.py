@@ -39,6 +39,8 @@ async def upgrade_warnings(run: Run, bundle: Bundle) -> list[str]:
             f"this upgrade cannot be rolled back once it has finished, because containerd {old} cannot reattach to "
             f"the containers of {new}. To test it first, add --pause-after canary"
         )
+    if old and new and minor_of(new) < minor_of(old):
+        warnings.append(f"release {bundle.digest} takes containerd back from {old} to {new}, without its later fixes")
     if not run.spec.renews_all_certificates and not is_scheduled(home):
         warnings.append(
             "the cluster stops when the certificates of etcd expire, and this machine has no timer that renews them. "

@@ -8,10 +8,11 @@ import click
 from inventory.errors import InvalidInventoryError
 from provisioner.actions.status.advice import Advice
 from provisioner.actions.status.federations import federation_names, read_federation
+from provisioner.actions.status.model import ClusterStatus
 from provisioner.actions.status.overview import Health, Summary, exit_code, overview_lines, summarize
 from provisioner.actions.status.read import read_status
 from provisioner.actions.team_state import refresh_state
-from provisioner.bundle.build import expected_digest
+from provisioner.bundle.build import builds_of_release
 from provisioner.cli.frame import (
     ConnectionOptions,
     connected,
@@ -64,6 +65,12 @@ def _unreadable(home: ClusterHome, error: Exception) -> Summary:
     )
 
 
+def _installed_release(run: Run, status: ClusterStatus) -> str:
+    """Return the release of the hosts if the installed Hanse builds it, or else ""."""
+    running = sorted({host.release for host in status.hosts} - {""})
+    return next((digest for digest in running if builds_of_release(run.home.cache, run.builds, digest)), "")
+
+
 async def _read_all(runs: list[Run | Summary], federations: list[str]) -> list[Summary]:
     turns = asyncio.Semaphore(CONCURRENCY)
 
@@ -73,7 +80,7 @@ async def _read_all(runs: list[Run | Summary], federations: list[str]) -> list[S
         try:
             async with turns:
                 status = await connected(run, read_status(run))
-            return summarize(status, await asyncio.to_thread(expected_digest, run.home.cache, run.spec.components))
+            return summarize(status, await asyncio.to_thread(_installed_release, run, status))
         except _UNREADABLE as error:
             return _unreadable(run.home, error)
 

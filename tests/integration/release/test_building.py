@@ -65,7 +65,7 @@ def test_export_as_a_user_without_tools_from_a_mirror_that_lacks_a_locked_file(s
 
     with forwarding_mirror(lambda path: None) as url:
         variables = {"PATH": "/nonexistent", "HOME": str(shared_directory), "HANSE_DEBIAN_MIRROR": url}
-        variables["HANSE_DEBIAN_SNAPSHOTS"] = shared_directory.as_uri()
+        variables["HANSE_DEBIAN_SNAPSHOTS"] = variables["HANSE_CONTAINERD_MIRROR"] = shared_directory.as_uri()
         done = subprocess.run(
             [sys.executable, "-m", "provisioner", "bundle", "export", str(shared_directory / "file")],
             env=outside() | variables,
@@ -80,6 +80,7 @@ def test_export_as_a_user_without_tools_from_a_mirror_that_lacks_a_locked_file(s
 
     assert done.returncode == 0, done.stdout + done.stderr
     assert "runc 1.4.0-1 is no longer on the mirror; using 1." in done.stdout + done.stderr
+    assert "the release gets Debian's containerd" in done.stdout + done.stderr
     bundle = import_bundle(shared_directory / "file", shared_directory / "imports")
     members = read_members(bundle.archive(AMD64))
     release = next(json.load(content) for member, content in members if member.name == "./release.json")

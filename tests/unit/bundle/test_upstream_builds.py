@@ -1,4 +1,4 @@
-"""An inventory can replace Debian's containerd and runc by upstream builds."""
+"""An inventory can replace Debian's containerd, runc and Prometheus by upstream builds."""
 
 import hashlib
 import pathlib
@@ -43,6 +43,14 @@ def test_programs_are_taken_from_upstreams_archive(tmp_path):
     assert programs == dict.fromkeys(("containerd", "containerd-shim-runc-v2", "ctr"), PROGRAM.read_bytes())
 
 
+def test_prometheus_is_taken_from_upstreams_archive(tmp_path):
+    file = tarball(tmp_path, "promtool", "prometheus")
+
+    programs = upstream_programs(build("prometheus", file, version="3.13.1"), NATIVE, tmp_path)
+
+    assert programs == {"prometheus": PROGRAM.read_bytes()}
+
+
 def test_archive_without_the_shim_is_rejected(tmp_path):
     with pytest.raises(InventoryError, match="does not contain containerd-shim-runc-v2"):
         upstream_programs(build("containerd", tarball(tmp_path, "containerd", "ctr")), NATIVE, tmp_path)
@@ -63,7 +71,9 @@ def test_missing_architecture_is_named(tmp_path):
         upstream_programs(build("runc", PROGRAM, version="1.4.1"), OTHER, tmp_path)
 
 
-@pytest.mark.parametrize(("name", "version"), [("containerd", "1.7.24"), ("runc", "1.1.15"), ("runc", "latest")])
+@pytest.mark.parametrize(
+    ("name", "version"), [("containerd", "1.7.24"), ("runc", "1.1.15"), ("runc", "latest"), ("prometheus", "2.53.0")]
+)
 def test_unsupported_version_is_rejected_offline(name, version):
     with pytest.raises(InvalidInventoryError, match="not older than that"):
         build(name, PROGRAM, version=version)

@@ -4,10 +4,13 @@ from datetime import date
 
 import pytest
 
+from inventory.model import ComponentBuild
 from provisioner.actions.status.end_of_life import END_OF_LIFE, unsupported_components
 from provisioner.actions.status.model import ClusterStatus, HostStatus
+from provisioner.actions.status.overview import summarize
 from provisioner.actions.status.text import status_json, status_lines
 from provisioner.bundle.architectures import Architecture
+from provisioner.bundle.builds import CONTAINERD_VERSION, DEBIAN, Builds, Pinned
 from provisioner.bundle.contents import PACKAGES
 from provisioner.bundle.debian.lock import read_lock
 from provisioner.bundle.templates import PLAYBOOKS
@@ -15,6 +18,8 @@ from provisioner.bundle.versions import minor_of, versions_in
 from tests.packages import ROOT
 
 TODAY = date(2026, 12, 1)
+HOSTS = Builds(pinned=Pinned.PREFERRED)
+SELECT = "Select a supported build with `components` in the inventory"
 
 
 def host(role="node", **components):
@@ -32,7 +37,7 @@ def host(role="node", **components):
     ],
 )
 def test_support_depends_on_the_minor_version_and_the_day(version, today, ends):
-    unsupported = unsupported_components([host(containerd=version)], today, monitoring=False)
+    unsupported = unsupported_components([host(containerd=version)], today, HOSTS, monitoring=False)
 
     assert [component.end_of_life for component in unsupported] == ends
 
@@ -40,19 +45,46 @@ def test_support_depends_on_the_minor_version_and_the_day(version, today, ends):
 def test_only_components_in_use_are_named():
     hosts = [host("etcd", containerd="2.1.9", prometheus="3.5.3", bird="2.0.1")]
 
-    assert unsupported_components(hosts, TODAY, monitoring=False) == []
-    assert [component.name for component in unsupported_components(hosts, TODAY, monitoring=True)] == ["prometheus"]
+    assert unsupported_components(hosts, TODAY, HOSTS, monitoring=False) == []
+    assert [component.name for component in unsupported_components(hosts, TODAY, HOSTS, monitoring=True)] == [
+        "prometheus"
+    ]
 
 
 def test_status_names_a_version_once():
     hosts = [host(containerd="2.1.9")] * 2
-    unsupported = unsupported_components(hosts, TODAY, monitoring=False)
+    unsupported = unsupported_components(hosts, TODAY, HOSTS, monitoring=False)
     status = ClusterStatus("c", "cluster", "local", True, [], hosts, unsupported_components=unsupported)
 
     assert status_lines(status)[-1].startswith("containerd 2.1.9 reached its end of life on 2026-07-03")
     assert status_json(status)["unsupported_components"] == [
-        {"name": "containerd", "version": "2.1.9", "end_of_life": "2026-07-03"}
+        {"name": "containerd", "version": "2.1.9", "end_of_life": "2026-07-03", "remedy": "upgrade"}
     ]
+
+
+@pytest.mark.parametrize(
+    ("builds", "manual_steps"),
+    [
+        (DEBIAN, []),
+        (HOSTS, ["It is Debian's build"]),
+        (Builds((ComponentBuild(name="containerd", version="2.1.9", downloads=()),), Pinned.PREFERRED), [SELECT]),
+    ],
+)
+def test_debians_containerd_needs_attention_except_on_local_machines(builds, manual_steps):
+    hosts = [host(containerd="2.1.9")]
+    unsupported = unsupported_components(hosts, TODAY, builds, monitoring=False)
+    status = ClusterStatus("c", "cluster", "local", True, [], hosts, unsupported_components=unsupported)
+
+    findings = [advice for advice in summarize(status, "").advice if advice.finding == "end-of-life.containerd"]
+
+    assert [advice.manual_step.partition(".")[0] for advice in findings] == manual_steps
+
+
+def test_the_pinned_containerd_has_an_end_of_life_in_the_manual():
+    major, minor = minor_of(CONTAINERD_VERSION)
+
+    row = f"| containerd {major}.{minor} | {END_OF_LIFE['containerd'][major, minor]}"
+    assert row in (ROOT / "docs/create/releases.md").read_text()
 
 
 @pytest.mark.parametrize("architecture", Architecture)
@@ -76,6 +108,6 @@ def test_the_manual_has_the_end_of_life_of_every_bundled_program():
 
 
 def test_runc_of_the_previous_release_is_unsupported():
-    assert [each.end_of_life for each in unsupported_components([host(runc="1.3.6")], TODAY, monitoring=False)] == [
-        "2026-10-31"
-    ]
+    assert [
+        each.end_of_life for each in unsupported_components([host(runc="1.3.6")], TODAY, HOSTS, monitoring=False)
+    ] == ["2026-10-31"]

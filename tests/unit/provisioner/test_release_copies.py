@@ -13,6 +13,7 @@ from provisioner import file_lock, releases
 from provisioner.bundle.architectures import Architecture, local_architecture
 from provisioner.bundle.archive import content_digest, join_segments, read_members, unpack_archive, write_segment
 from provisioner.bundle.build import expected_digest
+from provisioner.bundle.builds import DEBIAN
 from provisioner.bundle.download import file_sha256
 from provisioner.bundle.model import Bundle
 from provisioner.errors import HostUnreachableError, ProvisionError
@@ -89,7 +90,7 @@ class Team:
     def get(self, architecture=NATIVE):
         home, progress = self.colleague, PlainProgress(self.out)
         copier = from_hosts.ReleaseCopier(home, HOSTS, SshAccess(known_hosts=home.known_hosts), progress)
-        return with_architectures(home, recorded_bundle(home), [architecture], (), progress.line, copier)
+        return with_architectures(home, recorded_bundle(home), [architecture], DEBIAN, progress.line, copier)
 
     def is_intact(self, bundle):
         copy = bundle.archive(NATIVE)

@@ -7,6 +7,7 @@ import shutil
 import pytest
 
 from provisioner.bundle.architectures import Architecture
+from provisioner.bundle.builds import DEBIAN
 from provisioner.bundle.files import forget_imported
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import ReleaseVersions
@@ -127,13 +128,13 @@ def test_imported_archive_of_another_architecture_is_added_to_the_clusters_relea
     home = home_in(tmp_path)
     keep_release(home, release(tmp_path, "first"))
     with pytest.raises(ProvisionError, match="release first is not available for arm64"):
-        with_architectures(home, recorded_bundle(home), [ARM64], (), print)
+        with_architectures(home, recorded_bundle(home), [ARM64], DEBIAN, print)
     imported = Bundle("first", home.cache / "imported", {ARM64: "other sum"})
     imported.directory.mkdir(parents=True)
     imported.archive(ARM64).write_bytes(b"arm64")
     (imported.directory / "first.json").write_text(json.dumps({"format": 2, **imported.to_record()}))
 
-    bundle = with_architectures(home, recorded_bundle(home), [ARM64], (), print)
+    bundle = with_architectures(home, recorded_bundle(home), [ARM64], DEBIAN, print)
 
     assert bundle.checksums == {AMD64: "sum", ARM64: "other sum"}
     assert [bundle.archive(architecture).read_bytes() for architecture in bundle.architectures] == [b"first", b"arm64"]
