@@ -2,6 +2,7 @@
 
 import datetime as dt
 import tempfile
+from collections.abc import Mapping
 from http import HTTPStatus
 from pathlib import Path
 
@@ -15,14 +16,47 @@ from cluster.net.server_verification import verifying_context
 from cluster.pki import catalogue, revoked_nodes
 from cluster.pki.authority import load_authority
 from cluster.pki.issue import issue_key_pair
+from cluster.stored_formats import REVOKED_NODES
 from provisioner.operations.api_probe import PATIENT_REQUEST_TIMEOUT
+from provisioner.state_files import read_stored, write_stored
 
 _KUBELET = next(entry for entry in catalogue.CERTIFICATES if entry.name == "kubelet-client")
+_REVOCATIONS = "revoked-nodes.json"
+"""The state's copy of the ConfigMap, relative to `pki/`."""
 
 
-async def revoke_node(client: ApiClient, node: str, now: dt.datetime) -> None:
+async def revoke_node(client: ApiClient, pki: Path, node: str, now: dt.datetime) -> None:
     """Revoke the node's certificates that were issued before `now`. Raises ApiError."""
-    namespace, data = revoked_nodes.NAMESPACE, {node: format_time(now)}
+    await _store(client, {node: format_time(now)})
+    in_cluster = await _revoked_in_cluster(client)
+    write_revocations(pki, _read_revocations(pki) | in_cluster)
+
+
+async def revoke_again(client: ApiClient, pki: Path) -> None:
+    """Repeat the revocations that a restored snapshot lacks. Raises ApiError."""
+    restored = await _revoked_in_cluster(client)
+    # The times have one format, so their text sorts like them.
+    if lost := {node: time for node, time in _read_revocations(pki).items() if time > restored.get(node, "")}:
+        await _store(client, lost)
+
+
+def write_revocations(pki: Path, times: Mapping[str, str]) -> None:
+    write_stored(pki / _REVOCATIONS, REVOKED_NODES, {"nodes": dict(times)})
+
+
+def _read_revocations(pki: Path) -> dict[str, str]:
+    next_step = "Delete the file. It only keeps the certificates of lost nodes revoked after a restore of etcd."
+    times = read_stored(pki / _REVOCATIONS, REVOKED_NODES, lambda content: dict(content["nodes"]), next_step=next_step)
+    return times or {}
+
+
+async def _revoked_in_cluster(client: ApiClient) -> dict[str, str]:
+    stored = await get_or_none(client, resources.CONFIG_MAPS, revoked_nodes.NAME, revoked_nodes.NAMESPACE)
+    return dict((stored or {}).get("data") or {})
+
+
+async def _store(client: ApiClient, data: Mapping[str, str]) -> None:
+    namespace = revoked_nodes.NAMESPACE
     try:
         metadata = {"name": revoked_nodes.NAME, "namespace": namespace}
         await client.create(resources.CONFIG_MAPS, {"metadata": metadata, "data": data})
@@ -32,8 +66,7 @@ async def revoke_node(client: ApiClient, node: str, now: dt.datetime) -> None:
 
 async def revoked_before(client: ApiClient, node: str) -> dt.datetime | None:
     """Return the time that `revoke_node` has stored, or None. Raises ApiError."""
-    stored = await get_or_none(client, resources.CONFIG_MAPS, revoked_nodes.NAME, revoked_nodes.NAMESPACE)
-    time = ((stored or {}).get("data") or {}).get(node)
+    time = (await _revoked_in_cluster(client)).get(node)
     return parse_time(time) if time else None
 
 

@@ -49,6 +49,7 @@ from provisioner.bundle.model import Bundle
 from provisioner.bundle.templates import PLAYBOOKS, Templates, templates_in
 from provisioner.execution import ledger
 from provisioner.journal import Journal
+from provisioner.operations.node_certificates import write_revocations
 from provisioner.operations.volume_moves.record import VolumeMove
 from provisioner.phases import configure_hosts, served_certificates
 from provisioner.sharing import archive, bucket, link, replicas
@@ -167,6 +168,7 @@ def _write_cluster_state(home: ClusterHome) -> None:
     configure_hosts.write_recorded(home, {ANY: (ANY, ANY)})
     acknowledge(home, [ANY], dt.date.max, dt.date.min)
     served_certificates._write(home.pki, {ANY: ANY})
+    write_revocations(home.pki, {ANY: ANY})
     entries = {kind + "s": [{"name": "example", kind: {}}] for kind in ("cluster", "context", "user")}
     home.kubeconfig.write_text(json.dumps({"kind": "Config", "current-context": "example", **entries}))
     user_kubeconfigs.merge_login(home)

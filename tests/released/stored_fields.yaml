@@ -750,6 +750,10 @@ REPLICATED_VOLUME:
   - .terms[].namespace str
   - .terms[].node str
   - .terms[].witness str
+REVOKED_NODES:
+  format: 1
+  fields:
+  - .nodes.* str
 SHARED_STATE:
   format: 1
   fields:

@@ -5,6 +5,7 @@ from collections.abc import Collection
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.objects import labels_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.pki import vouching
@@ -13,7 +14,7 @@ from inventory.model import ClusterSpec, Role
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.lost_data.find import find_losses, mark_losses
 from provisioner.errors import ProvisionError
-from provisioner.operations.node_certificates import revoke_node
+from provisioner.operations.node_certificates import revoke_again, revoke_node
 from provisioner.phases.join_nodes import label_nodes
 from provisioner.polling import still_pending
 from provisioner.run import Run
@@ -28,6 +29,8 @@ async def reconcile_on_new_hosts(run: Run, kept: Collection[str]) -> list[str]:
         return []
     async with admin_client(run) as client:
         new = [host.name for host in run.spec.hosts if host.name not in kept]
+        await revoke_again(client, run.home.pki)
+        await _revoke_lost(run, client)
         gone = await _delete_vanished(run, client, run.spec, only_own=False)
         await _revoke_predecessors(run, client, new)
         await mark_losses(run, client, await find_losses(run, client, new=new))
@@ -38,7 +41,16 @@ async def _revoke_predecessors(run: Run, client: ApiClient, new: Collection[str]
     """Revoke the certificates of the lost nodes whose names the new hosts have."""
     for name in (name for name in map(name_of, (await client.list(resources.NODES))["items"]) if name in new):
         certificates = (run.home.pki / "hosts" / name).glob("*.crt")
-        await revoke_node(client, name, min(read_validity(path.read_bytes()).issued_at for path in certificates))
+        issued_at = min(read_validity(path.read_bytes()).issued_at for path in certificates)
+        await revoke_node(client, run.home.pki, name, issued_at)
+
+
+async def _revoke_lost(run: Run, client: ApiClient) -> None:
+    """Revoke the certificates of the lost hosts whose names are no longer used. Their disks were not cleaned."""
+    names = {host.name for host in run.spec.hosts}
+    for node in () if run.spec.provider.makes_machines else (await client.list(resources.NODES))["items"]:
+        if name_of(node) not in names and vouching.LABEL in labels_of(node):
+            await revoke_node(client, run.home.pki, name_of(node), utc_now())
 
 
 async def reconcile_in_place(run: Run, whole: ClusterSpec) -> list[str]:
@@ -48,6 +60,7 @@ async def reconcile_in_place(run: Run, whole: ClusterSpec) -> list[str]:
     try:
         with run.progress.phase("Reconcile Nodes"):
             async with admin_client(run) as client:
+                await revoke_again(client, run.home.pki)
                 gone = await _delete_vanished(run, client, whole, only_own=True)
                 await _label_registered(run, client)
                 await mark_losses(run, client, await find_losses(run, client))

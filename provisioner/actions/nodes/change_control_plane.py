@@ -278,7 +278,7 @@ class ControlPlaneSteps:
             await etcd_guard.give_up(transport, host.name, is_deleted=True)
         async with self._revoking:
             if host.has(Role.NODE):
-                await revoke_node(self.client, host.name, utc_now())
+                await revoke_node(self.client, self._pki, host.name, utc_now())
             if host.serves_api or host.has(Role.ETCD):
                 await asyncio.to_thread(revoke_host, self._pki, host.name, utc_now())
             await forget_hosts(self.run, [host.name])

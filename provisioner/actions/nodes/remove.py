@@ -211,7 +211,7 @@ class Leaving:
 
     async def _delete_node(self) -> None:
         if self._dead and not self._run.spec.provider.makes_machines:  # its disk was not cleaned
-            await revoke_node(self._client, self._host.name, utc_now())
+            await revoke_node(self._client, self._run.home.pki, self._host.name, utc_now())
         with contextlib.suppress(NotFound):
             await self._client.delete(resources.NODES, self._host.name)
 

@@ -1,6 +1,7 @@
 """A site whose hosts are simulated. `provision` runs in this process."""
 
 import contextlib
+import datetime as dt
 import importlib
 import io
 import itertools
@@ -17,6 +18,8 @@ import provisioner
 from cluster.api.storage.local_volumes import host_of_volume
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.machinery.kubeconfig.credential_files import build_context
+from cluster.machinery.timestamps import parse_time
+from cluster.pki.validity import read_validity
 from provisioner.bundle.files import record_import
 from provisioner.cli import provision
 from provisioner.execution import failpoints
@@ -30,6 +33,7 @@ from tests.operators.simulated.world import AUTHORIZED_KEYS, CLIENT_UNITS, ETCD_
 from tests.operators.site import KILLED, Ability, Failpoint, Result, Site
 
 SECRETS = "/api/v1/namespaces/default/secrets"
+REVOKED_NODES = "/api/v1/namespaces/kube-system/configmaps/hanse-revoked-nodes"
 
 # A module that is imported during a simulation would keep its replacements.
 for _module in pkgutil.walk_packages(provisioner.__path__, "provisioner."):
@@ -87,6 +91,8 @@ class SimulatedSite(Site):
         self._outages: dict[Failpoint, Host] = {}
         self._numbers = itertools.count(1)
         self._old_disks: list[tuple[str, Identity]] = []
+        self._old_kubelets: list[tuple[str, dt.datetime]] = []
+        """The name of each existing host that was lost, and when its kubelet's certificate was issued."""
         self._passphrase = folder / "passphrase"
         self._passphrase.touch(0o600)
         self._passphrase.write_text("a passphrase for the test\n")
@@ -200,6 +206,13 @@ class SimulatedSite(Site):
             members = [member for member in map(world.named, hosts) if "etcd" in member.processes]
             if any(world.etcd_accepts(m, identity) for m in members):
                 faults.append(f"etcd accepts the certificate on the old disk of {host}")
+        if store := next(self._stores(), None):
+            revoked = store.objects.get(REVOKED_NODES, {}).get("data", {})
+            faults += [
+                f"the API accepts the certificate on the old disk of {host}"
+                for host, issued in self._old_kubelets
+                if host not in revoked or parse_time(revoked[host]) < issued
+            ]
         if len(self.versions(hosts)) > 1:
             faults.append("the services have different Kubernetes versions")
         return faults
@@ -289,6 +302,9 @@ class SimulatedSite(Site):
         self._world.changed()
 
     def destroy_host(self, host: str) -> None:
+        certificate = self._world.named(host).pki("kubelet-client.crt")
+        if certificate and Ability.EXISTING_HOSTS in self.abilities:
+            self._old_kubelets.append((host, read_validity(certificate).issued_at))
         del self._world.hosts[self._world.named(host).address]
         self._world.changed()
 

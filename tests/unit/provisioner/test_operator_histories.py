@@ -84,6 +84,18 @@ def test_replacing_the_only_master_resumes_after_its_member_was_removed(tmp_path
     assert team.hosts() == ["sim-2"]
 
 
+@pytest.mark.parametrize(
+    ("size", "commands"),
+    [((3, 0), ["reinstall_host", "restore"]), ((3, 0), ["lose_host", "restore"]), ((1, 0), ["lose_host"])],
+)
+def test_the_certificates_on_a_lost_disk_are_revoked_also_after_a_restore(size, commands, tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [Step(command) for command in commands], size=size)
+
+        assert site._old_kubelets
+        assert site.hidden_faults(team.hosts()) == []
+
+
 def metrics_of(site, host):
     return site._world.named(host).text(METRICS)
 
