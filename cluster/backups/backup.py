@@ -324,7 +324,7 @@ class _Copy:
 
     async def fingerprint(self, backup: Backup) -> str:
         """Return an empty one if a hook or a stop follows, because the application may write its data only then."""
-        if not backup.schedule or self._stops or self._hooks.pods:
+        if not backup.schedule or self._stops or self._hooks.pods or backup.consistency is Consistency.HOOKS:
             return ""
         application = self._application
         pods = expected_pods(application.objects, self._pods, self._claims)

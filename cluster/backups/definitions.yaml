@@ -206,7 +206,7 @@ spec:
                   earlierBackup: {type: string, description: The newest backup that those files are from.}
               backups:
                 type: array
-                description: The good and the inconsistent backups of all origins after the last backup, oldest first. Those that an origin
+                description: The good backups of all origins after the last backup, oldest first. Those that an origin
                   wrote after a higher generation had begun are left out. Of more than 100, it has the newest 50 and
                   an even selection of the others.
                 items:
@@ -217,8 +217,7 @@ spec:
                     time: {type: string, format: date-time, description: The backup has what was written until then.}
                     until: {type: string, format: date-time, description: The backup has nothing that was written later.}
                     bytes: {type: integer, description: The size of its files.}
-                    inconsistent: {type: boolean, description: 'Files changed while they were read, or a hook failed.'}
-              backupCount: {type: integer, description: 'How many such backups there are, including the unlisted ones.'}
+              backupCount: {type: integer, description: 'How many such backups there are, including unlisted and inconsistent ones.'}
               checksSELinux:
                 type: boolean
                 description: Set in other distributions, once the claims that an earlier release has backed up are exempt from that check.

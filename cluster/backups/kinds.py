@@ -4,7 +4,7 @@ from pathlib import Path
 
 import msgspec
 
-from cluster.api import resources
+from cluster.api import confinement, resources
 from cluster.api.resources import Resource
 from cluster.backups.errors import BackupError
 from cluster.machinery.manifests import read_manifests
@@ -30,7 +30,7 @@ MANIFEST = Path(__file__).with_name("definitions.yaml")
 
 EXCLUDE = f"{GROUP}/exclude"
 """Label that, set to "true", leaves an object or a claim out of backups."""
-SESSION = f"{GROUP}/session"
+SESSION = confinement.SESSION
 """Label of the Lease, the Pods and the NetworkPolicy of a running operation. Its value is the name of the Lease."""
 STANDBY = f"{GROUP}/standby"
 """Label, set to "true", and annotation with the BackupSchedule's name, of a standby's claims and of its record."""

@@ -31,6 +31,7 @@ from cluster.backups.history.choice import Choice, choose, newest_inconsistent
 from cluster.backups.history.contents import ClaimSet, contents_of, copy_of, is_lost, is_retained
 from cluster.backups.history.inconsistency import how_to_name, why_inconsistent
 from cluster.backups.history.lines import Backup, Consistency
+from cluster.backups.holds import holding, parts
 from cluster.backups.hooks import unrun_hooks
 from cluster.backups.kinds import (
     CLAIMS,
@@ -113,6 +114,8 @@ class RestoreRequest:
     image: str = ""
     may_bind_volumes: bool = False
     """Whether the claims may bind volumes that an administrator has provided."""
+    holds: bool | None = None
+    """Whether the objects wait for a release. By default they do in another namespace, or if they did in the backup."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,6 +155,7 @@ class Restored:
     """The name of the backup with the replaced files, if there were any."""
     doubt: str = ""
     """That the backup is inconsistent, or that a newer one is."""
+    hold: holding.Hold | None = None
 
 
 async def find_backup(client: ApiClient, request: RestoreRequest) -> Found:
@@ -191,6 +195,8 @@ async def restore_application(
     if request.choice.claims:
         found = dataclasses.replace(found, record=_only_claims(request, found.record))
     backup, record = found.backup, found.record
+    is_copy = namespace != request.source_namespace or any(map(parts.is_hold, record.objects))
+    record = msgspec.structs.replace(record, objects=parts.released(record.objects))
     report(f"Restoring backup {backup.name}")
     _warn_of_unrelated(found, report)
     _warn_of_omissions(found, request.choice, report)
@@ -220,25 +226,35 @@ async def restore_application(
         created = await _provide_claims(session, request, found, claims, backup.name, report, stale=stale)
         previous = await _restore_files(session, request, found, claims, backup.name, report)
         try:
+            holds = is_copy if request.holds is None else request.holds
+            hold = await _hold(client, request, wanted, privileged=privileged) if holds else None
             async with contextlib.nullcontext() if privileged else namespace_administrator(client, namespace) as author:
-                objects = await create_objects(client, wanted, namespace, request.storage_classes, author)
+                objects = await create_objects(
+                    client, hold.objects if hold else wanted, namespace, request.storage_classes, author
+                )
         finally:
             await resume_workloads(client, await stopped_workloads(client, namespace, record.snapshots))
     for title in objects.created:
         if title.startswith(f"{SCHEDULES.kind} "):
             report(f"{WARNING}{title} is suspended. If this copy is to be backed up, set its spec.suspend to false.")
-    await _warn_of_copies(client, request, [obj for obj in wanted if title_of(obj) in objects.created], report)
+    new = {*objects.created, *(hold.waiting if hold else ())}
+    await _warn_of_copies(client, request, [obj for obj in wanted if title_of(obj) in new], report)
     for claim in _wanted_claims(request, record):
         if title_of(claim) in created and not claim["spec"].keys().isdisjoint(DATA_SOURCES):
             why = "which cannot be added later. Remove it from the claim's manifest before you apply that again"
             report(f"{WARNING}claim {name_of(claim)} is restored without its data source, {why}.")
     created += [title_of(obj) for obj in shared if obj["kind"] == _CLASSES.kind]
     existing = [title for title in objects.existing if title not in (*created, f"Namespace {namespace}", _ACCOUNT)]
-    return Restored(
-        backup,
-        Created(created + objects.created, [*existing, *map(title_of, skipped)]),
-        previous,
-        found.doubt(request.choice),
+    result = Created(created + objects.created, [*existing, *map(title_of, skipped)])
+    return Restored(backup, result, previous, found.doubt(request.choice), hold)
+
+
+async def _hold(
+    client: ApiClient, request: RestoreRequest, objects: Sequence[Object], *, privileged: bool
+) -> holding.Hold | None:
+    namespaces, classes = (request.namespace, request.source_namespace), request.storage_classes
+    return await holding.hold(
+        client, *namespaces, objects, storage_classes=classes, image=request.image, privileged=privileged
     )
 
 
@@ -330,7 +346,7 @@ async def _warn_of_copies(
         report(WARNING + need)
     if request.namespace != request.source_namespace:
         for use in uses_of_original(copies, request.source_namespace):
-            report(f"{WARNING}{use}, so the copy can change the original's data. Edit that, or use --preview.")
+            report(f"{WARNING}{use}, so a copy that is not held can change the original's data. Edit that.")
 
 
 def _without_repository_keys(objects: list[Object], request: RestoreRequest, report: Report) -> list[Object]:

@@ -138,3 +138,10 @@ def must_wait_for(restore: Object, schedule: Object, claims: Collection[str]) ->
 
 def describe_reading_in_place(why_not_instant: str) -> str:
     return f"Files are copied one by one, so a backup is good only if none changes meanwhile: {why_not_instant}."
+
+
+def warnings_of(schedule: Object) -> str:
+    """Return what the last backup has warned of, such as a volume that is not a claim, or an empty string."""
+    conditions = () if schedule["spec"].get("suspend") else (schedule.get("status") or {}).get("conditions") or ()
+    text = next((each.get("message") for each in conditions if (each["type"], each["status"]) == (READY, "True")), "")
+    return f"The last backup has warned that {text}." if text else ""

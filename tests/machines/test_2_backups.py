@@ -9,7 +9,7 @@ import pytest
 from tests import s3_server
 from tests.allowed_skips import NO_HISTORY
 from tests.machines.backed_up import DATABASE, WITH_HOOKS, Database
-from tests.machines.conftest import NAME, ROOT, long_run, machine_address, run
+from tests.machines.conftest import NAME, ROOT, WEB, long_run, machine_address, run
 from tests.waiting import eventually
 
 FILL = """
@@ -40,6 +40,33 @@ END
 setsid python3 /run/backup-writer.py </dev/null >/dev/null 2>&1 &
 """
 WAITS_FOR_WRITER = "trap 'touch /data/stop; until test -s /data/last; do sleep 1; done; exit' TERM; sleep 9999 & wait"
+ACTING = f"""---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {{name: open}}
+spec: {{podSelector: {{}}, ingress: [{{}}], egress: [{{}}]}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {{name: web}}
+spec:
+  selector: {{matchLabels: {{app: web}}}}
+  template:
+    metadata: {{labels: {{app: web}}}}
+    spec: {{containers: [{{name: main, image: "{WEB}", command: [nc, -ll, -p, "8080", -e, "true"]}}]}}
+---
+apiVersion: v1
+kind: Service
+metadata: {{name: web}}
+spec: {{type: NodePort, selector: {{app: web}}, ports: [{{port: 80, targetPort: 8080}}]}}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata: {{name: mail}}
+spec:
+  schedule: "@yearly"
+  jobTemplate: {{spec: {{template: {{spec: {{restartPolicy: Never, containers: [{{name: main, image: "{WEB}"}}]}}}}}}}}
+"""
 RELEASED = "46a73a25"
 
 
@@ -101,6 +128,50 @@ def test_hooks_run_and_files_that_change_make_no_good_backup(database):
 
     assert [each["changed"] for each in source.backup("list")["backups"]] == [[], ["data-db-0"]]
     assert source.backup("restore", "--overwrite")["backup"]["name"] == good["name"]
+
+
+@long_run
+def test_a_busy_claim_is_copied_at_one_instant_between_the_hooks(database):
+    source = database("instant").install(WITH_HOOKS.replace("{accessModes", "{storageClassName: instant, accessModes"))
+    source.on_volume(MAPPED)
+    try:
+        created = source.backup("create")["backup"]
+    finally:
+        source.on_volume("touch stop")
+
+    path = "/claims/data-db-0/data"
+    assert (created["consistency"], created["hooks"]) == ("Instant", True)
+    assert f"{path}/frozen" in source.restic("ls", f"--path={path}", "latest")
+    assert "frozen" not in source.sh("ls /data")
+
+
+@long_run
+def test_a_copy_cannot_act_as_the_original_until_it_is_released(database, cluster):
+    source, copy = database("original").install(DATABASE + ACTING), database("held")
+    source.kubectl("rollout", "status", "deployment/web")
+    node = source.get("pod", "db-0")["status"]["hostIP"]
+    source.backup("create")
+
+    hold = source.backup("restore", "--into", copy.namespace)["hold"]
+
+    def reaches(host, port=80):
+        return copy.sh(f"nc -w 2 {host} {port} </dev/null >/dev/null && echo yes || true") == "yes\n"
+
+    copy.kubectl("apply", "-f", "-", stdin=ACTING.split("---")[1])  # as an upgrade of its chart would
+    eventually(lambda: reaches("web"), "the copy's Pods reach each other", timeout=120)
+    own_node = copy.get("pod", "db-0")["status"]["hostIP"]
+    outside = [(f"web.{source.namespace}", 80), (node, 22), (own_node, 22)]
+    assert not any(reaches(*target) for target in outside)
+    assert copy.get("cronjob", "mail")["spec"]["suspend"]
+    assert copy.get("service", "web")["spec"]["type"] == "ClusterIP"
+    assert hold["release"] in cluster.provision("status", NAME).out
+
+    assert cluster.provision(*hold["release"].split()[1:]).code == 0
+
+    eventually(lambda: all(reaches(*target) for target in outside), "the copy is open", timeout=60)
+    assert not copy.get("cronjob", "mail")["spec"]["suspend"]
+    assert copy.get("service", "web")["spec"]["type"] == "NodePort"
+    assert hold["release"] not in cluster.provision("status", NAME).out
 
 
 @long_run

@@ -38,6 +38,9 @@ HISTORIES = {
     "a drain leaves a claim where it is if only the node of an anti-affine replica could take it": History(
         [f"drain_claim {CLAIM} 15", "wait 30", "repair"], Shape(replicas=2, is_spread=True, replicated_claims="all")
     ),
+    "a failover loses no more if the newest backups are inconsistent": History(
+        ["changing_files lasting", "wait 120", "lose_site"], Shape()
+    ),
     "a replica serves again after a failover and back": History(
         ["switch_over", "wait 50", "switch_over", "wait 50", f"lose_node {CLAIM}"], REPLICATED
     ),

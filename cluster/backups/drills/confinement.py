@@ -6,12 +6,13 @@ from dataclasses import dataclass
 from cluster.api.drill_dns import SERVICE
 from cluster.api.quota import usage_of
 from cluster.api.resources import NAMESPACES, PODS, REPLICA_SETS, SERVICES, named
+from cluster.backups.creation import Author
 from cluster.backups.distribution import is_upstream
 from cluster.backups.drills.names import Names, ResolvConf
 from cluster.backups.drills.policies import dns_policy, isolating_policy
 from cluster.backups.drills.probe import Probe, running_probe
 from cluster.backups.drills.readiness import Readiness
-from cluster.backups.drills.resolver import ClusterDns, find_cluster_dns, resolver_objects
+from cluster.backups.drills.resolver import ClusterDns, find_cluster_dns, resolver_objects, usual_cluster_dns
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import NETWORK_POLICIES
 from cluster.backups.objects import cleaned
@@ -22,6 +23,7 @@ from cluster.backups.waiting import wait_until
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.quantity import Quantity
+from cluster.machinery.status_errors import Forbidden
 from cluster.waiting import Wait
 
 _QUOTAS, _LIMIT_RANGES, _SLICES = map(named, ("resourcequotas", "limitranges", "endpointslices.discovery.k8s.io"))
@@ -62,6 +64,20 @@ async def confine(client: ApiClient, namespaces: Mapping[str, str], *, image: st
     for source, name in namespaces.items():
         await _copy_limits(client, source, name, resolver.objects if name == temporary[0] else ())
     return Confinement(Names(namespaces, defaults, image, resolver.address), resolver.problem, probe.node_seconds)
+
+
+async def isolate(client: ApiClient, namespace: str, name: str, image: str) -> None:
+    """Isolate one namespace like a drill's, but leave it its own names and limits. `name` is that of the policy."""
+    await client.create(NETWORK_POLICIES, isolating_policy(namespace, [namespace], (), name))
+    owner, image = await client.get(NAMESPACES, namespace), image or await default_image(client)
+    async with running_probe(Author(client), owner, image, _START_SECONDS) as probe:
+        await probe.prove_isolation()
+        defaults = await probe.resolv_conf()
+    try:
+        dns = await find_cluster_dns(client, defaults)
+    except Forbidden:  # a tenant cannot read other namespaces
+        dns = usual_cluster_dns(defaults)
+    await client.create(NETWORK_POLICIES, dns_policy(namespace, dns.addresses, dns.services, name))
 
 
 async def _open_dns(probe: Probe, namespaces: Mapping[str, str], defaults: ResolvConf) -> _Resolver:

@@ -166,7 +166,7 @@ def isolated(obj: Object, namespace: str) -> Object:
         raise CannotIsolate(f"{title_of(obj)} cannot be kept apart from production, because it has {shared}")
     copy = cleaned(obj, namespace)
     if kind_of(copy) == "Service":
-        _make_internal(copy)
+        make_internal(copy)
     if runs_pods(obj) and (pod := pod_of(copy)) is not None:
         pod["spec"].update(_without(pod["spec"], _skipped_containers(copy)))
         _confine(pod)
@@ -200,7 +200,7 @@ def owned(obj: Object, namespace: Object) -> Object:
     return {**obj, "metadata": {**obj["metadata"], "ownerReferences": [{**owner, "controller": True}]}}
 
 
-def _make_internal(service: Object) -> None:
+def make_internal(service: Object) -> None:
     """An annotation could ask for a DNS name or a load balancer."""
     spec = service["spec"]
     service["metadata"].pop("annotations", None)

@@ -177,7 +177,7 @@ def service_aliases(services: Iterable[Object], names: Names) -> list[Object]:
 
 
 def public_name_aliases(routes: Iterable[Object]) -> list[Object]:
-    """A NetworkPolicy cannot keep a Pod from the Ingress on its own node, so the application's hosts lead nowhere."""
+    """Other plugins cannot keep a Pod from the Ingress on its own node, so the application's hosts lead nowhere."""
     specs = [route.get("spec") or {} for route in routes]
     hosts = {host for spec in specs for host in spec.get("hostnames") or ()}
     hosts |= {rule["host"] for spec in specs for rule in spec.get("rules") or () if rule.get("host")}

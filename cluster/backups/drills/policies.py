@@ -1,8 +1,9 @@
-"""The NetworkPolicies of a drill's namespaces. Pure."""
+"""The NetworkPolicies of a drill's namespaces, and of a held copy. Pure."""
 
 from collections.abc import Collection, Iterable
 
-from cluster.backups.kinds import GROUP, NETWORK_POLICIES
+from cluster.api.confinement import CONFINES
+from cluster.backups.kinds import EXCLUDE, GROUP, NETWORK_POLICIES
 from cluster.machinery.objects import Object, key_of
 
 OUTSIDE = f"{GROUP}/outside-drill"
@@ -10,16 +11,22 @@ OUTSIDE = f"{GROUP}/outside-drill"
 _DNS_PORT = 53
 
 
-def isolating_policy(namespace: str, namespaces: Collection[str], api_servers: Iterable[tuple[str, int]]) -> Object:
+def isolating_policy(
+    namespace: str, namespaces: Collection[str], api_servers: Iterable[tuple[str, int]], name: str = "drill"
+) -> Object:
     """Return the policy with which the Pods reach only those of the drill's `namespaces`, and these API servers."""
     inside = {"matchExpressions": [{"key": OUTSIDE, "operator": "DoesNotExist"}]}
     egress: list[Object] = [{"to": [_pods_in(namespaces, inside)]}]
     egress += [{"to": [_block(address)], "ports": [{"protocol": "TCP", "port": port}]} for address, port in api_servers]
     rules = {"ingress": [{"from": [_pods_in(namespaces, {})]}], "egress": egress}
-    return _policy("drill", namespace, {"policyTypes": ["Ingress", "Egress"], **rules})
+    return _policy(name, namespace, {"policyTypes": ["Ingress", "Egress"], **rules})
 
 
-def dns_policy(namespace: str, addresses: Iterable[str], services: Iterable[Object]) -> Object:
+def dns_policy_name(name: str) -> str:
+    return f"{name}-dns"
+
+
+def dns_policy(namespace: str, addresses: Iterable[str], services: Iterable[Object], name: str = "drill") -> Object:
     """
     Return the policy that lets the Pods ask the name servers at these addresses, and the Pods of these Services.
 
@@ -34,7 +41,7 @@ def dns_policy(namespace: str, addresses: Iterable[str], services: Iterable[Obje
                 for port in dns_ports(service)
             ]
             egress.append({"to": [_pods_in([key_of(service).namespace], {"matchLabels": selector})], "ports": ports})
-    return _policy("drill-dns", namespace, {"policyTypes": ["Egress"], "egress": egress})
+    return _policy(dns_policy_name(name), namespace, {"policyTypes": ["Egress"], "egress": egress})
 
 
 def dns_ports(service: Object) -> list[Object]:
@@ -54,6 +61,11 @@ def _policy(name: str, namespace: str, spec: Object) -> Object:
     return {
         "apiVersion": NETWORK_POLICIES.api_version,
         "kind": NETWORK_POLICIES.kind,
-        "metadata": {"name": name, "namespace": namespace},
+        "metadata": {
+            "name": name,
+            "namespace": namespace,
+            "labels": {EXCLUDE: "true"},
+            "annotations": {CONFINES: "true"},
+        },
         "spec": {"podSelector": {}, **spec},
     }

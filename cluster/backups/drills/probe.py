@@ -18,6 +18,7 @@ from cluster.backups.drills.readiness import Readiness
 from cluster.backups.errors import BackupError
 from cluster.backups.waiting import wait_until
 from cluster.client.pod_exec import pod_command
+from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.status_errors import Forbidden, NotFound
@@ -90,7 +91,9 @@ class Probe:
 
 
 @contextlib.asynccontextmanager
-async def running_probe(author: Author, namespace: Object, image: str) -> AsyncIterator[Probe]:
+async def running_probe(
+    author: Author, namespace: Object, image: str, start_seconds: float = _START_SECONDS
+) -> AsyncIterator[Probe]:
     """Run the Pods during the block. After an error, they are deleted with the namespace."""
     client, name, began = author.client, name_of(namespace), monotonic()
     readiness, addresses, node_seconds = Readiness(client, name), {}, 0.0
@@ -112,11 +115,15 @@ async def running_probe(author: Author, namespace: Object, image: str) -> AsyncI
 
     for pod in (CLIENT, TARGET):
         await _create(author, owned(_pod(Key(name, pod), image), namespace))
-    await wait_until(unready, _START_SECONDS)
+    await wait_until(unready, start_seconds)
     yield Probe(author, name, addresses, node_seconds)
+    await delete_probe(client, name)
+
+
+async def delete_probe(client: ApiClient, namespace: str) -> None:
     for pod in (CLIENT, TARGET):
         with contextlib.suppress(NotFound):  # without a grace period, no quota counts it any longer
-            await client.delete(PODS, pod, namespace=name, options={"gracePeriodSeconds": 0})
+            await client.delete(PODS, pod, namespace=namespace, options={"gracePeriodSeconds": 0})
 
 
 def _pod(key: Key, image: str) -> Object:

@@ -62,6 +62,14 @@ async def find_cluster_dns(client: ApiClient, defaults: ResolvConf) -> ClusterDn
     return ClusterDns([*on_nodes, *(service["spec"]["clusterIP"] for service in services)], services, coredns)
 
 
+def usual_cluster_dns(defaults: ResolvConf) -> ClusterDns:
+    """Return the addresses that a Pod asks, and the Service that most distributions have behind them."""
+    spec = {"selector": {"k8s-app": "kube-dns"}, "ports": [{"port": 53, "protocol": each} for each in ("UDP", "TCP")]}
+    return ClusterDns(
+        defaults.nameservers, [{"metadata": {"name": "kube-dns", "namespace": "kube-system"}, "spec": spec}], None
+    )
+
+
 def _is_link_local(address: str) -> bool:
     with contextlib.suppress(ValueError):
         return ip_address(address).is_link_local

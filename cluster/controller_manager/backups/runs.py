@@ -276,12 +276,12 @@ def summary(backup: Backup, claims: Iterable[str]) -> Object:
 def history_summary(backups: Sequence[Backup], schedule: str) -> Object:
     """Return the fields of a BackupSchedule's status that list its restorable backups. `backups` are in order."""
     found = [entry for entry in restorable(backups) if entry.schedule == schedule]
-    older, newest = found[:-_NEWEST_LISTED], found[-_NEWEST_LISTED:]
+    good = [entry for entry in found if entry.is_good]
+    older, newest = good[:-_NEWEST_LISTED], good[-_NEWEST_LISTED:]
     if len(older) > _OLDER_LISTED:
         older = [older[number * len(older) // _OLDER_LISTED] for number in range(_OLDER_LISTED)]
     listed = [
         {"name": entry.name, "time": format_time(entry.time), "until": format_time(entry.end), "bytes": entry.bytes}
-        | ({} if entry.is_good else {"inconsistent": True})
         for entry in (*older, *newest)
     ]
     return {"backups": listed, "backupCount": len(found)}

@@ -14,6 +14,7 @@ from enum import StrEnum
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, collapse_addresses, ip_address, ip_network
 from typing import Any, TypeVar
 
+from cluster.api.confinement import confines
 from cluster.kube_proxy.network_policy.limits import excess_of
 from cluster.kube_proxy.network_policy.node_peers import NodeGroups, group_of
 from cluster.kube_proxy.network_policy.pods import address_of, ports_named
@@ -132,6 +133,7 @@ class Policy:
     pods: Selector
     allowances: dict[Direction, frozenset[Allowance]]
     """Contains only the directions in which the policy isolates Pods."""
+    confines: bool = False
 
 
 def read_policy(policy: Object, family: Family = IPV4, nodes: NodeGroups | None = None) -> Policy:
@@ -146,7 +148,7 @@ def read_policy(policy: Object, family: Family = IPV4, nodes: NodeGroups | None 
             allowances[direction] = frozenset(
                 o for rule in rules for o in _allowances(rule, peers, namespace, family, nodes or {})
             )
-    return Policy(selector_of(spec.get("podSelector") or {}), allowances)
+    return Policy(selector_of(spec.get("podSelector") or {}), allowances, confines(policy))
 
 
 def with_tunnel_addresses(policy: Policy, tunnels: Mapping[str, str]) -> Policy:
@@ -172,7 +174,7 @@ def with_tunnel_addresses(policy: Policy, tunnels: Mapping[str, str]) -> Policy:
         else allowance
         for allowance in ingress
     )
-    return Policy(policy.pods, {**policy.allowances, Direction.INGRESS: extended})
+    return Policy(policy.pods, {**policy.allowances, Direction.INGRESS: extended}, policy.confines)
 
 
 def _covers(networks: Networks, address: IPv4Address | IPv6Address) -> bool:

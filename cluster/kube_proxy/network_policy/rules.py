@@ -6,12 +6,14 @@ local Pod's packets or send them to a chain. Chains are named by their content a
 Pod that is in no map has just been created and is blocked. Peers are address sets, one per selector that a local Pod
 needs.
 
-Traffic from the node to its Pods bypasses `forward`, so probes work regardless of policies.
+Traffic from the node to its Pods bypasses `forward`, so probes work regardless of policies. The other direction is
+checked only for confined Pods (cluster/api/confinement.py).
 """
 
 import hashlib
 from collections.abc import Iterable
 
+from cluster.api.confinement import can_be_confined
 from cluster.kube_proxy.network_policy.node_peers import NodeGroups
 from cluster.kube_proxy.network_policy.pods import address_of
 from cluster.kube_proxy.network_policy.policies import (
@@ -44,6 +46,9 @@ def base_table(pod_cidr: str) -> str:
   set self {{
     type ipv4_addr . ipv4_addr
   }}
+  set confined {{
+    type ipv4_addr
+  }}
   chain from-pod {{
     ip saddr vmap @egress
     drop
@@ -58,6 +63,10 @@ def base_table(pod_cidr: str) -> str:
     ip saddr . ip daddr @self accept
     ip saddr {pod_cidr} jump from-pod
     ip daddr {pod_cidr} jump to-pod
+  }}
+  chain input {{
+    type filter hook input priority 10; policy accept;
+    ip saddr @confined ct state new meta l4proto {{ tcp, udp, sctp }} th dport != 53 jump from-pod
   }}
 """
 
@@ -186,11 +195,16 @@ class PolicyRules:
             for direction in Direction
             if any(direction in policy.allowances for policy in chosen)
         }
+        confining = [p.allowances[Direction.EGRESS] for p in chosen if p.confines and Direction.EGRESS in p.allowances]
+        if is_confined := bool(confining) and can_be_confined(pod):
+            isolated[Direction.EGRESS] = Allowances().union(*confining)
         self.tightened = self.tightened or (isolated != self._local[key] and key not in self._new)
         self._local[key] = isolated
         address = self._addresses[key]
         rules = Rules()
         rules.put("self", f"{address} . {address}")
+        if is_confined:
+            rules.put("confined", address)
         for direction, verdict in _PASS.items():
             if direction in isolated:
                 lines = _chain(direction, isolated[direction])

@@ -11,11 +11,11 @@ from cluster.api.node_terms import node_term
 from cluster.api.storage.claims import annotation, is_fully_bound, volume_mode
 from cluster.api.storage.cloud_volumes import as_csi
 from cluster.backups.history.contents import is_marked_lost
-from cluster.backups.kinds import SESSION
+from cluster.backups.kinds import RESTORING, SESSION
 from cluster.kubelet.pods.accessors import all_containers, uid_of
 from cluster.kubelet.pods.api_objects import ApiObjects, Reference
 from cluster.kubelet.volumes.volume import MountError, VolumeError
-from cluster.machinery.objects import Object, labels_of
+from cluster.machinery.objects import Object, annotations_of, labels_of
 from cluster.machinery.status_errors import ApiError
 
 CLAIMS, VOLUMES = resources.named("persistentvolumeclaims"), resources.named("persistentvolumes")
@@ -67,6 +67,9 @@ async def bound_volume(objects: ApiObjects | None, pod: Object, volume: Object) 
             _check_owner(pod, claim)
         if is_marked_lost(claim) and SESSION not in labels_of(pod):  # a hostPath volume would be an empty directory
             raise ClaimError("its files are lost; restore it from a backup, or delete it to start without them")
+        # The next attempt of the restore would overwrite what the Pod writes.
+        if RESTORING in annotations_of(claim) and SESSION not in labels_of(pod):
+            raise ClaimError(f"it is only partly restored; finish the restore, or remove the annotation {RESTORING}")
         persistent_volume = await _volume(objects, claim)
     except ClaimError as error:
         raise ClaimError(f"error processing PVC {namespace}/{name}: {error}") from error

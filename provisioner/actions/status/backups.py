@@ -3,16 +3,19 @@
 from dataclasses import dataclass, field
 
 from cluster.backups.drills.schedule import describe_drill
+from cluster.backups.holds.holding import held_copies
 from cluster.backups.kinds import DRILLS, REPLACED, SCHEDULES
 from cluster.backups.schedules import (
     COMPLETE,
     CONSISTENT,
+    HOOKS_RUN,
     INSTANT,
     RETENTION_COMPLETE,
     failure_of,
     omission_of,
     overlooked_hooks,
     problem_of,
+    warnings_of,
     why_destructible,
 )
 from cluster.client.rest import ApiClient
@@ -30,6 +33,7 @@ class Backups:
     destructible: dict[str, str] = field(default_factory=dict)
     undecided: dict[str, str] = field(default_factory=dict)
     omissions: dict[str, str] = field(default_factory=dict)
+    held: dict[str, list[str]] = field(default_factory=dict)
 
 
 async def read_backups(client: ApiClient) -> Backups:
@@ -48,9 +52,10 @@ async def read_backups(client: ApiClient) -> Backups:
         str(key_of(each)): (
             "" if failure_of(each, COMPLETE) else omission_of(each),
             overlooked_hooks(each),
+            "" if omission_of(each) or failure_of(each, HOOKS_RUN) else warnings_of(each),  # they would repeat those
             "" if failure_of(each, CONSISTENT) else failure_of(each, INSTANT),
         )
         for each in schedules
     }
     omissions = {key: printable(" ".join(filter(None, texts))) for key, texts in notes.items() if any(texts)}
-    return Backups(lines, suspended, results, destructible, undecided, omissions)
+    return Backups(lines, suspended, results, destructible, undecided, omissions, await held_copies(client))

@@ -285,6 +285,8 @@ class ClusterStatus:
     """For a BackupSchedule's NAMESPACE/NAME: which backups of earlier origins are kept until its owner decides."""
     backup_omissions: dict[str, str] = field(default_factory=dict)
     """For a BackupSchedule's NAMESPACE/NAME: which other APIs it could not read, and which hooks it does not run."""
+    held_copies: dict[str, list[str]] = field(default_factory=dict)
+    """The namespaces with a restored copy that waits for its release, each with the options of that command."""
     denied_ingresses: list[DeniedIngress] = field(default_factory=list)
     has_earlier_defaults: bool = False
     """Whether an upgrade still has to give the cluster the current defaults."""

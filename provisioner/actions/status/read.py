@@ -215,6 +215,7 @@ async def read_status(run: Run) -> ClusterStatus:
         destructible_backups=backups.destructible,
         undecided_retention=backups.undecided,
         backup_omissions=backups.omissions,
+        held_copies=backups.held,
         denied_ingresses=denied_ingresses,
         has_earlier_defaults=run.spec.kept.awaits_upgrade,
         lacks_renewal_timer=home.kind == CLUSTER and not run.spec.renews_all_certificates and not is_scheduled(home),

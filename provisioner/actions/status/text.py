@@ -118,6 +118,13 @@ def left_behind(status: ClusterStatus) -> Iterator[Advice]:
         namespace, _, name = key.partition("/")
         command = f"kubectl describe backupschedule {name} -n {namespace}"
         yield Advice(command, f"BackupSchedule {key}: {why}", finding=f"omissions.{namespace}.{name}")
+    for namespace, options in status.held_copies.items():
+        yield Advice(
+            " ".join([status.command("backup release"), *options]),
+            f"Namespace {namespace} has a held copy, whose Jobs, outside connections and Ingresses wait.",
+            "Change the credentials and addresses that it must not share with the original.",
+            finding=f"held.{namespace}",
+        )
 
 
 def _window(status: ClusterStatus) -> Iterator[str]:

@@ -19,6 +19,7 @@ from cluster.machinery.labels import Selector
 from cluster.machinery.status_errors import ApiError
 from cluster.wording import pluralize, printable
 from provisioner.cli.backup.lost import restore_lost
+from provisioner.cli.backup.release import release
 from provisioner.cli.backup.restore import restore
 from provisioner.cli.backup.rewind import rewind
 from provisioner.cli.backup.schedule_objects import apply_schedule
@@ -78,6 +79,7 @@ def backup() -> None:
     """
 
 
+backup.add_command(release)
 backup.add_command(restore)
 backup.add_command(restore_lost)
 backup.add_command(rewind)

@@ -17,6 +17,8 @@ from cluster.backups.going_back import find_workloads, plan_restore
 from cluster.backups.history.choice import Choice
 from cluster.backups.history.contents import ClaimSet
 from cluster.backups.history.lines import Backup
+from cluster.backups.holds.holding import Hold
+from cluster.backups.holds.parts import release_words
 from cluster.backups.kinds import SCHEDULES
 from cluster.backups.restore import ExistingData, RestoreRequest, restore_application
 from cluster.backups.selection import list_all
@@ -99,7 +101,13 @@ def _claims(_context: click.Context, _parameter: click.Parameter, names: tuple[s
 )
 @click.option("--schedule", default="", metavar="NAME", help="Use only the backups of this BackupSchedule.")
 @click.option("--origin", default="", help="Use only the backups with this origin.")
-@click.option("--into", metavar="NAMESPACE", callback=valid_name, help="Restore into another namespace.")
+@click.option("--into", metavar="NAMESPACE", callback=valid_name, help="Restore a copy into another namespace.")
+@click.option(
+    "--hold/--no-hold",
+    default=None,
+    help="Keep the Jobs, outside connections and Ingresses waiting until `provision backup release`. This is the "
+    "default with --into. Use it for a copy in another cluster too.",
+)
 @click.option(
     "--storage-class", "classes", multiple=True, metavar="OLD=NEW", callback=_classes, help="Use another StorageClass."
 )
@@ -115,12 +123,15 @@ def restore(chosen: str, at: dt.datetime | None, keep: dt.timedelta | None, **gi
     Restore the files of a backup, and then its objects.
 
     Objects that already exist are not changed, except for claims that have lost their files.
-    A restored BackupSchedule is suspended. --at and --claim imply --overwrite, after a confirmation.
+    A restored BackupSchedule is suspended, and a copy in another namespace is held.
+    --at and --claim imply --overwrite, after a confirmation.
     """
     if chosen and at:
         raise click.UsageError("Specify either --backup or --at.")
     if keep is not None and (others := [option for option, key in _NOT_WITH_PREVIEW.items() if given[key]]):
         raise click.UsageError(f"--preview cannot be combined with {others[0]}.")
+    if keep is not None and given["hold"] is not None:
+        raise click.UsageError("--preview cannot be combined with --hold or --no-hold.")
     with targeting("the restore failed" if keep is None else "the preview failed", given) as target:
         claims = given["claims"]
         request = RestoreRequest(
@@ -138,6 +149,7 @@ def restore(chosen: str, at: dt.datetime | None, keep: dt.timedelta | None, **gi
             storage_classes=given["classes"],
             existing_data=ExistingData.BACK_UP if given["overwrite"] else ExistingData.FAIL,
             image=target.image,
+            holds=given["hold"],
         )
         if keep:
             _preview(target, request, keep)
@@ -178,18 +190,43 @@ def _restore(target: Target, request: RestoreRequest, given: dict[str, Any]) -> 
     restored = target.run(lambda client: restore_application(client, request, target.report, privileged=privileged))
     existing, previous = [] if claims else restored.objects.existing, restored.previous_data
     undo = previous and shlex.join(_undo_words(request.namespace, previous, given))
+    release = shlex.join(_release_words(request.namespace, given))
+    hold = restored.hold and {
+        "waiting": restored.hold.waiting,
+        "why_stopped": restored.hold.why_stopped,
+        "release": release,
+    }
     target.print_result(
         f"Restored {claims and f'{claims} from '}backup {restored.backup.name} into namespace {request.namespace}.",
         *([f"Note that {restored.doubt}."] if restored.doubt else []),
         *([f"These objects already existed: {', '.join(existing)}."] if existing else []),
         *([f"To get the replaced files back, run: {undo}"] if undo else []),
+        *(_describe_hold(restored.hold, release) if restored.hold else []),
         namespace=request.namespace,
+        hold=hold,
         backup=msgspec.to_builtins(restored.backup),
         created=restored.objects.created,
         existing=existing,
         previous_data=previous,
         undo=undo,
     )
+
+
+def _describe_hold(hold: Hold, release: str) -> Iterator[str]:
+    if hold.why_stopped:
+        yield f"The copy is held, and its workloads are not created yet, because {hold.why_stopped}."
+    else:
+        yield "The copy is held" + ", and its Pods reach only each other and DNS" * hold.is_isolated + "."
+    if hold.waiting:
+        yield f"These objects are suspended, internal or not yet created: {', '.join(hold.waiting)}."
+    yield f"It has the original's credentials and host names. When it may use them, run: {release}"
+
+
+def _release_words(namespace: str, given: dict[str, Any]) -> Iterator[str]:
+    yield from ("provision", "backup", "release", *filter(None, [given["name"]]))
+    yield from release_words(namespace, privileged=given["privileged"])
+    for option, key in (("--kubeconfig", "kubeconfig"), ("--as", "user")):
+        yield from (option, str(given[key])) if given[key] else ()
 
 
 def _undo_words(namespace: str, previous: str, given: dict[str, Any]) -> Iterator[str]:
@@ -202,7 +239,10 @@ def _undo_words(namespace: str, previous: str, given: dict[str, Any]) -> Iterato
 
 def _preview(target: Target, request: RestoreRequest, keep: dt.timedelta) -> None:
     # A choice that fails must not end the previous preview.
-    backup, shown = target.run(lambda client: find_workloads(client, request)).backup, set[str]()
+    found, shown = target.run(lambda client: find_workloads(client, request)), set[str]()
+    backup = found.backup
+    if doubt := found.doubt(request.choice):
+        target.report(WARNING + doubt)
     target.report(f"Starting {_describe(backup)}, in namespace {preview_name(target.namespace)}")
 
     async def show(obstacle: str) -> None:

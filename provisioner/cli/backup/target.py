@@ -34,10 +34,17 @@ def valid_name(_context: click.Context, _parameter: click.Parameter, value: str 
     return value
 
 
+_NAME = click.argument("name", required=False)
+_NAMESPACE = click.option(
+    "--namespace", "-n", required=True, callback=valid_name, help="The namespace of the application."
+)
+_KUBECONFIG = click.option("--kubeconfig", type=_FILE, help="Use this cluster and user instead of NAME.")
+_USER = click.option("--as", "user", metavar="USER", help="Act with the rights of this user.")
+NAMESPACE = options.combined((_NAME, _NAMESPACE, _KUBECONFIG, _USER, JSON))
 TARGET = options.combined(
     (
-        click.argument("name", required=False),
-        click.option("--namespace", "-n", required=True, callback=valid_name, help="The namespace of the application."),
+        _NAME,
+        _NAMESPACE,
         click.option(
             "--repository",
             required=True,
@@ -45,8 +52,8 @@ TARGET = options.combined(
             help="A directory, s3:https://HOST/BUCKET/PREFIX or claim:NAME.",
         ),
         click.option("--cacert", type=_FILE, help="The CA certificate of the S3 server."),
-        click.option("--kubeconfig", type=_FILE, help="Use this cluster and user instead of NAME."),
-        click.option("--as", "user", metavar="USER", help="Act with the rights of this user."),
+        _KUBECONFIG,
+        _USER,
         click.option("--image", default="", help="An image with restic and a shell, instead of the default."),
         JSON,
     )
@@ -54,11 +61,9 @@ TARGET = options.combined(
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Target:
+class Connection:
     config: ClientConfig
     namespace: str
-    repository: Repository
-    image: str
     progress: Progress
     as_json: bool
 
@@ -80,9 +85,15 @@ class Target:
             click.echo("\n".join(map(printable, lines)))
 
 
+@dataclasses.dataclass(frozen=True, slots=True)
+class Target(Connection):
+    repository: Repository
+    image: str
+
+
 @contextlib.contextmanager
-def targeting(failure: str, given: dict[str, Any], *, creates: bool = False) -> Iterator[Target]:
-    """Set up a command with the values of TARGET. `failure` is the first line of its errors."""
+def connecting(failure: str, given: dict[str, Any]) -> Iterator[Connection]:
+    """Set up a command with the values of NAMESPACE. `failure` is the first line of its errors."""
     name, kubeconfig, as_json = given["name"], given["kubeconfig"], given["as_json"]
     if bool(name) == bool(kubeconfig):
         raise click.UsageError("Specify either the NAME of a cluster or --kubeconfig.")
@@ -92,21 +103,34 @@ def targeting(failure: str, given: dict[str, Any], *, creates: bool = False) -> 
             progress, kubeconfig = work.progress, work.home.path / "admin.conf"
         else:
             progress = stack.enter_context(reported(as_json))
-        try:
-            ca = given["cacert"].read_text(errors="replace") if given["cacert"] else ""
-            location, config = parse_location(given["repository"], {**os.environ, CA: ca}), load_kubeconfig(kubeconfig)
-        except (BackupError, KubeconfigError) as error:
-            raise InventoryError(
-                failure, why=str(error), next_step="Correct the command or its environment."
-            ) from error
+        with _as_input_error(failure):
+            config = load_kubeconfig(kubeconfig)
         if given["user"]:
             config = dataclasses.replace(config, impersonate=(("Impersonate-User", given["user"]),))
-        repository = Repository(location, _password(confirm=creates))
         try:
-            yield Target(config, given["namespace"], repository, given["image"], progress, as_json)
+            yield Connection(config, given["namespace"], progress, as_json)
         except (BackupError, ApiError) as error:
             why = error.why if isinstance(error, BackupError) else str(error)
             raise ProvisionError(failure, why=printable(why), next_step=_next_step(error)) from error
+
+
+@contextlib.contextmanager
+def targeting(failure: str, given: dict[str, Any], *, creates: bool = False) -> Iterator[Target]:
+    """Like `connecting`, with the values of TARGET."""
+    with connecting(failure, given) as to:
+        with _as_input_error(failure):
+            ca = given["cacert"].read_text(errors="replace") if given["cacert"] else ""
+            location = parse_location(given["repository"], {**os.environ, CA: ca})
+        repository = Repository(location, _password(confirm=creates))
+        yield Target(to.config, to.namespace, to.progress, to.as_json, repository, given["image"])
+
+
+@contextlib.contextmanager
+def _as_input_error(failure: str) -> Iterator[None]:
+    try:
+        yield
+    except (BackupError, KubeconfigError) as error:
+        raise InventoryError(failure, why=str(error), next_step="Correct the command or its environment.") from error
 
 
 def _next_step(error: BackupError | ApiError) -> str:

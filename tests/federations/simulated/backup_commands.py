@@ -36,9 +36,10 @@ async def provision_backup(site: BackupSite, verb: str, *words: str, answer: str
         with mock.patch.object(frame, "sys", _Terminal()) if answer else contextlib.nullcontext():
             frame.confirm(*arguments, **options)
 
-    arguments = [verb, "--kubeconfig", __file__, "--namespace", NAMESPACE, "--repository", DECLARED["url"], *words]
+    repository = [] if verb == "release" else ["--repository", DECLARED["url"]]
+    arguments = [verb, "--kubeconfig", __file__, "--namespace", NAMESPACE, *repository, *words]
     with (
-        mock.patch.object(target.Target, "run", run),
+        mock.patch.object(target.Connection, "run", run),
         mock.patch.object(target, "load_kubeconfig"),
         mock.patch("provisioner.cli.backup.restore.confirm", confirm),
         mock.patch.dict(os.environ, dict.fromkeys(KEYS, "a")),

@@ -7,12 +7,13 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from cluster.api.drill_dns import SERVICE
 from cluster.api.resources import PODS, SERVICES
 from cluster.backups.drills.probe import GREETING
+from cluster.backups.holds import parts
 from cluster.backups.kinds import NETWORK_POLICIES
 from cluster.backups.selection import list_all
 from cluster.client.pod_exec import STDOUT
 from cluster.client.rest import ApiClient
 from cluster.machinery.labels import selector_of
-from cluster.machinery.objects import Key, Object, labels_of
+from cluster.machinery.objects import Key, Object, labels_of, name_of
 from cluster.settings import CLUSTER_DNS_ADDRESS
 
 CLUSTER_DNS = {"clusterIP": CLUSTER_DNS_ADDRESS, "ports": [{"port": 53, "protocol": "UDP"}]}
@@ -54,6 +55,10 @@ class Network:
     async def _connects(self, client: ApiClient, source: Object, address: str) -> bool:
         namespace = source["metadata"]["namespace"]
         target = next(pod for pod in await list_all(client, PODS, namespace) if address_of(pod) == address)
-        policy = await client.get(NETWORK_POLICIES, "drill", namespace=namespace)
+        policy = next(
+            each
+            for each in await list_all(client, NETWORK_POLICIES, namespace)
+            if name_of(each) in ("drill", parts.NAME)
+        )
         is_allowed = selector_of(policy["spec"]["egress"][0]["to"][0]["podSelector"]).matches(labels_of(target))
         return address == address_of(source) or (self.connects_pods and (is_allowed or not self.enforces_policies))

@@ -13,6 +13,8 @@ from typing import Any
 
 import pytest
 
+from cluster.backups.drills.policies import isolating_policy
+from cluster.backups.kinds import SESSION
 from cluster.kube_proxy.network_policy.rules import PolicyRules
 from cluster.kube_proxy.nftables import ChildNftables
 from cluster.kube_proxy.rules import ProxySettings, compile_service, proxy_table
@@ -20,7 +22,7 @@ from cluster.kube_proxy.services import NodeContext, read_service
 from cluster.kube_proxy.table import Table
 from cluster.machinery.objects import Key
 from tests.integration.network.namespaces import Namespace, add_pod, lacking, namespaces
-from tests.reachability import PODS, PORTS, SCENARIOS, Reached, Step, put_step, steps
+from tests.reachability import PODS, PORTS, SCENARIOS, Reached, Step, pod, policy, put_step, steps
 from tests.waiting import TIMEOUT
 
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking()), reason=lacking())]
@@ -173,3 +175,36 @@ def test_kernel_enforces_policies(lab: Lab, scenario: dict[str, Any]) -> None:
         before = step
     assert before is not None
     lab.put(before, replace(before, policies={}))
+
+
+def test_a_confined_pod_reaches_neither_its_node_nor_what_another_policy_allows(lab: Lab) -> None:
+    def reaches(client: str, address: str, port: int) -> bool:
+        def connect() -> bool:
+            with socket.socket() as sock:
+                sock.settimeout(1)
+                return sock.connect_ex((address, port)) == 0
+
+        return lab.pods[client].inside(connect)
+
+    def put(name: str, manifest: dict[str, Any] | None) -> None:
+        lab.policies.put_policy(Key("x", name), manifest)
+        lab.policies.compile()
+        lab.apply(lab.policies.table)
+
+    for name in "xy":
+        lab.policies.put_namespace(name, {"kubernetes.io/metadata.name": name})
+    for name in PODS:
+        lab.policies.put_pod(Key(*name.split("/")), pod(name, {SESSION: "a"} if name == "x/c" else {}))
+    targets = [(PODS["x/b"], 80), (NODE, 53), (NODE, 80), (SERVICES["y/a"], 80)]
+    with contextlib.ExitStack() as stack:
+        for port in ("53/tcp", "80/tcp"):
+            stack.enter_context(lab.node.inside(lambda port=port: _listening(port)))
+        for name in ("all", "hold"):
+            stack.callback(put, name, None)
+        put("all", policy("x/all", {"podSelector": {}, "policyTypes": ["Egress"], "egress": [{}]}))
+        assert all(reaches("x/a", *target) for target in targets)
+
+        put("hold", isolating_policy("x", ["x"], ()))
+
+        assert [reaches("x/a", *target) for target in targets] == [True, True, False, False]
+        assert all(reaches(client, *target) for client in ("x/c", "y/b") for target in targets[1:])

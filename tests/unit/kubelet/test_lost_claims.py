@@ -1,9 +1,9 @@
-"""Only the Pods of a restore can mount a claim whose files are lost."""
+"""Only the Pods of a restore can mount a claim whose files are lost or incomplete."""
 
 import pytest
 
 from cluster.backups.history.contents import lost_patch
-from cluster.backups.kinds import SESSION
+from cluster.backups.kinds import RESTORING, SESSION
 from cluster.kubelet.pods.api_objects import ApiObjects
 from cluster.kubelet.volumes.claims import CLAIMS, VOLUMES, ClaimError, bound_volume
 from tests.fakes import virtual_time
@@ -18,7 +18,8 @@ def pod(**labels):
     return {"metadata": {"namespace": "default", "name": "db", "labels": labels}, "spec": {"containers": []}}
 
 
-def test_an_application_does_not_start_on_a_lost_claim():
+@pytest.mark.parametrize("why", ["its files are lost", "only partly restored"])
+def test_an_application_does_not_start_on_a_lost_or_incomplete_claim(why):
     async def play():
         api = MemoryApi()
         client = MemoryClient(api)
@@ -28,9 +29,11 @@ def test_an_application_does_not_start_on_a_lost_claim():
             await settle(api)
         objects = ApiObjects(client)
         bound = await bound_volume(objects, pod(), MOUNT)
-        await client.patch(CLAIMS, "data", lost_patch(bound.claim, "the host is gone"), namespace="default")
+        restoring = {"metadata": {"annotations": {RESTORING: "backup"}}}
+        patch = lost_patch(bound.claim, "the host is gone") if "lost" in why else restoring
+        await client.patch(CLAIMS, "data", patch, namespace="default")
 
-        with pytest.raises(ClaimError, match="its files are lost"):
+        with pytest.raises(ClaimError, match=why):
             await bound_volume(objects, pod(), MOUNT)
         assert (await bound_volume(objects, pod(**{SESSION: "hanse-backup"}), MOUNT)).name == "pv"
 

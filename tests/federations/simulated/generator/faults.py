@@ -104,6 +104,11 @@ async def idle(world: World, seconds: str) -> None:
     world.set_for_a_while(f"no writes in {world.owner.name}", seconds, world.owner, "is_idle", value=True)
 
 
+async def changing_files(world: World, seconds: str) -> None:
+    """Backups that read the claim in place are inconsistent meanwhile."""
+    world.set_for_a_while("files change while they are read", seconds, world.history.bucket, "changing_claims", {CLAIM})
+
+
 async def crash(world: World, program: str, name: str = "owner") -> None:
     site = world.site(name)
     world.tell(f"* the {program} crashes" + f" in {site.name}" * (program != "federation"))

@@ -123,6 +123,7 @@ EVENTS = {
     "slow_member_without_bucket": _harmless(2, faults.slow_member_without_bucket, _LONGER, "1 2.5 4"),
     "wrong_clock": _fault(4, faults.wrong_clock, _SITE, "-7200 -40 40 7200 31536000", _SECONDS),
     "idle": _fault(3, faults.idle, _SECONDS),
+    "changing_files": _fault(3, faults.changing_files, _MAYBE_LASTING, applies=lambda s: not s.copy_seconds),
     "crash": _fault(2, faults.crash, "controller kubelet federation", _SITE),
     "cut_route": _fault(5, faults.cut_route, _ROUTES, _SITE, _SECONDS),
     # Nodes and disks.

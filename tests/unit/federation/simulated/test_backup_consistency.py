@@ -8,6 +8,7 @@ from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.hooks import annotation
 from cluster.backups.kinds import SCHEDULES
 from cluster.controller_manager.backups import schedule_run
+from cluster.machinery.objects import copy_object
 from provisioner.actions.status.backups import read_backups
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.backup_commands import provision_backup
@@ -20,7 +21,7 @@ HOOKS = {annotation("pre", "command"): "pre", annotation("post", "command"): "po
 
 
 async def start_with_hooks(site, hooks, *, is_instant=False):
-    spec = stateful_set(NAME, 1)["spec"]
+    spec = copy_object(stateful_set(NAME, 1))["spec"]
     spec["template"]["metadata"]["annotations"] = hooks
     if is_instant:
         await site.client.create(STORAGE_CLASSES, CLASS)
@@ -71,7 +72,7 @@ async def test_a_schedule_keeps_the_last_good_backup_and_reports_the_others(tmp_
         newest = east.status["inconsistentBackup"]["name"]
         assert (east.status["lastBackup"], east.reason("Ready")) == (good, "FilesChanged")
         assert set(saved(bucket)) == {good["name"], newest}
-        assert [each.get("inconsistent") for each in east.status["backups"]] == [None, True]
+        assert ([each["name"] for each in east.status["backups"]], east.status["backupCount"]) == ([good["name"]], 2)
         [problem] = (await read_backups(east.client)).problems
         assert f"{CLAIM} changed while they were read. The last good backup is from {good['time']}" in problem
         assert "set spec.consistency to Live" in problem
@@ -159,3 +160,16 @@ async def test_a_failed_hook_leaves_a_copy_that_is_not_good(tmp_path, phase):
         await east.edit(STATEFUL_SETS, template={"metadata": {"annotations": tolerant}})
         await asyncio.sleep(15)
         assert f"warning: the {phase} hook" in await provision_backup(east, "create")
+
+
+async def test_the_status_names_a_volume_that_backups_leave_out(tmp_path):
+    async with backup_sites(tmp_path, "east") as (_, east):
+        spec = copy_object(stateful_set(NAME, 0))["spec"]
+        spec["template"]["spec"]["volumes"] = [{"name": "share", "nfs": {"server": "files", "path": "/"}}]
+        await east.create(STATEFUL_SETS, NAME, spec=spec)
+        await east.schedule()
+
+        assert (
+            "share of StatefulSet db is not a claim"
+            in (await read_backups(east.client)).omissions[f"{NAMESPACE}/{NAME}"]
+        )

@@ -358,7 +358,7 @@ async def test_a_restore_names_what_a_copy_lacks_and_what_it_uses_of_the_origina
     monkeypatch.setattr(restore, "find_backup", AsyncMock(return_value=restore.Found(backup, record)))
     request, lines = replace(restore_request("needy"), source_namespace="shop", storage_classes={"fast": "slow"}), []
 
-    await restore.restore_application(client, request, lines.append, privileged=True)
+    await restore.restore_application(client, replace(request, holds=False), lines.append, privileged=True)
 
     assert [line.removeprefix("warning: Deployment web ").partition(",")[0] for line in lines[1:]] == [
         "is paused",
