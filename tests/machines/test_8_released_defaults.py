@@ -49,7 +49,8 @@ def test_an_upgraded_cluster_differs_from_a_new_one_only_in_its_exceptions(commi
         cluster.kubectl("rollout", "status", "-n", "logs", "daemonset/agent", "--timeout=100s")
         running, earlier = containers(cluster), settings_of(cluster)
         changes = last_event(cluster.must("cluster", OLD, "--dry-run", "--json"))["changes"]
-        assert [change for change in changes if "none differs" not in change["what"]] == []
+        # The definitions of Hanse's own kinds come with `provision`, and restart nothing.
+        assert [change for change in changes if not re.search("none differs|/addons/hanse/", change["what"])] == []
 
         cluster.kubectl("create", "ingress", "web", "--rule=web.test/*=web:80", f"--annotation={MIDDLEWARE}")
         stopped = cluster.provision("upgrade", OLD, timeout=900)

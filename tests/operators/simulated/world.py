@@ -185,7 +185,7 @@ class World:
         """The code, reason and message with which admission rejects every new Pod."""
         self.skew_violations: list[str] = []
         self.broken: set[tuple[str, str, str]] = set()
-        """The host, unit and Kubernetes version of each service that cannot start."""
+        """The host, the unit, and the Kubernetes version or the release of each service that cannot start."""
         self.reported_addresses: dict[str, str] = {}
         """The address in a Node's status, by name. The other Nodes have none."""
         self._numbers = itertools.count(1)
@@ -261,7 +261,8 @@ class World:
         if unit == "etcd" and "HTTPS_PROXY=" in host.text(NEXT_START):
             process.is_relayed, process.unit_file = True, b"HANSE_INPUTS=relayed\n" + unit_file
         is_flag_unknown = release_of(unit_file) == OLD_RELEASE and b"--emulated-version" in unit_file
-        if not is_flag_unknown and (host.name, unit, process.version) not in self.broken:
+        is_broken = any((host.name, unit, what) in self.broken for what in (process.version, release_of(unit_file)))
+        if not is_flag_unknown and not is_broken:
             host.processes[unit] = process
 
     def _join(self, host: Host) -> bool:

@@ -76,6 +76,19 @@ def test_an_interrupted_upgrade_adopts_the_defaults_and_its_rollback_restores_th
         ]
 
 
+def test_a_failed_health_check_restores_the_earlier_defaults(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 2, [], size=(1, 1))
+        arguments = COMMANDS["upgrade_earlier_defaults"].prepare(team)
+        earlier = team.inventory()
+        site._world.broken.add(("host-2", "kubelet", releases.OTHER))
+
+        assert "all hosts were rolled back" in str(team.run(arguments))
+
+        assert team.inventory() == earlier
+        check_inventory_is_applied(team)
+
+
 def test_replacing_the_only_master_resumes_after_its_member_was_removed(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=True) as site:
         team = run_history(site, 1, [Step("replace_host", Fault.KILL, "after etcd/remove sim-1")], size=(1, 0))
