@@ -209,6 +209,8 @@ async def plan_takeover(
     if options.privileged and not level_of(namespace) and any(map(needs_privileged_level, running)):
         namespace["metadata"].setdefault("labels", {})[ENFORCE] = PRIVILEGED  # its cluster has that default
     limits = gitops_warnings(application.objects, cluster)
+    if level_of(namespace) == PRIVILEGED and not level_of(await get_or_none(federation, NAMESPACES, name)):
+        limits.append("The namespace gets the Pod Security level privileged in every member.")
     if dropped and not await get_or_none(federation, NAMESPACES, name):
         limits.append(
             f"The standby's namespace does not get the labels {', '.join(dropped)}, because a label can grant access. "
