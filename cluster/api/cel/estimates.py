@@ -39,9 +39,9 @@ _TRAVERSALS = frozenset(
         "isQuantity",
         "semver",
         "isSemver",
-        "isURL",
     }
 )
+"""Upstream does not count isURL, and published CRDs rely on that."""
 _LIST_WALKS = frozenset({"isSorted", "sum", "min", "max", "indexOf", "lastIndexOf"})
 _COMPARISONS = frozenset({"_==_", "_!=_", "_<_", "_<=_", "_>_", "_>=_"})
 

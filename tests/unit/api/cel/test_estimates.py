@@ -36,6 +36,7 @@ LISTENER = obj(name=text(253), hostname=text(253), protocol=text(255), port=NUMB
         obj(spec=obj("self.a > 1", "self.l.all(x, x.startsWith('a'))", a=NUMBER, l=array(text(10), 10))),
         obj(l=array(obj("self.a > 1", a=NUMBER))),
         obj("self.l.all(x, x > 0)", l=array(NUMBER)),
+        obj(l=array(obj("isURL(self.url)", url=text()), 100)),  # as in Traefik's chart
         obj("self.s == 'a' || self.s.startsWith('b')", s=text()),
         obj(
             "self.m.map(k, self.m[k]).join(',').size() < 100",
