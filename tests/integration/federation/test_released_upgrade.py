@@ -6,9 +6,14 @@ import pytest
 import yaml
 
 from cluster.api import resources
+from cluster.api.resources import SERVICES
 from cluster.client.discovery import preferred_resources
+from cluster.machinery.objects import annotations_of
 from cluster.testing import control_plane
 from federation.api.resources import CLUSTERS, OVERRIDE_POLICIES, PLACEMENTS
+from federation.host.lifecycle.new_defaults import exported_services
+from federation.multicluster.kinds import ALLOW, EXPORTS, UNENCRYPTED
+from federation.multicluster.member import DEFINITIONS
 from federation.placement.rollout.requests import APPROVE
 from tests.federations.simulated.rollout_fleet import stage, staged, workload
 from tests.federations.templates import stateful_set
@@ -21,7 +26,7 @@ from tests.waiting import eventually
 
 pytestmark = [long_run, pytest.mark.timeout(1200)]
 
-RELEASED, WITH_STAGES = "9abb33b1", "6a492dfa"
+RELEASED, WITH_STAGES, WITHOUT_ENCRYPTION = "9abb33b1", "6a492dfa", "bd17b73f"
 PODS = 12
 KEPT_BY_THE_SERVER = ("Lease", "Event", "APIService")
 MORE = """
@@ -161,3 +166,44 @@ def test_rollout_of_the_released_version_continues_after_the_upgrade(tmp_path):
         api.patch(resources.DEPLOYMENTS, "web", {"metadata": {"annotations": approval}})
         eventually(lambda: runs("east", "v2") and rollout()["phase"] == "Complete", "the rollout ends", timeout=180)
         assert untouched()[1] == before[1]
+
+
+def test_unencrypted_exports_keep_their_paths_and_an_unencrypted_backup_is_restored(tmp_path, monkeypatch):
+    """The gateways of hollow nodes start, and never connect."""
+    monkeypatch.setattr(exported_services, "GATEWAY_SECONDS", 5)
+    with released_federation(tmp_path, WITHOUT_ENCRYPTION) as (old, members):
+        east, west, protocols = members["east"], members["west"], {"web": "TCP", "dns": "UDP"}
+        east.create(deployment("web", replicas=1))
+        for name, protocol in protocols.items():
+            service = {
+                "type": "LoadBalancer",
+                "selector": {"app": "web"},
+                "ports": [{"port": 80, "protocol": protocol}],
+            }
+            metadata = {"name": name, "namespace": "default"}
+            east.create({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": service})
+            status = {"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.7"}]}}}
+            east.call(lambda it, n=name, s=status: it.patch(SERVICES, n, s, namespace="default", subresource="status"))
+            eventually(lambda: east.get(DEFINITIONS, EXPORTS.qualified), "ServiceExports are served")
+            east.call(lambda it, metadata=metadata: it.create(EXPORTS, {"metadata": metadata}))
+
+        def paths():
+            slices = west.items(resources.ENDPOINT_SLICES, "default")
+            return {each["metadata"]["uid"] for each in slices if "192.0.2.7" in str(each.get("endpoints"))}
+
+        eventually(lambda: len(paths()) == 2, "both Services are imported")
+        before, backup, new = paths(), old.json("backup")["backup"], Operator(old.home)
+        plan = new.run("upgrade", "--dry-run")
+        assert "default/dns in east stays unencrypted for west" in plan
+        assert "default/web in east keeps its unencrypted path to west until" in plan
+
+        output = new.run("upgrade")
+        assert "the gateways have not connected" in output
+        assert "federation-keys/prod.key" in output
+        assert all("serviceGateway" in each["spec"] for each in new.api.items(CLUSTERS))
+        assert [annotations_of(east.get(EXPORTS, name))[UNENCRYPTED] for name in protocols] == [ALLOW, ALLOW]
+        assert paths() == before
+        assert "Nothing to do" in new.run("upgrade")
+
+        new.run("restore", "prod", backup)
+        assert not any("serviceGateway" in each["spec"] for each in new.api.items(CLUSTERS))
