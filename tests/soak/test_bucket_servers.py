@@ -21,8 +21,10 @@ from cluster.fencing.bucket import BucketError
 from cluster.fencing.witness import REVOCATION, TermObjects
 from cluster.snapshots.s3 import S3Access, new_client
 from federation.host.protection.keys.choice import bucket_at
+from inventory.model import OffsiteSettings
 from provisioner.cli.backup.commands import backup
 from provisioner.cli.backup.schedule_objects import apply_schedule
+from provisioner.cli.backup.shared_keys import require_own_keys
 from tests.docs.guides import guide
 from tests.s3_server import GARAGE_KEYS, garage, garage_command, seaweedfs, weed_shell
 from tests.soak.bucket_commands import Commands, federation_of
@@ -246,6 +248,20 @@ def test_a_cluster_gives_no_namespace_the_key_or_the_password_of_another(servers
     run("schedule", two, one, wide, one, "--name=shared", "--share-keys", code=0)
     for namespace, more in ((one, ()), (two, ("--name=shared",))):
         run("schedule", namespace, one, wide, one, "--keep-last=3", *more, code=0)
+
+
+def test_no_namespace_gets_a_key_to_the_off_site_copy(servers, federation):
+    server = servers["Garage"]
+    key, offsite = (
+        server.create("app"),
+        OffsiteSettings(url="s3://etcd/hanse", credentials="a", endpoint=server.endpoint),
+    )
+    request = BackupRequest(namespace="app", repository=Repository(bucket_at(server.url("app"), key), "app"))
+    server.create("etcd")
+    federation[1]["west"].call(lambda client: require_own_keys(client, request, offsite))
+    server.share("etcd", "app", key)
+    with pytest.raises(BackupError, match="can delete the cluster's off-site copy"):
+        federation[1]["west"].call(lambda client: require_own_keys(client, request, offsite))
 
 
 def test_a_full_bucket_is_named_and_can_still_be_restored(servers, commands):

@@ -197,7 +197,7 @@ def schedule(
             retention={rule: given[rule] for rule in PERIODS if given[rule]},
         )
         if not given["share_keys"]:
-            target.run(lambda client: require_own_keys(client, request))
+            target.run(lambda client: require_own_keys(client, request, target.offsite))
         target.run(lambda client: apply_schedule(client, request, cron, time_zone, verify=not given["no_verify"]))
         notes = [] if consistency else target.run(lambda client: _notes_on(client, request))
         target.print_result(

@@ -1,16 +1,20 @@
 """Keeps a namespace from getting a key or a password for the backups of another. Raises BackupError or ApiError."""
 
 from collections.abc import Callable
+from dataclasses import replace
 
 import click
 
 from cluster.backups.backup import WARNING, BackupRequest
 from cluster.backups.errors import BackupError
 from cluster.backups.repository import KEY_ID, PASSWORD, SECRET_KEY, Bucket
-from cluster.bucket_trials import has_repository
+from cluster.bucket_trials import NO_NAMESPACE, has_repository, reaches_other
 from cluster.client.rest import ApiClient
 from cluster.fencing.bucket import BucketError
+from cluster.net.buckets import provider_of
 from cluster.shared_keys import buckets_of, find_sharing, risk_of_lending, scheduled_repositories
+from cluster.snapshots.s3 import bucket_and_prefix
+from inventory.model import OffsiteSettings
 
 SHARE_KEYS = click.option(
     "--share-keys", is_flag=True, help="Accept a key or a password that also reaches another namespace's backups."
@@ -21,12 +25,15 @@ _OWN_KEY = (
 _ACCEPT = "If everyone who can read these namespaces' Secrets may have all their backups, add --share-keys instead."
 
 
-async def require_own_keys(client: ApiClient, request: BackupRequest) -> None:
+async def require_own_keys(client: ApiClient, request: BackupRequest, offsite: OffsiteSettings | None) -> None:
     """Check what a schedule would store in the namespace. What the namespace's schedules already use is accepted."""
     namespace, wanted, scheduled = request.namespace, request.repository, await scheduled_repositories(client)
     own, risks, steps = [each for name, each in scheduled if name == namespace], [], []
     if isinstance(bucket := wanted.location, Bucket) and bucket not in (each.location for each in own):
-        risks = list(filter(None, [(await find_sharing(bucket, namespace, buckets_of(scheduled))).risk(namespace)]))
+        risk = (await find_sharing(bucket, namespace, buckets_of(scheduled))).risk(namespace)
+        if not risk and offsite and await _reaches_offsite(bucket, offsite):
+            risk = f"namespace {namespace} would get a key that can delete the cluster's off-site copy"
+        risks = [risk] if risk else []
         steps = [_OWN_KEY] * len(risks)
     sharing = sorted({name for name, each in scheduled if each.password == wanted.password})
     if sharing and namespace not in sharing:
@@ -34,6 +41,18 @@ async def require_own_keys(client: ApiClient, request: BackupRequest) -> None:
         steps.append(f"Set {PASSWORD} to a new password, and keep a copy of it.")
     if risks:
         raise BackupError(", and ".join(risks), " ".join([*steps, _ACCEPT]))
+
+
+async def _reaches_offsite(bucket: Bucket, offsite: OffsiteSettings) -> bool:
+    name, prefix = bucket_and_prefix(offsite.url)
+    endpoint = offsite.endpoint.rstrip("/") or "https://s3.amazonaws.com"
+    copy = replace(bucket, url=f"{endpoint}/{name}/{prefix}".rstrip("/"))
+    if copy.parts[0] != bucket.parts[0] and not (provider_of(endpoint) and provider_of(bucket.url)):
+        return False  # the key is sent to no other server
+    try:
+        return await reaches_other(bucket, copy, NO_NAMESPACE)
+    except BucketError:
+        return bucket.parts[:2] == copy.parts[:2]
 
 
 async def require_lendable_key(client: ApiClient, request: BackupRequest, report: Callable[[str], None]) -> None:

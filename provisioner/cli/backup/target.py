@@ -18,6 +18,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.names import dns_label
 from cluster.machinery.status_errors import ApiError
 from cluster.wording import printable
+from inventory.model import OffsiteSettings
 from provisioner.cli.frame import JSON, print_json, reported, run_to_end, working_on
 from provisioner.cli.secret_input import secret_in_file
 from provisioner.errors import InventoryError, ProvisionError
@@ -66,6 +67,8 @@ class Connection:
     namespace: str
     progress: Progress
     as_json: bool
+    offsite: OffsiteSettings | None
+    """Known only for a cluster of this machine."""
 
     def run(self, action: Callable[[ApiClient], Awaitable[T]]) -> T:
         async def connected() -> T:
@@ -101,14 +104,15 @@ def connecting(failure: str, given: dict[str, Any]) -> Iterator[Connection]:
         if name:
             work = stack.enter_context(working_on(name, as_json, changes=False))
             progress, kubeconfig = work.progress, work.home.path / "admin.conf"
+            offsite = work.cluster.spec.etcd.offsite
         else:
-            progress = stack.enter_context(reported(as_json))
+            progress, offsite = stack.enter_context(reported(as_json)), None
         with _as_input_error(failure):
             config = load_kubeconfig(kubeconfig)
         if given["user"]:
             config = dataclasses.replace(config, impersonate=(("Impersonate-User", given["user"]),))
         try:
-            yield Connection(config, given["namespace"], progress, as_json)
+            yield Connection(config, given["namespace"], progress, as_json, offsite)
         except (BackupError, ApiError) as error:
             why = error.why if isinstance(error, BackupError) else str(error)
             raise ProvisionError(failure, why=printable(why), next_step=_next_step(error)) from error
@@ -122,7 +126,7 @@ def targeting(failure: str, given: dict[str, Any], *, creates: bool = False) -> 
             ca = given["cacert"].read_text(errors="replace") if given["cacert"] else ""
             location = parse_location(given["repository"], {**os.environ, CA: ca})
         repository = Repository(location, _password(confirm=creates))
-        yield Target(to.config, to.namespace, to.progress, to.as_json, repository, given["image"])
+        yield Target(to.config, to.namespace, to.progress, to.as_json, to.offsite, repository, given["image"])
 
 
 @contextlib.contextmanager
