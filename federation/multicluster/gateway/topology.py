@@ -11,7 +11,7 @@ from cluster.shares.limits import GATEWAY_IMPORTS, REASON
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.abilities import is_upstream_member
 from federation.multicluster.gateway.settings import Link
-from federation.multicluster.kinds import ALLOW, DISABLED, FORBID, GATEWAY, NETWORK, UNENCRYPTED, UPGRADING
+from federation.multicluster.kinds import ALLOW, ALWAYS, DISABLED, FORBID, GATEWAY, NETWORK, UNENCRYPTED, UPGRADING
 from federation.multicluster.merge import Export, is_tcp, tcp_ports
 from federation.multicluster.pod_networks import PodNetworks
 from federation.multicluster.port_limits import MAX_PORTS
@@ -68,7 +68,7 @@ class Topology:
         """Return what the user has chosen for unencrypted paths: FORBID, ALLOW or an empty string."""
         owners = (self.namespace(Key("", SYSTEM_NAMESPACE)) or {}, export.export)
         values = {annotations_of(owner).get(UNENCRYPTED) for owner in owners}
-        return FORBID if FORBID in values else ALLOW if values & {ALLOW, UPGRADING} else ""
+        return FORBID if FORBID in values else ALLOW if values & {ALLOW, ALWAYS, UPGRADING} else ""
 
     def lacks_consent(self, export: Export, importer: str) -> bool:
         """Return whether the members are in different networks, and the user has made no choice for that."""
@@ -113,6 +113,8 @@ class Topology:
                 f"of at most {MAX_CLIENTS_LENGTH} characters"
             )
             return Obstacle("InvalidClientNamespaces", message)
+        if annotations_of(export.export).get(UNENCRYPTED) == ALWAYS and self.choice(export) != FORBID:
+            return Obstacle("AlwaysUnencrypted", f"the export has the annotation {UNENCRYPTED}={ALWAYS}")
         return why_no_gateway(self.clusters[export.cluster]) or why_no_gateway(self.clusters[importer])
 
     def carries(self, export: Export, importer: str) -> bool:

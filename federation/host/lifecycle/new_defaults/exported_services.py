@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from cluster.api import resources
+from cluster.backups.kinds import SESSION
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, annotations_of, key_of, labels_of, name_of
@@ -19,9 +20,12 @@ from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.waiting import Wait
 from federation.host.fleet import Fleet
 from federation.host.lifecycle.new_defaults.change import Change
+from federation.multicluster.gateway.manifest import NETWORK_POLICIES
+from federation.multicluster.gateway.policies import may_block_at_exporter, may_block_at_importer
 from federation.multicluster.gateway.topology import Topology, unsupported_ports
 from federation.multicluster.kinds import (
     ALLOW,
+    ALWAYS,
     CLUSTER_LABEL,
     EXPORTS,
     IMPORTED,
@@ -30,7 +34,7 @@ from federation.multicluster.kinds import (
     UNENCRYPTED,
     UPGRADING,
 )
-from federation.multicluster.merge import Export
+from federation.multicluster.merge import Export, is_tcp
 from federation.multicluster.pod_networks import PodNetwork, PodNetworks
 from federation.placement.members import member_of
 
@@ -45,6 +49,7 @@ class _Member:
     exports: Sequence[Export]
     slices: Sequence[Object]
     """The imported EndpointSlices that do not lead to a gateway."""
+    policies: Sequence[Object]
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +61,8 @@ class _Open:
     """The members in other networks that reach it unencrypted."""
     obstacle: str
     """Why gateways cannot replace that path."""
+    policy: str
+    """A NetworkPolicy that may block the path through the gateways, and its cluster."""
 
     @property
     def is_moving(self) -> bool:
@@ -67,7 +74,10 @@ async def check(fleet: Fleet) -> list[Change]:
     wait = Wait(GATEWAY_SECONDS)
     while True:
         found = await _find(fleet)
-        if not (any(each.is_moving and each.importers and not each.obstacle for each in found) and await wait.pause()):
+        if not (
+            any(each.is_moving and each.importers and not (each.obstacle or each.policy) for each in found)
+            and await wait.pause()
+        ):
             return [_change(fleet, each) for each in found]
 
 
@@ -80,6 +90,12 @@ def _change(fleet: Fleet, found: _Open) -> Change:
     if not found.importers:
         return Change(
             f"{name} now crosses networks only through the gateways.", partial(annotate, None), needs_release=True
+        )
+    if found.policy:
+        text = f"{name} stays unencrypted for {importers}, with the annotation {UNENCRYPTED}={ALWAYS}"
+        remedy = "Let it admit them, and remove the annotation."
+        return Change(
+            f"{text}: NetworkPolicy {found.policy} may block the gateways. {remedy}", partial(annotate, ALWAYS)
         )
     if found.obstacle or found.is_moving:
         why = found.obstacle or "the gateways have not connected; see `federate service-gateway`"
@@ -95,7 +111,7 @@ async def _annotate(fleet: Fleet, export: Export, value: str | None) -> None:
     resource = next(each for each in _VERSIONS if each.api_version == export.export["apiVersion"])
     with contextlib.suppress(NotFound):  # it has been deleted
         await fleet.members[export.cluster].client.patch(resource, key.name, patch, namespace=key.namespace)
-    if value == ALLOW:
+    if value in (ALLOW, ALWAYS):
         with contextlib.suppress(NotFound):  # it exists only in the member
             await fleet.federation.patch(EXPORTS, key.name, patch, namespace=key.namespace)
 
@@ -112,21 +128,29 @@ async def _find(fleet: Fleet) -> list[_Open]:
 
 
 def _examine(export: Export, members: Mapping[str, _Member], topology: Topology) -> _Open:
-    key, importers, obstacles = key_of(export.export), [], []
+    key, importers, obstacles, policies = key_of(export.export), [], [], list[str]()
     undecided = replace(export, export=_without_upgrading(export.export))
+    own = [each for each in members[export.cluster].policies if key_of(each).namespace == key.namespace]
     for name, member in members.items():
         if not topology.lacks_consent(undecided, name):
             continue
-        obstacle = topology.obstacle(export, name) or unsupported_ports(export)
-        if any(
-            (key_of(each).namespace, labels_of(each).get(IMPORTED), labels_of(each).get(CLUSTER_LABEL))
-            == (*key, export.cluster)
-            and (each.get("endpoints") or obstacle)  # a Service without Pods would wait for its gateways in vain
-            for each in member.slices
-        ):
+        refusal = topology.obstacle(export, name)
+        obstacle = refusal or unsupported_ports(export)
+        # A Service without Pods would wait for its gateways in vain.
+        slices = [each for each in member.slices if _imports(each, export) and (each.get("endpoints") or obstacle)]
+        if slices:
             importers.append(name)
             obstacles += [obstacle.message] if obstacle else []
-    return _Open(export, importers, "; ".join(dict.fromkeys(obstacles)))
+        if not refusal and any(is_tcp(port) for each in slices for port in each.get("ports") or ()):
+            policies += (f"{key_of(each)} in {export.cluster}" for each in filter(may_block_at_exporter, own))
+            policies += (f"{key_of(each)} in {name}" for each in filter(may_block_at_importer, member.policies))
+    return _Open(export, importers, "; ".join(dict.fromkeys(obstacles)), next(iter(policies), ""))
+
+
+def _imports(endpoint_slice: Object, export: Export) -> bool:
+    labels = labels_of(endpoint_slice)
+    service = Key(key_of(endpoint_slice).namespace, labels[IMPORTED])
+    return service == key_of(export.export) and labels.get(CLUSTER_LABEL) == export.cluster
 
 
 def _without_upgrading(obj: Object) -> Object:
@@ -147,7 +171,9 @@ async def _read(name: str, network: str, client: ApiClient) -> _Member | None:
                     {key_of(each): each for each in await list_all(client, resources.SERVICES)} if exports else {}
                 )
                 slices = await list_all(client, resources.ENDPOINT_SLICES, selector=f"{IMPORTED},!{THROUGH_GATEWAY}")
-            return _Member([Export(name, network, each, services.get(key_of(each))) for each in exports], slices)
+                policies = await list_all(client, NETWORK_POLICIES, selector=f"!{SESSION}")
+            found = [Export(name, network, each, services.get(key_of(each))) for each in exports]
+            return _Member(found, slices, policies)
         except (ApiError, TimeoutError):
             if not await wait.pause():
                 return None

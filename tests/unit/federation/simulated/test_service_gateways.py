@@ -23,7 +23,8 @@ from federation.membership.leave import leave
 from federation.multicluster.gateway import controller, topology
 from federation.multicluster.gateway.certificates import AUTHORITY
 from federation.multicluster.gateway.installation import READY
-from federation.multicluster.gateway.manifest import KINDS, NETWORK_POLICIES
+from federation.multicluster.gateway.manifest import KINDS, LABELS, NETWORK_POLICIES
+from federation.multicluster.gateway.policies import may_block_at_importer
 from federation.multicluster.gateway.settings import KEY, NAME, Link, Peer, credentials_of, peers_of
 from federation.multicluster.gateway.topology import CLIENT_NAMESPACES
 from federation.multicluster.kinds import (
@@ -222,8 +223,14 @@ async def test_upgrade_keeps_each_path_until_a_gateway_replaces_it(lab: Lab, mon
                 name, POD, type="NodePort", ports=[{**PORT, "protocol": "UDP"} if name == "dns" else PORT]
             )
         await until_equal(addresses, [[NODES["a"]]] * 3)
+        strict = [await with_namespace(member.client, member.cluster, "strict") for member in (lab.a, lab.b)]
+        await strict[0].serve("db", POD, type="NodePort")
+        rule = {"from": [{"ipBlock": {"cidr": "192.0.2.0/24"}}]}
+        await strict[0].create(NETWORK_POLICIES, "sites", spec={"podSelector": {}, "ingress": [rule]})
+        await until_equal(lambda: strict[1].addresses("db"), [NODES["a"]])
         await lab.stack.stop_manager()
     plan = await record(is_upgraded=False)
+    assert "=Always: NetworkPolicy strict/sites in a may block" in plan["db"]
     assert "until Service gateways have started" in plan["web"]
     assert re.search("stays unencrypted for b, .*only TCP, not 80/UDP", plan["dns"])
 
@@ -237,7 +244,22 @@ async def test_upgrade_keeps_each_path_until_a_gateway_replaces_it(lab: Lab, mon
     assert await addresses() == [[GATEWAY_POD], [NODES["a"]], [NODES["a"]]]
     exports = [await lab.a.client.get(EXPORTS, name, namespace=lab.a.namespace) for name in names]
     assert [annotations_of(each).get(UNENCRYPTED) for each in exports] == [None, ALLOW, ALLOW]
+    assert (await strict[1].addresses("db"), await slices(strict[1])) == ([NODES["a"]], [])
     assert await record(is_upgraded=True) == {}
+
+
+@pytest.mark.parametrize(
+    ("rules", "blocks"),
+    [
+        ([{}], False),
+        ([{"ports": [{"port": 53}]}, {"to": [{"podSelector": {}}]}], False),
+        ([{"ports": [{"port": 5432}]}], True),
+        ([{"to": [{"ipBlock": {"cidr": "192.0.2.0/24"}}]}], True),
+        ([{"ports": [{"port": 5432}]}, {"to": [{"podSelector": {"matchLabels": LABELS}}]}], False),
+    ],
+)
+async def test_egress_policy_that_admits_another_cluster_may_not_admit_the_gateway(rules, blocks) -> None:
+    assert may_block_at_importer({"spec": {"policyTypes": ["Egress"], "egress": rules}}) == blocks
 
 
 async def test_full_gateway_is_reported_and_still_configured(lab: Lab, monkeypatch) -> None:
