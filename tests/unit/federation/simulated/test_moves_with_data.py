@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import itertools
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 import pytest_asyncio
@@ -16,6 +17,7 @@ from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.backups.repository import Bucket, Repository
 from cluster.backups.session import EXCLUSIVE, open_session
 from cluster.backups.stopping import workloads_using
+from cluster.shared_keys import ROLE_BINDINGS
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, DATA_OPERATIONS
 from federation.controller_manager.maintenance.old_claims import has_moved_all_writes
@@ -486,6 +488,22 @@ async def test_the_keys_of_a_bucket_are_in_a_secret_until_the_move_ends(sites):
     await sites.check_runs_in("west")
     assert [name.partition("move-")[0] for name in sites.storage.repositories] == ["s3:http://127.0.0.1/moves/"]
     assert await get(sites.federation, SECRETS, operation.key.name, SYSTEM_NAMESPACE) is None
+
+
+@long_run
+async def test_the_users_of_a_namespace_are_lent_no_key_to_other_backups(sites):
+    what = await install(sites, "federated")
+    keys = dict.fromkeys(("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"), "a")
+    what["repository"] = Repository(Bucket("http://127.0.0.1/backups", keys), "the-password")
+    command = sites.command("east", "west", **what)
+    subjects = [{"apiGroup": ROLE_BINDINGS.group, "kind": "User", "name": "ada"}]
+    role = {"apiGroup": ROLE_BINDINGS.group, "kind": "ClusterRole", "name": "edit"}
+    with mock.patch("cluster.shared_keys.neighbors", return_value=["bank"]):
+        assert (await command.move(dry_run=True))["blockers"] == []
+        binding = {"metadata": {"name": "ada", "namespace": command.request.namespace}, "subjects": subjects}
+        await command.connect("east").create(ROLE_BINDINGS, {**binding, "roleRef": role})
+        [blocker] = (await command.move(dry_run=True))["blockers"]
+    assert "could read a key that can delete the backups of bank" in blocker
 
 
 @long_run
