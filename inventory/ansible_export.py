@@ -118,6 +118,7 @@ def cluster_variables(spec: ClusterSpec) -> dict[str, Any]:
         **variables_of(spec),
         **_mask_sizes(spec.network),
         **({} if "any" in spec.overlay_sources else {"overlay_sources": list(spec.overlay_sources)}),
+        **({"routed_sources": list(spec.network.routed_sources)} if spec.network.routed_sources else {}),
         "dns_address": spec.network.dns_address,
         "api_servers": list(spec.api_servers),
         "etcd": [_member(host) for host in spec.with_role(Role.ETCD)],

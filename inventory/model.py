@@ -363,6 +363,15 @@ class NetworkSettings:
             is_set=True,
         ),
     ] = ()
+    routed_sources: Annotated[
+        tuple[str, ...],
+        setting(
+            "The networks outside the cluster that may connect to Pods and cluster IPs through the nodes: CIDRs, or "
+            "`any`. You add the routes yourself.",
+            meaning=meanings.addresses,
+            is_set=True,
+        ),
+    ] = ()
     load_balancer_addresses: Annotated[
         tuple[str, ...],
         setting(

@@ -192,7 +192,8 @@ def _networks(spec: ClusterSpec) -> Problems:
         for name, network in named:
             if address in network:
                 yield path, f"{address} is within {name} {network}; host addresses must be outside it"
-    yield from _overlay_sources(spec)
+    yield from _sources("overlay_sources", spec.network.overlay_sources, "any", "nodes")
+    yield from _sources("routed_sources", spec.network.routed_sources, "any")
     yield from _virtual_address(spec)
     yield from _load_balancer_addresses(spec, (*services, *every_pods))
     yield from _bgp(spec)
@@ -225,14 +226,14 @@ def _family_mismatch(host: HostSpec, families: Sequence[int]) -> str:
     return f"{reported} is not dual-stack, but the cluster is; specify IPv4 and IPv6, e.g. 192.0.2.11,2001:db8::11"
 
 
-def _overlay_sources(spec: ClusterSpec) -> Problems:
-    for index, text in enumerate(spec.network.overlay_sources):
+def _sources(name: str, sources: tuple[str, ...], *words: str) -> Problems:
+    for index, text in enumerate(sources):
         try:
-            is_valid = text in ("any", "nodes") or ("%" not in text and bool(ipaddress.ip_network(text)))
+            is_valid = text in words or ("%" not in text and bool(ipaddress.ip_network(text)))
         except ValueError:
             is_valid = False
         if not is_valid:
-            yield ("network", "overlay_sources", index), f'"{text}" is not any, nodes or a network like 192.0.2.0/24'
+            yield ("network", name, index), f'"{text}" is not {", ".join(words)} or a network like 192.0.2.0/24'
 
 
 def _load_balancer_addresses(spec: ClusterSpec, inside: tuple[Network, ...]) -> Problems:

@@ -111,6 +111,7 @@ def _defaults(is_dual_stack: bool) -> dict[str, Any]:
             "domain": Default("cluster.local"),
             "pod_network": Default(Either("vxlan", "VXLAN")),
             "overlay_sources": Default(["nodes"]),
+            "routed_sources": AnyOrder("198.51.100.0/24", "203.0.113.0/24"),
         },
         "control_plane": {"audit": Default(Either(True, {"max_age_days": 30}))},
     }

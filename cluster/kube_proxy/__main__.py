@@ -19,6 +19,8 @@ from cluster.kube_proxy.announced_address import (
     on_present_interface,
     remove_all as remove_addresses,
 )
+from cluster.kube_proxy.boundary import Boundary, read_routed_sources
+from cluster.kube_proxy.inventory_sysctls import is_forwarding_set_by_host
 from cluster.kube_proxy.load_balancer.routed_addresses import DEVICE, delete_device
 from cluster.kube_proxy.localhost_ports import route_localhost_to
 from cluster.kube_proxy.network_policy import rules as policy_rules
@@ -70,6 +72,14 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
         metavar="any|nodes[,CIDR…]",
         help="from where VXLAN packets are accepted; default $HANSE_OVERLAY_SOURCES, or any",
     )
+    parser.add_argument(
+        "--routed-sources",
+        type=read_routed_sources,
+        default=(),
+        metavar="any|CIDR[,CIDR…]",
+        help="the networks outside the cluster that may connect to Pods and cluster IPs; default none",
+    )
+    parser.add_argument("--boot-rules", type=Path, help="file in which to save the nftables rules to load at boot")
     parser.add_argument("--cni-conf-dir", type=Path, default=Path(contract.CNI_CONF_DIR))
     parser.add_argument("--cni-bin-dir", type=Path, help="directory to check for the required CNI plugins")
     parser.add_argument(
@@ -116,6 +126,9 @@ def _proxies(flags: argparse.Namespace) -> tuple[ProxySettings, ...]:
             service_cidr=services[family],
             node_port_addresses=_node_ports(flags, family),
             masquerade_pods=flags.pod_network is not Mode.NONE,
+            boundary=Boundary(
+                flags.pod_network, family.first_of(addresses), flags.routed_sources, is_forwarding_set_by_host(family)
+            ),
         )
         for family in pods
     )
@@ -142,6 +155,7 @@ def settings_from(flags: argparse.Namespace) -> KubeProxySettings:
         local_apiserver=flags.api_local_server,
         uses_bgp=flags.load_balancer_mode == "bgp",
         overlay_networks=flags.overlay_sources,
+        boot_rules=flags.boot_rules,
     )
 
 

@@ -13,8 +13,9 @@ cluster.kube_proxy.table computes the difference and cluster.kube_proxy.nftables
 
 import hashlib
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from cluster.kube_proxy.boundary import Boundary, declarations, to_node_address
 from cluster.kube_proxy.pod_address import address_in
 from cluster.kube_proxy.pod_network import overlay_filter
 from cluster.kube_proxy.services import Backend, Frontend, Origin, ProxiedService
@@ -43,6 +44,7 @@ class ProxySettings:
     """CIDRs whose local addresses serve node ports, such as 10.0.0.5/32."""
     masquerade_pods: bool
     """Whether pod traffic that leaves the cluster network is masqueraded."""
+    boundary: Boundary = field(default_factory=Boundary)
 
     @property
     def family(self) -> Family:
@@ -70,6 +72,7 @@ def base_table(settings: ProxySettings) -> str:
         if settings.family is IPV4
         else ""
     )
+    as_node = to_node_address(settings.boundary, pods)
     endpoints = "\n".join(_endpoint_maps(protocol) for protocol in PROTOCOLS)
     # One set per protocol: in interval sets nft 1.0.6 byte-swaps the protocol, which newer kernels reject.
     admitted = "\n".join(
@@ -119,6 +122,7 @@ def base_table(settings: ProxySettings) -> str:
     {node_ports}
   }}
 {overlay_filter.DECLARATIONS}
+{declarations(settings.boundary, pods, settings.service_cidr)}
   chain mark-for-masquerade {{
     meta mark set meta mark or {MASQUERADE_MARK:#x}
   }}
@@ -192,9 +196,11 @@ def base_table(settings: ProxySettings) -> str:
     meta mark and {MASQUERADE_MARK:#x} != 0 goto masquerade-marked
     ct status dnat ip saddr . ip daddr @hairpins masquerade fully-random
     ct status dnat ip saddr {own} ip daddr != {own} masquerade fully-random
+    {as_node and f"ip saddr != {settings.boundary.node_address} fib saddr type local {as_node}"}
 {leaving}  }}
   chain masquerade-marked {{
     meta mark set meta mark and {0xFFFFFFFF ^ MASQUERADE_MARK:#x}
+    {as_node}
     masquerade fully-random
   }}
 """

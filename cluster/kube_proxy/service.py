@@ -17,7 +17,7 @@ from cluster.client.events import EventRecorder
 from cluster.client.health_server import HealthServer, serving
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.kube_proxy import conntrack_limits, localhost_ports
+from cluster.kube_proxy import boot_rules, boundary, conntrack_limits, localhost_ports
 from cluster.kube_proxy.announced_address import VirtualAddress
 from cluster.kube_proxy.health import ProxyHealth, ServiceHealthPorts
 from cluster.kube_proxy.load_balancer.addresses import LoadBalancerAddresses
@@ -26,12 +26,12 @@ from cluster.kube_proxy.load_balancer.routed_addresses import RoutedAddresses, d
 from cluster.kube_proxy.network_policy.enforcement import PolicyEnforcer
 from cluster.kube_proxy.network_policy.node_peers import is_control_plane
 from cluster.kube_proxy.network_policy.rules import TABLE as POLICY_TABLE
-from cluster.kube_proxy.nftables import table_exists
+from cluster.kube_proxy.nftables import elements_in
 from cluster.kube_proxy.pod_network.agent import PodNetworkAgent
 from cluster.kube_proxy.pod_network.links import is_on_tunnel
 from cluster.kube_proxy.pod_network.overlay_filter import addresses_of, compile_filter
 from cluster.kube_proxy.pod_network.plan import Mode, pod_cidr
-from cluster.kube_proxy.proxy import HOST_PORTS, OVERLAY, ServiceProxy
+from cluster.kube_proxy.proxy import HOST_PORTS, OVERLAY, ROUTED_HOSTS, ServiceProxy
 from cluster.kube_proxy.rules import TABLE, ProxySettings
 from cluster.kube_proxy.services import NodeContext, ProxiedService
 from cluster.kube_proxy.table_changes import WatchedNftables
@@ -48,6 +48,7 @@ ZONE_LABEL = "topology.kubernetes.io/zone"
 # systemd stops a unit that is not ready in time, and a host may boot while no apiserver is reachable.
 READY_TIMEOUT = 30.0  # seconds
 TUNNEL_CHECK_PERIOD = 30.0  # seconds
+_API_SERVICE = Key("default", "kubernetes")
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +71,8 @@ class KubeProxySettings:
     """Whether LoadBalancer IPs are advertised over BGP instead of announced on the local network."""
     overlay_networks: tuple[str, ...] | None = None
     """The networks that may send VXLAN packets besides the nodes. None accepts every source."""
+    boot_rules: Path | None = None
+    """Where to save the rules that are loaded at boot."""
 
 
 class _PlainServer(HealthServer):
@@ -126,20 +129,34 @@ class Informers:
         self.pods.add_handler(pod_changed, lambda _, new: pod_changed(new), pod_changed)
 
 
-class _OverlayFilter:
-    """Keeps the sources that may send VXLAN packets in sync with the Nodes."""
+class _AdmittedHosts:
+    """Keeps the hosts that may send VXLAN packets, or reach Pods directly, in sync with the Nodes and API servers."""
 
-    def __init__(self, settings: KubeProxySettings, nodes: Informer, proxies: Sequence[ServiceProxy]) -> None:
-        self._address, self._nodes = settings.node_addresses[0], nodes
+    def __init__(self, settings: KubeProxySettings, informers: Informers, proxies: Sequence[ServiceProxy]) -> None:
+        self._address, self._nodes = settings.node_addresses[0], informers.nodes
+        self._mode, self._informers = settings.pod_network, informers
         self._networks = settings.overlay_networks if settings.pod_network is Mode.VXLAN else None
         self._proxies = {wanted.family: proxy for wanted, proxy in zip(settings.proxies, proxies, strict=True)}
         self._wake = asyncio.Event()
+        informers.slices.add_handler(self._slice_changed, lambda _, new: self._slice_changed(new), self._slice_changed)
 
     def touch(self) -> None:
         self._wake.set()
 
+    def _slice_changed(self, endpoint_slice: Object) -> None:
+        if service_of(endpoint_slice) == _API_SERVICE:
+            self.touch()
+
     async def update(self) -> None:
         self._wake.clear()
+        api_servers = [
+            address
+            for endpoint_slice in self._informers.slices_of(_API_SERVICE)
+            for endpoint in endpoint_slice.get("endpoints") or ()
+            for address in endpoint.get("addresses") or ()
+        ]
+        for family, proxy in self._proxies.items():
+            proxy.put(ROUTED_HOSTS, boundary.compile_hosts(self._mode, family, self._nodes.list(), api_servers))
         if self._networks is not None:
             is_tunnelled = await asyncio.to_thread(is_on_tunnel, self._address)
             rules = compile_filter(self._nodes.list(), self._address, self._networks, is_tunnelled=is_tunnelled)
@@ -165,6 +182,9 @@ async def _metrics_are_open(_: web.BaseRequest) -> bool:
 
 async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: WatchedNftables) -> None:
     """Run until cancelled. Raises OSError when a port is taken."""
+    await asyncio.to_thread(boot_rules.load, nftables, settings.proxies)  # before forwarding is turned on
+    if settings.boot_rules is not None:
+        await asyncio.to_thread(boot_rules.save, settings.boot_rules, settings.proxies)
     informers = Informers(client, settings.node_name)
     proxies = [
         ServiceProxy(
@@ -220,11 +240,11 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
         informers.feed(proxy)
     policies.nodes = informers.nodes.list
 
-    overlay = _OverlayFilter(settings, informers.nodes, proxies)
+    admitted = _AdmittedHosts(settings, informers, proxies)
 
     def network_changed() -> None:
         agent.touch()
-        overlay.touch()
+        admitted.touch()
         policies.nodes_changed()
 
     _follow_nodes(informers.nodes, settings.node_name, proxies, network_changed)
@@ -270,13 +290,13 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
             tasks.create_task(_run_policies(policies, settings, nftables), name="network policies")
         tasks.create_task(balancer.run(), name="addresses of Services")
         tasks.create_task(neighbours.run(), name="other nodes")
-        tasks.create_task(_run_proxies(proxies, informers, overlay, nftables), name="service proxy")
+        tasks.create_task(_run_proxies(settings, proxies, informers, admitted, nftables), name="service proxy")
         tasks.create_task(_configure_conntrack(proxies[0]), name="connection tracking")
         await _announce(proxies)
 
 
 def _is_only_master(settings: KubeProxySettings, informers: Informers) -> bool:
-    apiservers = informers.slices_of(Key("default", "kubernetes"))
+    apiservers = informers.slices_of(_API_SERVICE)
     return is_only_master(settings.node_name, settings.node_addresses, informers.nodes.list(), apiservers)
 
 
@@ -305,17 +325,23 @@ async def _run_policies(policies: PolicyEnforcer, settings: KubeProxySettings, n
 
 
 async def _run_proxies(
-    proxies: Sequence[ServiceProxy], informers: Informers, overlay: _OverlayFilter, nftables: WatchedNftables
+    settings: KubeProxySettings,
+    proxies: Sequence[ServiceProxy],
+    informers: Informers,
+    admitted: _AdmittedHosts,
+    nftables: WatchedNftables,
 ) -> None:
-    # The previous run's table keeps working until all its inputs are known, and is then replaced atomically.
-    for informer in (informers.services, informers.slices, informers.nodes):
-        await informer.wait_synced()
-    # In a new cluster, kube-proxy may start before it has the right to list Pods.
-    if await asyncio.to_thread(table_exists, nftables, TABLE):
-        await informers.pods.wait_synced()
-    await overlay.update()
     async with asyncio.TaskGroup() as tasks:
-        tasks.create_task(overlay.run())
+        interim = tasks.create_task(boot_rules.keep(nftables, settings.proxies))
+        # The previous run's table keeps working until all its inputs are known, and is then replaced atomically.
+        for informer in (informers.services, informers.slices, informers.nodes):
+            await informer.wait_synced()
+        # In a new cluster, kube-proxy may start before it has the right to list Pods.
+        if await asyncio.to_thread(elements_in, nftables, TABLE, "cluster-ips", proxies[0].family):
+            await informers.pods.wait_synced()
+        await admitted.update()
+        interim.cancel()
+        tasks.create_task(admitted.run())
         for proxy in proxies:
             tasks.create_task(nftables.keep(TABLE, proxy.family, proxy.replace_table))
             tasks.create_task(proxy.run())

@@ -113,8 +113,7 @@ class Table:
 
     def transaction(self) -> str:
         """Return the nft script, empty if nothing changed. The changes count as pending until `applied`."""
-        text = self._transaction()
-        return text if self._family is IPV4 else _IPV4_KEYWORDS.sub(lambda match: _IPV6_KEYWORDS[match[0]], text)
+        return in_family(self._transaction(), self._family)
 
     def _transaction(self) -> str:
         chains, sets = self._wanted_chains()
@@ -211,6 +210,11 @@ class Table:
         parts += [f"add rule {table} {name} {line}" for name, lines in chains.items() for line in lines]
         parts += _statements(table, "add", sorted((element, value or "") for element, value in self._sent.items()))
         return "\n".join(parts) + "\n"
+
+
+def in_family(text: str, family: Family) -> str:
+    """Translate a script that is written with IPv4 keywords."""
+    return text if family is IPV4 else _IPV4_KEYWORDS.sub(lambda match: _IPV6_KEYWORDS[match[0]], text)
 
 
 def _check(allowed: re.Pattern[str], text: str) -> None:

@@ -23,6 +23,7 @@ def running_proxy(side: Side, api: ApiServer, node: Namespace) -> contextlib.Abs
     if side == "hanse":
         argv = [
             *(sys.executable, "-m", "cluster.kube_proxy", "--pod-network=none"),
+            "--routed-sources=any",  # as upstream; tests/integration/network/test_boundary.py has the default
             f"--node-ip={','.join(plan.address('n1') for plan in PLANS.values())}",
             f"--service-cidr={','.join(plan.service_cidr for plan in PLANS.values())}",
         ]

@@ -55,6 +55,7 @@ class Lab:
 
     def start(self) -> None:
         flags = [f"--kubeconfig={self.api.kubeconfig}", "--hostname-override=n1", f"--node-ip={NODE}"]
+        flags.append("--routed-sources=192.0.2.9")
         proxy = service(self.node, "cluster.kube_proxy", *flags, "--pod-network=none", directory=self.directory)
         self.running.enter_context(proxy)
 

@@ -60,6 +60,8 @@ node_units:
 node_proxy_units:
   - name: kube-proxy.service
     content: "{{ lookup('hanse_template', 'kube-proxy.service.j2') }}"
+  - name: kube-proxy-boot.service
+    content: "{{ lookup('hanse_template', 'kube-proxy-boot.service.j2') }}"
 node_ingress_files:
   - path: /etc/kubernetes/cluster-ingress.conf
     content: >-
