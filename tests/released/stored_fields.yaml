@@ -835,7 +835,7 @@ STATE_ARCHIVE:
   - .name str
   - .revision int
 TEMPLATES:
-  format: 2
+  format: 3
   fields:
   - .files.* str
   - .variables.hanse_addons str
@@ -878,6 +878,7 @@ TEMPLATES:
   - .variables.hanse_cluster.overlay_sources str
   - .variables.hanse_cluster.pod_cidr str
   - .variables.hanse_cluster.pod_network str
+  - .variables.hanse_cluster.routed_sources str
   - .variables.hanse_cluster.service_account_issuer str
   - .variables.hanse_cluster.service_cidr str
   - .variables.hanse_cluster.virtual_address str
