@@ -17,11 +17,12 @@ from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.ingress.certificates import certificate_in
 from cluster.ingress.ingress_merge import Reservations, merge_ingresses
-from cluster.ingress.ingresses import ParsedIngress, owner_of, read_ingress
+from cluster.ingress.ingresses import ParsedIngress, owner_of, read_host, read_ingress
 from cluster.ingress.merging import Note
 from cluster.ingress.publication import revision_of
 from cluster.ingress.reservations import holder_of, record_of
-from cluster.ingress.restrictions.review import Denied, denied_service
+from cluster.ingress.restrictions.hidden_clients import hides_clients
+from cluster.ingress.restrictions.review import denied_service
 from cluster.ingress.routes import Certificate, Host, Revision, Traffic
 from cluster.ingress.writes import write_all
 from cluster.machinery.objects import Key, Object, key_of
@@ -40,8 +41,8 @@ class _Cached:
     version: str
     secrets: dict[Key, str]
     """The versions of the Secrets that the annotations refer to."""
-    services: dict[Key, Denied | None]
-    """What the annotations of its Services have denied."""
+    services: dict[Key, object]
+    """What parsing has used of each Service."""
     parsed: ParsedIngress
 
 
@@ -142,14 +143,14 @@ class IngressSource:
             known is not None
             and known.version == version
             and all(_version(self._secret(name)) == seen for name, seen in known.secrets.items())
-            and all(denied_service(self._service(name)) == seen for name, seen in known.services.items())
+            and all(_access_fields(self._service(name)) == seen for name, seen in known.services.items())
         ):
             return known
         secrets: dict[Key, str] = {}
-        services: dict[Key, Denied | None] = {}
+        services: dict[Key, object] = {}
 
         def service(name: Key) -> Object | None:
-            services[name] = denied_service(self._service(name))
+            services[name] = _access_fields(self._service(name))
             return self._service(name)
 
         try:
@@ -159,7 +160,9 @@ class IngressSource:
             note = Note(
                 owner_of(ingress), "Refused", f"The Ingress is not served: {type(error).__name__} while parsing it"
             )
-            parsed = ParsedIngress(note.owner, notes=(note,))
+            rules = (ingress.get("spec") or {}).get("rules") or ()
+            hosts = frozenset(read_host(rule.get("host") or "") for rule in rules)  # it may have restricted them
+            parsed = ParsedIngress(note.owner, hosts=hosts, notes=(note,), denies_hosts=True)
         return _Cached(version, secrets, services, parsed)
 
     def _content(self, namespace: str, used: dict[Key, str], name: str) -> dict[str, bytes]:
@@ -235,6 +238,10 @@ def _addresses(ingress: Object) -> list[Object]:
 
 def _version(obj: Object | None) -> str:
     return str(((obj or {}).get("metadata") or {}).get("resourceVersion"))
+
+
+def _access_fields(service: Object | None) -> object:
+    return denied_service(service), hides_clients(service)
 
 
 def _routing_fields(ingress: Object) -> tuple[object, object]:

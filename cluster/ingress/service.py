@@ -160,9 +160,7 @@ class IngressService:
         self._address_changed(old if is_external_name(old) or denied_service(old) else new)
 
     def _address_changed(self, service: Object) -> None:
-        if key_of(service) == SERVICE:
-            self._leader.trigger_sync()
-        elif is_external_name(service) or denied_service(service):
+        if key_of(service) == SERVICE or is_external_name(service) or denied_service(service):
             self._trigger_sync()
 
     def _node_changed(self, node: Object) -> None:
