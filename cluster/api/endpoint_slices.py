@@ -4,6 +4,8 @@ from cluster.machinery.objects import Key, Object
 
 SERVICE_LABEL = "kubernetes.io/service-name"
 """The EndpointSlice label that names its Service."""
+ROUTED_LABEL = "hanse.io/routed"
+"""If "true", hosts outside the cluster may connect to the slice's Pods. A federation sets it for direct imports."""
 
 
 def service_of(endpoint_slice: Object) -> Key:

@@ -8,7 +8,7 @@ complete objects, so clients must accept both. For the same reason, a projection
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from cluster.api.endpoint_slices import SERVICE_LABEL
+from cluster.api.endpoint_slices import ROUTED_LABEL, SERVICE_LABEL
 from cluster.machinery.objects import Object
 from cluster.net.node_addresses import PROVIDED_IPS
 from cluster.settings import CONTROL_PLANE_LABEL, ZONE_LABEL
@@ -80,7 +80,7 @@ def _is_draining(endpoint: Object) -> bool:
 
 
 def _slice_routes(endpoint_slice: Object) -> Object:
-    metadata = _metadata(endpoint_slice, SERVICE_LABEL, HEADLESS_LABEL)
+    metadata = _metadata(endpoint_slice, SERVICE_LABEL, HEADLESS_LABEL, ROUTED_LABEL)
     endpoints = [
         _only(endpoint, "addresses", "conditions", "nodeName", "hints")
         for endpoint in endpoint_slice.get("endpoints") or ()
@@ -115,7 +115,7 @@ NODE_NETWORK = Projection("NodeNetwork", "nodes", _node_network)
 """A Node's addresses, and whether it takes traffic."""
 POD_NETWORK = Projection("PodNetwork", "pods", _pod_network)
 """What NetworkPolicies match, for the Pods that have an address of their own."""
-SLICE_ROUTES = Projection("EndpointSliceRoutes", "endpointslices.discovery.k8s.io", _slice_routes)
+SLICE_ROUTES = Projection("EndpointSliceTraffic", "endpointslices.discovery.k8s.io", _slice_routes)
 """The endpoints to which kube-proxy may send traffic."""
 SLICE_NAMES = Projection("EndpointSliceHosts", "endpointslices.discovery.k8s.io", _slice_hosts)
 """The endpoints that have DNS names."""

@@ -47,10 +47,11 @@ def declarations(boundary: Boundary, pods: str, services: str) -> str:
         checks = ['iifname "veth*" accept', f'iifname "{DEVICE}" accept', f"ip daddr {services} goto from-outside"]
         if boundary.pod_network is Mode.HOST_ROUTES:
             checks.append(f"ip saddr {pods} fib saddr . iif oif exists accept")
-        checks += [f"ip daddr {pods} goto from-outside", f"ip saddr {pods} goto from-outside"]
+        checks += [f"ip saddr {pods} goto from-outside", f"ip daddr {pods} ip daddr != @routed-pods goto from-outside"]
     text = f"""\
   set routed-networks {{ type ipv4_addr; flags interval; {f"elements = {{ {listed} }}" if listed else ""} }}
   set routed-hosts {{ type ipv4_addr; }}
+  set routed-pods {{ type ipv4_addr; }}
   chain from-outside {{
     ip saddr != @routed-networks ip saddr != @routed-hosts drop
   }}
@@ -112,11 +113,24 @@ def to_node_address(boundary: Boundary, pods: str) -> str:
     return f'ip daddr {pods} oifname != "veth*" snat ip to {boundary.node_address} fully-random'
 
 
-def compile_hosts(mode: Mode, family: Family, nodes: Iterable[Object], api_servers: Iterable[str]) -> Rules:
-    """Admit the cluster's hosts that have no tunnel to the Pods: nodes with host routes, and masters without a node."""
+def compile_exceptions(
+    mode: Mode, family: Family, nodes: Iterable[Object], api_servers: Iterable[Object], routed: Iterable[Object]
+) -> Rules:
+    """
+    Admit the cluster's hosts that have no tunnel to the Pods: nodes with host routes, and masters without a node.
+
+    `api_servers` and `routed` are EndpointSlices. Every host may connect to the endpoints of the latter.
+    """
     of_nodes = {address for node in nodes for address in addresses_of(node)}
-    admitted = of_nodes.union(api_servers) if mode is Mode.HOST_ROUTES else set(api_servers) - of_nodes
+    masters = _endpoints(api_servers)
+    hosts = of_nodes | masters if mode is Mode.HOST_ROUTES else masters - of_nodes
     rules = Rules()
-    for address in filter(None, map(family.address, admitted)):
-        rules.put("routed-hosts", address)
+    for name, addresses in (("routed-hosts", hosts), ("routed-pods", _endpoints(routed))):
+        for address in filter(None, map(family.address, addresses)):
+            rules.put(name, address)
     return rules
+
+
+def _endpoints(slices: Iterable[Object]) -> set[str]:
+    endpoints = (endpoint for endpoint_slice in slices for endpoint in endpoint_slice.get("endpoints") or ())
+    return {address for endpoint in endpoints for address in endpoint.get("addresses") or ()}

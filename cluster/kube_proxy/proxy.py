@@ -57,8 +57,8 @@ BALANCED = Key("", "balanced-ips")
 """Owner of the LoadBalancer IPs. Connections to ports that no Service uses are rejected."""
 OVERLAY = Key("", "overlay")
 """Owner of the addresses that may send VXLAN packets."""
-ROUTED_HOSTS = Key("", "routed-hosts")
-"""Owner of the cluster's hosts that reach Pods without the tunnel."""
+ROUTED = Key("", "routed")
+"""Owner of the cluster's hosts that reach Pods without the tunnel, and of the Pods that other hosts may reach."""
 
 
 class ServiceProxy:
@@ -90,7 +90,7 @@ class ServiceProxy:
         self._host_ports = Rules()
         self.localhost = LocalhostPorts(nftables)
         self._node_rules: dict[Key, Rules] = {}
-        """The rules of BALANCED, OVERLAY and ROUTED_HOSTS."""
+        """The rules of BALANCED, OVERLAY and ROUTED."""
         self.proxied: dict[Key, ProxiedService] = {}
         self.on_health_ports: Callable[[], None] = lambda: None
         self.warn: Callable[[Object, str, str], None] = lambda service, reason, message: None

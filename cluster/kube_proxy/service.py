@@ -11,7 +11,7 @@ from pathlib import Path
 from aiohttp import web
 
 from cluster.api import resources
-from cluster.api.endpoint_slices import service_of
+from cluster.api.endpoint_slices import ROUTED_LABEL, service_of
 from cluster.api.projections import NODE_NETWORK, SLICE_ROUTES, TO_BE_DELETED_TAINT
 from cluster.client.events import EventRecorder
 from cluster.client.health_server import HealthServer, serving
@@ -31,12 +31,12 @@ from cluster.kube_proxy.pod_network.agent import PodNetworkAgent
 from cluster.kube_proxy.pod_network.links import is_on_tunnel
 from cluster.kube_proxy.pod_network.overlay_filter import addresses_of, compile_filter
 from cluster.kube_proxy.pod_network.plan import Mode, pod_cidr
-from cluster.kube_proxy.proxy import HOST_PORTS, OVERLAY, ROUTED_HOSTS, ServiceProxy
+from cluster.kube_proxy.proxy import HOST_PORTS, OVERLAY, ROUTED, ServiceProxy
 from cluster.kube_proxy.rules import TABLE, ProxySettings
 from cluster.kube_proxy.services import NodeContext, ProxiedService
 from cluster.kube_proxy.table_changes import WatchedNftables
 from cluster.kube_proxy.virtual_address import hold_virtual_address, is_only_master
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, key_of, labels_of
 from cluster.net.families import IPV4, family_of
 from cluster.net.node_prober import NodeProber, addresses_of_others
 from cluster.process.systemd import notify, notify_ready
@@ -95,6 +95,7 @@ class Informers:
         self.nodes = Informer(client, resources.NODES, projection=NODE_NETWORK, share=True)
         self.pods = Informer(client, resources.PODS, field_selector=f"spec.nodeName={node_name}")
         self.slices.add_index("by-service", lambda obj: [str(service_of(obj))])
+        self.slices.add_index("routed", lambda obj: ["true"] if labels_of(obj).get(ROUTED_LABEL) == "true" else [])
 
     def slices_of(self, key: Key) -> Iterable[Object]:
         return self.slices.by_index("by-service", str(key))
@@ -138,25 +139,21 @@ class _AdmittedHosts:
         self._networks = settings.overlay_networks if settings.pod_network is Mode.VXLAN else None
         self._proxies = {wanted.family: proxy for wanted, proxy in zip(settings.proxies, proxies, strict=True)}
         self._wake = asyncio.Event()
-        informers.slices.add_handler(self._slice_changed, lambda _, new: self._slice_changed(new), self._slice_changed)
+        informers.slices.add_handler(self._slice_changed, self._slice_changed, self._slice_changed)
 
     def touch(self) -> None:
         self._wake.set()
 
-    def _slice_changed(self, endpoint_slice: Object) -> None:
-        if service_of(endpoint_slice) == _API_SERVICE:
+    def _slice_changed(self, *versions: Object) -> None:
+        if any(service_of(each) == _API_SERVICE or ROUTED_LABEL in labels_of(each) for each in versions):
             self.touch()
 
     async def update(self) -> None:
         self._wake.clear()
-        api_servers = [
-            address
-            for endpoint_slice in self._informers.slices_of(_API_SERVICE)
-            for endpoint in endpoint_slice.get("endpoints") or ()
-            for address in endpoint.get("addresses") or ()
-        ]
+        api_servers = list(self._informers.slices_of(_API_SERVICE))
+        routed = list(self._informers.slices.by_index("routed", "true"))
         for family, proxy in self._proxies.items():
-            proxy.put(ROUTED_HOSTS, boundary.compile_hosts(self._mode, family, self._nodes.list(), api_servers))
+            proxy.put(ROUTED, boundary.compile_exceptions(self._mode, family, self._nodes.list(), api_servers, routed))
         if self._networks is not None:
             is_tunnelled = await asyncio.to_thread(is_on_tunnel, self._address)
             rules = compile_filter(self._nodes.list(), self._address, self._networks, is_tunnelled=is_tunnelled)

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.api.endpoint_slices import ROUTED_LABEL
 from cluster.kube_proxy.inventory_sysctls import is_forwarding_set_by_host
 from cluster.kube_proxy.pod_network.cni_configuration import FILE_NAME
 from cluster.net.families import IPV4, IPV6
@@ -176,6 +177,19 @@ def test_master_that_is_no_node_may_route_to_pods(lab: Lab) -> None:
     lab.api.endpoints("kubernetes", N2[0])
     eventually(lambda: lab.delivered(0) == {"node port"}, "it is not admitted any more")
     assert lab.delivered(0, source=N2[0]) == {"node port"}
+
+
+def test_pods_of_a_routed_slice_are_reachable(lab: Lab) -> None:
+    def label(value: str | None) -> None:
+        path = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/web-6"
+        lab.api.call("PATCH", path, {"metadata": {"labels": {ROUTED_LABEL: value}}}, "application/merge-patch+json")
+
+    label("true")
+    eventually(lambda: lab.delivered(1) == {"pod1", "node port"}, "the Pod is reachable")
+    assert lab.delivered(1, source=lab.addresses["pod2"][1]) == set()
+    assert lab.delivered(0) == {"node port"}
+    label(None)
+    eventually(lambda: lab.delivered(1) == {"node port"}, "it is closed again")
 
 
 def test_node_is_closed_while_kube_proxy_is_stopped_and_after_a_boot(lab: Lab) -> None:
