@@ -26,7 +26,13 @@ from federation.membership.ownership.mark import RESTORED, hold_of, sequence_of
 from federation.multicluster.gateway.conditions import gateway_conditions
 from federation.multicluster.gateway.controller import GatewayController
 from federation.multicluster.gateway.topology import Topology
-from federation.multicluster.imported import has_only_tcp, imported, overlap_conditions, unreachable_conditions
+from federation.multicluster.imported import (
+    has_only_tcp,
+    imported,
+    is_imported_directly,
+    overlap_conditions,
+    unreachable_conditions,
+)
 from federation.multicluster.kinds import NETWORK
 from federation.multicluster.member import MulticlusterMember, on_any_change, phase_of
 from federation.multicluster.merge import Condition, Export, Merged, merge
@@ -277,12 +283,23 @@ class ServiceImportController:
                         export.cluster: self._gateways.carried(export, view, topology) for export in merged.members
                     }
                     closed = [one.cluster for one in merged.members if topology.why_only_gateways(one, view.name)]
-                    wanted = imported(key, merged, view.name, view.network, topology.pods, carried, closed)
+                    own = (one for one in merged.members if one.cluster == view.name)
+                    is_routed = any(self._is_imported_directly(key, one, topology) for one in own)
+                    wanted = imported(key, merged, view.name, view.network, topology.pods, carried, closed, is_routed)
                     await apply_import(view, key, wanted, keep=unknown)
                 return None
         except (ApiError, TimeoutError) as error:
             log.warning("cannot import Service %s into cluster %s: %s", key, view.name, str(error) or "timed out")
             return RETRY
+
+    def _is_imported_directly(self, key: Key, export: Export, topology: Topology) -> bool:
+        """Members that are silent count too, because their clients may still connect."""
+        importers = {
+            name: labels_of(cluster).get(NETWORK) or ""
+            for name, cluster in topology.clusters.items()
+            if self._allows(key, name) and not topology.why_only_gateways(export, name)
+        }
+        return is_imported_directly(export, importers, topology.pods)
 
     async def _update_export_status(
         self, view: MulticlusterMember, key: Key, conditions: list[Condition]

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
 
+from cluster.api.endpoint_slices import ROUTED_LABEL
 from cluster.machinery.objects import Key, Object
 from cluster.net.destinations import may_contact
 from federation.dns.addresses import facts_of, wants_nodes
@@ -77,11 +78,13 @@ def imported(
     pods: PodNetworks,
     carried: Mapping[str, Carried | None],
     only_gateways: Collection[str] = (),
+    is_routed: bool = False,
 ) -> Imported:
     """
     Build the objects for `cluster`. `merged.spec` must be set.
 
-    `carried` is by exporting cluster. The exporting clusters in `only_gateways` get no other path.
+    `carried` is by exporting cluster. The exporting clusters in `only_gateways` get no other path. With
+    `is_routed`, the cluster's nodes let other clusters connect to its own endpoints.
     """
     spec = merged.spec or {}
     service = _service(key, spec) if spec["type"] == "ClusterSetIP" else None
@@ -90,6 +93,8 @@ def imported(
     for export in merged.members:
         reach = _Reach() if export.cluster in only_gateways else _reach(export, cluster, network, pods)
         own = list(_slices(key, export, reach, parent))
+        for endpoint_slice in own if is_routed and export.cluster == cluster else ():
+            endpoint_slice["metadata"]["labels"][ROUTED_LABEL] = "true"
         if gateway := carried.get(export.cluster):
             own = own if gateway.is_switching else _without_ports(own, _names(tcp_ports(export.service)))
             own += _gateway_slices(key, export, gateway, parent)
@@ -106,6 +111,12 @@ def imported(
     }
     clusters = tuple(sorted(export.cluster for export in merged.members))
     return Imported(service_import, clusters, service, tuple(slices))
+
+
+def is_imported_directly(export: Export, importers: Mapping[str, str], pods: PodNetworks) -> bool:
+    """Return whether another cluster gets Pod addresses of the export. `importers` has each one's network label."""
+    others = (_reach(export, name, network, pods) for name, network in importers.items() if name != export.cluster)
+    return any(reach.is_direct and reach.omitted != _addresses(export) for reach in others)
 
 
 def overlap_conditions(export: Export, importers: Mapping[str, str], pods: PodNetworks) -> list[Condition]:
@@ -169,14 +180,13 @@ def _reach(export: Export, cluster: str, network: str, pods: PodNetworks) -> _Re
     is_near = bool(network) and network == export.network
     if not is_near and (outside or (network and export.network)):
         return _Reach(outside)
-    addresses = (
-        address
-        for endpoint_slice in _ip_slices(export)
-        for endpoint in endpoint_slice.get("endpoints") or ()
-        for address in endpoint.get("addresses") or ()
-    )
-    omitted = frozenset(address for address in addresses if pods.is_ambiguous(address, export.cluster, cluster))
+    omitted = frozenset(one for one in _addresses(export) if pods.is_ambiguous(one, export.cluster, cluster))
     return _Reach(outside) if omitted and outside else _Reach(is_direct=True, omitted=omitted)
+
+
+def _addresses(export: Export) -> set[str]:
+    endpoints = (endpoint for each in _ip_slices(export) for endpoint in each.get("endpoints") or ())
+    return {address for endpoint in endpoints for address in endpoint.get("addresses") or ()}
 
 
 def _ip_slices(export: Export) -> list[Object]:

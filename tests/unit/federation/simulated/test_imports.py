@@ -9,16 +9,20 @@ import pytest
 import pytest_asyncio
 
 from cluster.api import resources
+from cluster.api.endpoint_slices import ROUTED_LABEL
+from cluster.client.rest import ApiClient
 from cluster.machinery.objects import copy_object
 from federation.api.resources import CLUSTERS
 from federation.membership.leave import leave
 from federation.multicluster.kinds import (
     DISABLED,
     EXPORTS,
+    FORBID,
     GATEWAY,
     IMPORTS,
     NETWORK,
     SERVICE_LABEL,
+    UNENCRYPTED,
     definitions,
     schema_of,
 )
@@ -50,6 +54,20 @@ async def lab(federation) -> Lab:
     stack, clients = federation
     namespace = f"shop-{uuid.uuid4().hex[:8]}"
     return Lab(stack, *[await with_namespace(client, name, namespace) for name, client in clients.items()])
+
+
+async def test_nodes_admit_other_members_only_to_the_pods_that_they_import_directly(lab: Lab) -> None:
+    async def routed(client: ApiClient) -> list[object]:
+        page = await client.list(resources.ENDPOINT_SLICES, namespace=lab.a.namespace, label_selector=ROUTED_LABEL)
+        return [endpoint["addresses"] for each in page["items"] for endpoint in each["endpoints"]]
+
+    await lab.a.serve("private", "10.1.0.2", export=False)
+    await lab.a.serve("web", "10.1.0.1")
+    await until_equal(partial(routed, lab.a.client), [["10.1.0.1"]])
+    assert await routed(lab.b.client) == []
+    forbid = {"metadata": {"annotations": {UNENCRYPTED: FORBID}}}
+    await lab.a.client.patch(EXPORTS, "web", forbid, namespace=lab.a.namespace)
+    await until_equal(partial(routed, lab.a.client), [])
 
 
 async def test_removed_port_name_leaves_the_import(lab: Lab) -> None:
