@@ -85,6 +85,31 @@ def test_ingress_gets_a_certificate_by_an_http_challenge(
             cluster.kubectl("delete", "--ignore-not-found", "certificateissuer/pebble", "ingress/acme", "secret/acme")
 
 
+def test_a_restriction_that_cannot_be_enforced_denies_until_the_advised_command(
+    cluster: Operator, equipped: None, namespace: str
+) -> None:
+    def status_code() -> str:
+        url = f"http://{machine_address(cluster, 2)}/"
+        return run(["curl", "-s", "--noproxy", "*", "-m3", "-o/dev/null", "-w%{http_code}", "-HHost: b.test", url]).out
+
+    cluster.kubectl("create", "deployment", "web", "-n", namespace, "--image=hanse.local/web:1")
+    cluster.kubectl("expose", "deployment", "web", "-n", namespace, "--port=80")
+    snippet = "--annotation=nginx.ingress.kubernetes.io/configuration-snippet=deny all;"
+    created = cluster.try_kubectl("create", "ingress", "web", "-n", namespace, "--rule=b.test/*=web:80", snippet)
+    command = created.err.strip().partition("run: ")[2]
+    assert (created.code, command.split()[:2]) == (0, ["kubectl", "annotate"]), created.err
+    eventually(lambda: status_code() == "403", "requests are denied")
+    eventually(lambda: command in cluster.kubectl("describe", "ingress", "web", "-n", namespace), "an Event says why")
+    assert command in cluster.provision("status", NAME).out
+
+    cluster.kubectl(*command.split()[1:])
+    eventually(lambda: status_code() == "200", "the Ingress is served")
+    allow_list = "traefik.ingress.kubernetes.io/whitelist-source-range=192.0.2.0/24"
+    cluster.kubectl("annotate", "ingress", "web", "-n", namespace, allow_list)
+    eventually(lambda: status_code() == "403", "another controller's allow list is enforced")
+    assert "denied" not in cluster.provision("status", NAME).out
+
+
 def test_tls_host_is_served_by_an_ingress_and_a_gateway(
     cluster: Operator, equipped: None, authority: pathlib.Path
 ) -> None:

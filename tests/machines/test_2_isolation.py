@@ -1,10 +1,12 @@
 """Namespaces are kept apart on real nodes, by NetworkPolicies and by the default Pod Security level."""
 
+import contextlib
+import socket
 import uuid
 
 import yaml
 
-from tests.machines.conftest import NAME, WEB, Operator
+from tests.machines.conftest import NAME, WEB, Operator, machine_address, run
 from tests.waiting import eventually
 
 TRY = "wget -T {seconds} -q -O /dev/null http://{address}/"
@@ -17,6 +19,31 @@ def pod(name: str, labels: dict[str, str], command: str = "") -> dict[str, objec
     metadata = {"name": name, "labels": labels}
     spec = {"restartPolicy": "Never", "containers": [container]}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+
+
+def test_a_neighbour_with_a_route_reaches_only_node_ports(cluster: Operator, namespace: str) -> None:
+    def connects(address: str, port: int) -> bool:
+        with contextlib.suppress(TimeoutError), socket.create_connection((address, port), timeout=3):
+            return True
+        return False
+
+    cluster.kubectl("apply", "-n", namespace, "-f", "-", stdin=yaml.safe_dump(pod("server", {"app": "server"})))
+    cluster.kubectl("wait", "-n", namespace, "--for=condition=Ready", "pod/server", "--timeout=100s")
+    cluster.kubectl("expose", "pod", "server", "-n", namespace, "--port=80", "--type=NodePort")
+    service, node = cluster.get("service", "server", "-n", namespace)["spec"], machine_address(cluster, 2)
+    ports = {
+        cluster.get("pod", "server", "-n", namespace)["status"]["podIP"]: 80,
+        service["clusterIP"]: 80,
+        cluster.get("service", "kube-dns", "-n", "kube-system")["spec"]["clusterIP"]: 53,
+    }
+    url = f"http://{node}:{service['ports'][0]['nodePort']}/"
+    eventually(lambda: run(["curl", "-sf", "--noproxy", "*", "-m3", url]).code == 0, "the node port answers")
+    for address, port in ports.items():
+        assert run(["ip", "route", "add", address, "via", node]).code == 0
+        try:
+            assert not connects(address, port), address
+        finally:
+            run(["ip", "route", "delete", address, "via", node])
 
 
 def test_network_policy_applies_to_new_pods_immediately(cluster: Operator) -> None:
