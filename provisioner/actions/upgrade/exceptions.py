@@ -3,6 +3,7 @@
 import itertools
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from ipaddress import ip_network
 from typing import Any, NamedTuple
 
 from cluster.api.ingress_classes import is_managed_ingress
@@ -28,7 +29,7 @@ class KeptSetting(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Usage:
-    """What a cluster runs. The last two fields are read only if the default that concerns them changes."""
+    """What a cluster runs. The last three fields are read only if the default that concerns them changes."""
 
     objects: Sequence[Object] = ()
     skipped_manifests: Sequence[str] = ()
@@ -37,6 +38,8 @@ class Usage:
     """Node name -> the processes and threads of its largest Pod."""
     translated_nodes: Collection[str] = ()
     """The nodes whose connections reach the other hosts from an address that their Node does not report."""
+    outside_clients: Sequence[str] = ()
+    """The addresses outside the cluster that have connections to Pods or cluster IPs."""
 
     def of_kind(self, *kinds: str) -> list[Object]:
         return [obj for obj in self.objects if obj["kind"] in kinds]
@@ -92,6 +95,10 @@ def needed_exceptions(before: ClusterSpec, after: ClusterSpec, usage: Usage) -> 
     if usage.translated_nodes:
         reason = f"the other hosts see {', '.join(usage.translated_nodes)} at another address"
         yield KeptSetting(kept.OVERLAY_SOURCES, ["any"], reason)
+    if usage.outside_clients:
+        networks = [str(ip_network(address)) for address in usage.outside_clients]
+        reason = "these addresses are connected to Pods or cluster IPs through a node; add other clients yourself"
+        yield KeptSetting(kept.ROUTED_SOURCES, networks, reason)
     if after.reads_addon_subdirectories and usage.skipped_manifests:
         reason = f"the manifests in {usage.skipped_manifests[0]} would be applied"
         yield KeptSetting(kept.SUBDIRECTORIES, False, reason)

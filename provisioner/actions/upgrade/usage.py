@@ -1,5 +1,6 @@
 """Read what a cluster runs, as far as the defaults that an upgrade adopts concern it."""
 
+import inspect
 import ipaddress
 from collections.abc import Iterator, Sequence
 
@@ -9,6 +10,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, name_of
 from inventory.hardening.policy import policy_of
 from inventory.model import ClusterSpec, HostSpec, PodNetwork, Role
+from provisioner.actions.upgrade import routed_clients
 from provisioner.actions.upgrade.exceptions import Usage
 from provisioner.execution.fan_out import for_each
 from provisioner.phases.join_nodes import not_ready
@@ -48,21 +50,35 @@ async def read_usage(run: Run, after: ClusterSpec, client: ApiClient) -> Usage:
         servers = [host for host in before.hosts if host.serves_api or host.has(Role.ETCD)]
         listed = [obj for obj in objects if obj["kind"] == "Node"]
         translated = translated_nodes(before, listed, await _output_of(run, servers, _CONNECTIONS))
+    clients: dict[str, str] = {}
+    if before.network.kube_proxy and not after.network.routed_sources:
+        pods = () if before.network.pod_network is PodNetwork.NONE else before.network.pod_networks
+        closed = map(str, (*before.network.service_networks, *pods))
+        clients = await _output_of(run, nodes, inspect.getsource(routed_clients), *closed)
     return Usage(
         objects=objects,
         skipped_manifests=[str(folder) for folder in unapplied_addon_directories(before)],
         threads={name: int(count) for name, count in threads.items()},
         translated_nodes=translated,
+        outside_clients=outside_clients(before, " ".join(clients.values()).split()),
     )
 
 
-async def _output_of(run: Run, hosts: Sequence[HostSpec], script: str) -> dict[str, str]:
+async def _output_of(run: Run, hosts: Sequence[HostSpec], script: str, *arguments: str) -> dict[str, str]:
     async def output(host: HostSpec) -> str:
-        result = await run.transport(host).run(["python3", "-I", "-c", script])
+        result = await run.transport(host).run(["python3", "-I", "-c", script, *arguments])
         result.checked("cannot examine the host", "Correct the error on the host, then run again.", host.name)
         return result.stdout
 
     return dict(await for_each(hosts, output))
+
+
+def outside_clients(spec: ClusterSpec, clients: Sequence[str]) -> list[str]:
+    """Return the addresses among `clients` that are neither Pods nor hosts that keep their access. Pure."""
+    pods = spec.network.pod_networks
+    admitted = (host for host in spec.hosts if host.serves_api or host.has(Role.NODE))
+    addresses = set(clients).difference(*(host.addresses for host in admitted))
+    return sorted(text for text in addresses if not any(ipaddress.ip_address(text) in network for network in pods))
 
 
 def translated_nodes(spec: ClusterSpec, nodes: Sequence[Object], connections: dict[str, str]) -> list[str]:

@@ -7,6 +7,7 @@ What a neighbour reaches through a node, in both IP families and in each mode of
 
 import contextlib
 import socket
+import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,6 +18,7 @@ from cluster.api.endpoint_slices import ROUTED_LABEL
 from cluster.kube_proxy.inventory_sysctls import is_forwarding_set_by_host
 from cluster.kube_proxy.pod_network.cni_configuration import FILE_NAME
 from cluster.net.families import IPV4, IPV6
+from provisioner.actions.upgrade import routed_clients
 from tests.integration.network.api import ClusterApi, cluster_api
 from tests.integration.network.namespaces import Echo, Namespace, Relay, ask_tcp, attach, connect, namespaces
 from tests.integration.network.nodes import Node, lacking_plugins
@@ -210,6 +212,9 @@ def test_routed_sources_reach_pods_and_cluster_ips(lab: Lab) -> None:
         assert lab.delivered(family) == {"pod1", "cluster IP", "DNS", "gateway", "node port"}
         assert lab.delivered(family, source=other) == {"node port"}
         assert answer(lab.spaces["outside"], lab.addresses["pod1"][family]) == "pod1"
+        assert answer(lab.spaces["n1"], lab.addresses["web"][family]) == "pod1"
+    found = lab.spaces["n1"].run(sys.executable, "-I", routed_clients.__file__, *f"{PODS},{SERVICES}".split(","))
+    assert {address for address in found.split() if not address.startswith(("10.244.", "fd00:10:244:"))} == set(OUTSIDE)
 
 
 def test_host_routes_admit_only_the_cluster(lab: Lab) -> None:

@@ -111,6 +111,11 @@ async def _threads_of_the_largest_pod(call: Call) -> Output:
     return "1\n"
 
 
+@_handles(_SCRIPTS, "def answered_connections")
+async def _clients_of_pods(call: Call) -> Output:
+    return "\n"
+
+
 @_handles(_SCRIPTS, "/proc/net/tcp*")
 async def _connections(call: Call) -> Output:
     """Every host has a connection to the API server, from its own address."""

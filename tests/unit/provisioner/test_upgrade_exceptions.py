@@ -9,7 +9,7 @@ from inventory.kept import with_kept_settings, without_overridden
 from inventory.kept_model import KeptSettings
 from inventory.load import load_cluster
 from provisioner.actions.upgrade.exceptions import ENFORCE, Usage, needed_exceptions, privileged_namespaces
-from provisioner.actions.upgrade.usage import translated_nodes
+from provisioner.actions.upgrade.usage import outside_clients, translated_nodes
 from tests.earlier_defaults import FIRST, OF_0_6
 
 HOSTS = "hosts: [{name: a, address: 192.0.2.1}, {name: b, address: 192.0.2.2}]\n"
@@ -113,6 +113,15 @@ def test_namespaces_that_share_an_ingress_host_keep_it(other):
     shared = exceptions(HANSE_CLASS, ingress("shop", "shop.test"), ingress("api", other))
 
     assert shared == {"hardening.reserve_ingress_hosts": False}
+
+
+def test_clients_with_a_route_to_pods_keep_it():
+    spec = load_cluster(HOSTS, "hosts.yaml")
+    clients = outside_clients(spec, ["192.0.2.2", "10.244.1.7", "198.51.100.7", "198.51.100.7"])
+    found = exceptions(earlier=OF_0_6, outside_clients=clients)
+
+    assert found == {"network.routed_sources": ["198.51.100.7/32"]}
+    assert with_kept_settings(spec, KeptSettings(exceptions=found)).network.routed_sources == ("198.51.100.7/32",)
 
 
 def test_the_inventory_overrides_an_exception_and_then_ends_it():
