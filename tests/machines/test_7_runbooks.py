@@ -44,6 +44,8 @@ def test_all_hosts_lose_their_power(cluster: Operator) -> None:
     assert done.code == 0, done.err + done.out
     assert cluster.get("configmap", "before-the-dark")["metadata"]["uid"] == uid
     cluster.kubectl("delete", "configmap", "before-the-dark")
+    closed = on_host(cluster, 5, "systemctl show kube-proxy-boot -p ConditionResult -p Result")
+    assert set(closed.split()) == {"ConditionResult=yes", "Result=success"}
 
 
 def served_version(cluster: Operator) -> int:
