@@ -25,4 +25,4 @@ def unenforceable_lists(options: Options, names: Collection[str]) -> Iterator[st
 
 def _has_private(text: str) -> bool:
     network = ip_network(text)
-    return any(network.version == private.version and network.overlaps(private) for private in _PRIVATE)  # type: ignore[arg-type]
+    return any(network.version == private.version and network.overlaps(private) for private in _PRIVATE)
