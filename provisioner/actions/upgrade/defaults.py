@@ -24,8 +24,8 @@ from cluster.wording import printable
 from inventory import kept
 from inventory.model import ClusterSpec, Role
 from provisioner.actions.admin_client import admin_client
+from provisioner.actions.denied_ingresses import Denied, read_denied_ingresses
 from provisioner.actions.describe import current_inventory, describe_record, with_waiting_members
-from provisioner.actions.status.ingresses import Denied, read_denied_ingresses
 from provisioner.actions.upgrade.exceptions import ENFORCE, Usage, needed_exceptions, privileged_namespaces
 from provisioner.actions.upgrade.usage import read_usage
 from provisioner.bundle.build import builds_of_release

@@ -12,7 +12,7 @@ from cluster.ingress.haproxy.global_sections import HaproxySettings
 from cluster.ingress.ingress_source import INGRESSES
 from cluster.ingress.service import IngressService, IngressSettings
 from cluster.machinery.objects import Key
-from provisioner.actions.status.ingresses import IGNORE, read_denied_ingresses
+from provisioner.actions.denied_ingresses import IGNORE, read_denied_ingresses
 from tests.fakes.ingress_objects import ingress
 from tests.integration.conftest import TOKEN, serving
 from tests.integration.ingress.conftest import IPV4, haproxy_program
