@@ -269,10 +269,10 @@ def _namespaces(subject: Subject) -> Iterator[str]:
         yield f"the kernel has no namespaces for {', '.join(missing)}"
 
 
-@CHECKS.register("kernel.seccomp", "the kernel supports seccomp", "Use a kernel with seccomp filters.", WARNING)
+@CHECKS.register("kernel.seccomp", "the kernel supports seccomp", "Use a kernel with seccomp filters.")
 def _seccomp(subject: Subject) -> Iterator[str]:
-    if not subject.examined["seccomp"]:
-        yield "the kernel has no seccomp filters, so the RuntimeDefault profile has no effect"
+    if subject.host.has(Role.NODE) and not subject.examined["seccomp"]:
+        yield "the kernel has no seccomp filters, so no container with the RuntimeDefault profile can start"
 
 
 @CHECKS.register(
