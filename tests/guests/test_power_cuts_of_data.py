@@ -153,7 +153,8 @@ def test_backup_and_restore(site, primary, tmp_path, monkeypatch):
     def restore(namespace, rows):
         site.kubectl("cordon", f"n{SENDER}")
         restoring.complete(
-            lambda: site.attempt("backup", "restore", *options, f"--into={namespace}", "--yes"), site.wait_for_nodes
+            lambda: site.attempt("backup", "restore", *options, f"--into={namespace}", "--no-hold", "--yes"),
+            site.wait_for_nodes,
         )
         site.kubectl("uncordon", f"n{SENDER}")
         assert Database(site, namespace).count() == rows

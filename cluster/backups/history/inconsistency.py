@@ -6,6 +6,8 @@ from cluster.backups.history.lines import Backup
 
 FILES_CHANGED, HOOK_FAILED = "FilesChanged", "HookFailed"
 """Reasons of a BackupSchedule's conditions."""
+ANY_CLUSTER = "CLUSTER"
+"""Stands in a command for the name of the cluster, which its controllers do not know."""
 _SHOWN = 5
 
 
@@ -26,7 +28,7 @@ def how_to_name(backup: Backup) -> str:
     return f"give `provision backup restore` the option --backup {backup.name}, or set a VolumeRestore's spec.backup"
 
 
-def remedy_for(backup: Backup, namespace: str, cluster: str = "CLUSTER") -> str:
+def remedy_for(backup: Backup, namespace: str, cluster: str = ANY_CLUSTER) -> str:
     """Return what makes the next backup good, for the command or for the schedule that has taken this one."""
     steps = ["Correct the hook, or remove its annotation."] * backup.hook_failed
     if backup.changed:

@@ -26,7 +26,7 @@ from cluster.backups.selection import list_all
 from cluster.backups.session import open_session
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, annotations_of, key_of, name_of
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.status_errors import Forbidden, NotFound
 
 _POLICIES = (dns_policy_name(NAME), NAME)
 """The first is created last, once the isolation is proven."""
@@ -62,10 +62,11 @@ async def hold(
         return None
     why_stopped = await _isolate(client, namespace, image) if any(map(runs_pods, missing)) else ""
     withheld = [obj for obj in acting if parts.must_wait(obj, is_isolated=not why_stopped)]
-    kept = {identity(obj): obj for obj in (*(earlier.objects if earlier else ()), *withheld)}
     left_out = set(map(identity, withheld))
     now = [obj for obj in objects if identity(obj) not in left_out]
-    waiting = Waiting(list(kept.values()), parts.related_to(kept.values(), now), storage_classes)
+    restored = set(map(identity, objects))
+    kept = [*(obj for obj in (earlier.objects if earlier else ()) if identity(obj) not in restored), *withheld]
+    waiting = Waiting(kept, parts.related_to(kept, now), storage_classes)
     secret = parts.secret_for(waiting, namespace, source, privileged=privileged)
     await (client.create if earlier is None else client.update)(SECRETS, secret)
     is_isolated = await get_or_none(client, NETWORK_POLICIES, _POLICIES[0], namespace) is not None
@@ -88,13 +89,14 @@ async def _isolate(client: ApiClient, namespace: str, image: str) -> str:
         return ""
     await _open(client, namespace)
     for kind in (PODS, *WORKLOADS):
-        if others := [obj for obj in await list_all(client, kind, namespace, f"!{SESSION}") if runs_pods(obj)]:
+        listed = await list_all(client, kind, namespace, f"!{SESSION}")
+        if others := [obj for obj in listed if runs_pods(obj) and not obj["spec"].get("suspend")]:
             return f"isolating the namespace would cut off {title_of(others[0])}, which it already has"
     if open_ones := [name for name, each in policies.items() if each["spec"].get("egress") and name not in _POLICIES]:
         return f"NetworkPolicy {open_ones[0]}, which the namespace already has, would let them connect"
     try:
         await isolate(client, namespace, NAME, image)
-    except (BackupError, ApiError) as error:
+    except (BackupError, Forbidden) as error:
         await _open(client, namespace)
         return error.why if isinstance(error, BackupError) else f"the namespace cannot be isolated: {error}"
     return ""

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from cluster.backups.drills.schedule import describe_drill
+from cluster.backups.history.inconsistency import ANY_CLUSTER
 from cluster.backups.holds.holding import held_copies
 from cluster.backups.kinds import DRILLS, REPLACED, SCHEDULES
 from cluster.backups.schedules import (
@@ -36,13 +37,14 @@ class Backups:
     held: dict[str, list[str]] = field(default_factory=dict)
 
 
-async def read_backups(client: ApiClient) -> Backups:
+async def read_backups(client: ApiClient, cluster: str = ANY_CLUSTER) -> Backups:
     schedules, drills = await list_if_served(client, SCHEDULES), await list_if_served(client, DRILLS)
     problems = {key_of(schedule): problem_of(schedule, utc_now()) for schedule in schedules}
     suspended = [
         str(key_of(each)) for each in schedules if each["spec"].get("suspend") and REPLACED not in annotations_of(each)
     ]
     lines = [printable(f"BackupSchedule {key} {problem}") for key, problem in problems.items() if problem]
+    lines = [line.replace(f" {ANY_CLUSTER} ", f" {cluster} ") for line in lines]
     results = [printable(f"Drill {key_of(drill)} {describe_drill(drill, utc_now())}") for drill in drills]
     destructible = {str(key_of(each)): printable(why) for each in schedules if (why := why_destructible(each))}
     undecided = {

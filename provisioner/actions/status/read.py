@@ -475,7 +475,7 @@ async def _nodes(run: Run, hosts: Sequence[HostStatus]) -> tuple[list[Object] | 
             ApiClient.from_kubeconfig(str(path), user_agent="provision") as client,
         ):
             nodes = list((await client.list(resources.NODES))["items"])
-            return nodes, await read_sandbox_failures(client), await read_backups(client)
+            return nodes, await read_sandbox_failures(client), await read_backups(client, run.home.name)
     except (ApiError, TimeoutError, OSError):
         return None, {}, Backups()
 

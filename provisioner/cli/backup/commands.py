@@ -8,8 +8,9 @@ from rich.filesize import decimal
 
 from cluster.backups.backup import BackupRequest, back_up, why_not_instant
 from cluster.backups.catalog import delete_backup, list_backups
+from cluster.backups.creation import Author
 from cluster.backups.errors import BackupError
-from cluster.backups.history.inconsistency import remedy_for, why_inconsistent
+from cluster.backups.history.inconsistency import ANY_CLUSTER, remedy_for, why_inconsistent
 from cluster.backups.history.lines import Backup, Consistency
 from cluster.backups.history.retention import PERIODS
 from cluster.backups.schedules import describe_reading_in_place
@@ -111,7 +112,7 @@ def create(selector: Selector, consistency: Consistency | None, **given: Any) ->
             raise ProvisionError(
                 f"backup {created.name} was saved, but is not good",
                 why=printable(f"{why}, so a database may not start from it"),
-                next_step=remedy_for(created, target.namespace, given["name"] or "CLUSTER"),
+                next_step=remedy_for(created, target.namespace, given["name"] or ANY_CLUSTER),
             )
         contents = f"{pluralize(created.objects, 'object')}, and {decimal(created.bytes)}"
         target.print_result(
@@ -210,6 +211,8 @@ def schedule(
 
 async def _notes_on(client: ApiClient, request: BackupRequest) -> list[str]:
     try:
+        if not await Author(client).may("get", "", "persistentvolumes"):  # the schedule has other rights
+            return ["The schedule's condition Instant will say whether its claims can be copied at one instant."]
         why = await why_not_instant(client, request)
     except (BackupError, ApiError) as error:
         return [f"Whether the claims can be copied at one instant is not known: {error}"]

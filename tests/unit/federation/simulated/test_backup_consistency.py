@@ -1,10 +1,12 @@
 """A backup takes the best consistency that it can, and one whose files changed while they were read is not good."""
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 
 from cluster.api.storage.classes import STORAGE_CLASSES
+from cluster.backups.creation import Author
 from cluster.backups.hooks import annotation
 from cluster.backups.kinds import SCHEDULES
 from cluster.controller_manager.backups import schedule_run
@@ -73,7 +75,8 @@ async def test_a_schedule_keeps_the_last_good_backup_and_reports_the_others(tmp_
         assert (east.status["lastBackup"], east.reason("Ready")) == (good, "FilesChanged")
         assert set(saved(bucket)) == {good["name"], newest}
         assert ([each["name"] for each in east.status["backups"]], east.status["backupCount"]) == ([good["name"]], 2)
-        [problem] = (await read_backups(east.client)).problems
+        [problem] = (await read_backups(east.client, "east")).problems
+        assert f"provision nodes move-volume east {NAMESPACE}/{CLAIM} --storage-class instant" in problem
         assert f"{CLAIM} changed while they were read. The last good backup is from {good['time']}" in problem
         assert "set spec.consistency to Live" in problem
         assert f'hanse_backup_failed{{namespace="{NAMESPACE}",schedule="{NAME}"}} 1' in "".join(
@@ -173,3 +176,11 @@ async def test_the_status_names_a_volume_that_backups_leave_out(tmp_path):
             "share of StatefulSet db is not a claim"
             in (await read_backups(east.client)).omissions[f"{NAMESPACE}/{NAME}"]
         )
+
+
+async def test_the_schedule_command_says_which_claims_are_read_in_place(tmp_path, monkeypatch):
+    monkeypatch.setattr(Author, "may", AsyncMock(return_value=True))  # the fake member has no access reviews
+    async with backup_sites(tmp_path, "east", has_instant_copies=True) as (_, east):
+        await east.start_database()
+        output = await provision_backup(east, "schedule", "--cron=@daily", "--no-verify")
+        assert f"only if none changes meanwhile: claim {CLAIM}" in output

@@ -153,6 +153,15 @@ async def test_workloads_wait_where_the_namespace_cannot_be_isolated(client, cop
     assert "Deployment web" in await objects_in(client, obstacle)
 
 
+async def test_a_repeated_restore_starts_the_workloads_once_it_can_isolate_them(client, copy, proof):
+    proof.side_effect = BackupError("a node is down")
+    assert (await copy("again")).why_stopped
+    proof.side_effect = None
+    assert (await copy("again")).is_isolated
+    assert "Deployment web" not in await release(client, "again")
+    await require_released(client, "again")
+
+
 async def test_a_pod_on_the_network_of_its_node_waits_and_needs_privileges_again(client, copy):
     settings = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "owned", "namespace": "shop", "uid": "a"}}
     settings["metadata"]["ownerReferences"] = [{"apiVersion": "apps/v1", "kind": "DaemonSet", **AGENT["metadata"]}]
