@@ -152,7 +152,7 @@ async def _upgrade(
     if not should_execute_plan(prepared.plan, digest, dry_run=dry_run, as_json=as_json):
         return None
     if prepared.defaults and not digest and not is_resumed:
-        prepared.defaults.require_no_denials()
+        prepared.defaults.require_no_closures()
     if len(prepared.plan):
         await prepared.execute()
     return prepared

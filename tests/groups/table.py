@@ -77,7 +77,7 @@ _SLOW_INTEGRATION = {
         3,
         *_named("compare/", "containers dns node services storage"),
         *_named("kubelet/", "environment refusals termination web_page"),
-        *_named("network/", "pods services virtual_address"),
+        *_named("network/", "boundary pods services virtual_address"),
         "conformance/test_projections.py",
     ),
     "apiserver": _integration(
@@ -115,7 +115,7 @@ _ONLY_IN_POOL = {
     "simulated-protection": _simulated(3, "protect protect_drills real_applications standby_claims"),
     "simulated-changes": _simulated(3, "everyday_changes"),
     "simulated-takeovers": _simulated(4, "takeover spawned_pods"),
-    "simulated-limits": _simulated(2, "protection_limits silent_members"),
+    "simulated-limits": _simulated(3, "protection_limits shared_fate silent_members"),
     "simulated-refusals": _simulated(2, "dry_runs standby_refusals"),
     "simulated-node-losses": _simulated(3, "node_losses standby_passes"),
     "simulated-lost-sites": _simulated(3, "lost_sites"),

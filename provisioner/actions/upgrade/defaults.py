@@ -26,6 +26,7 @@ from inventory.model import ClusterSpec, Role
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.denied_ingresses import Denied, read_denied_ingresses
 from provisioner.actions.describe import current_inventory, describe_record, with_waiting_members
+from provisioner.actions.upgrade.closures import Closure, closed_ingresses, closed_load_balancers
 from provisioner.actions.upgrade.exceptions import ENFORCE, Usage, needed_exceptions, privileged_namespaces
 from provisioner.actions.upgrade.usage import read_usage
 from provisioner.bundle.build import builds_of_release
@@ -56,18 +57,16 @@ class DefaultsChange:
     changes: tuple[Difference, ...]
     namespaces: Mapping[str, str] = field(default_factory=dict)
     """The namespaces that get the Pod Security level `privileged`, each with the reason."""
-    denied: Sequence[Denied] = ()
-    """The Ingresses with a restriction that cannot be enforced. An exception would leave them open to everyone."""
+    closures: Sequence[Closure] = ()
 
-    def require_no_denials(self) -> None:
-        """Raise InventoryError if an Ingress would deny its requests, because only its owner can choose."""
-        if self.denied:
-            upgrade = self.run.home.command("upgrade")
+    def require_no_closures(self) -> None:
+        """Raise InventoryError if an Ingress or a load balancer would deny all requests."""
+        if self.closures:
             raise InventoryError(
-                "the new release denies all requests to Ingresses whose restrictions it cannot enforce",
-                why=printable("; ".join(f"{_name(entry)}: {_reasons(entry)}" for entry in self.denied)),
-                next_step=f"Nothing was changed. `{upgrade} --dry-run` shows how to lift each restriction. "
-                "Correct them, or accept the denials by passing that plan's digest with --plan.",
+                "the new release denies all requests where it cannot enforce a restriction",
+                why=printable("; ".join(f"{entry.name}: {entry.reason}" for entry in self.closures)),
+                next_step=f"Nothing was changed. `{self.run.home.command('upgrade')} --dry-run` has the remedies. "
+                "Apply them, or accept the denials by passing that plan's digest with --plan.",
             )
 
     def add_preparation(self, builder: PlanBuilder) -> None:
@@ -150,8 +149,14 @@ async def plan_defaults(run: Run, client: ApiClient, bundle: Bundle, *, back: bo
         Difference(path, _shown(value), printable(f"kept as an exception, because {reason}"))
         for path, value, reason in exceptions
     )
-    changes = (*change.changes, *listed, *map(_denial, denied), *_remaining_differences(run))
-    return replace(change, changes=changes, namespaces=privileged_namespaces(run.spec, spec, usage), denied=denied)
+    balancers = closed_load_balancers(spec.cloud.name, usage.of_kind("Service")) if spec.cloud else ()
+    closures = [*closed_ingresses(denied), *balancers]
+    closed = (
+        Difference(name, "as it is", printable(f"denies all requests ({reason}). {remedy}"))
+        for name, reason, remedy in closures
+    )
+    changes = (*change.changes, *listed, *closed, *_remaining_differences(run))
+    return replace(change, changes=changes, namespaces=privileged_namespaces(run.spec, spec, usage), closures=closures)
 
 
 def _change(run: Run, client: ApiClient, before: ClusterRecord, after: ClusterRecord) -> DefaultsChange:
@@ -176,19 +181,6 @@ def _settings(section: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[st
 
 def _shown(value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value)
-
-
-def _name(entry: Denied) -> str:
-    return f"{entry.kind} {entry.namespace}/{entry.name}"
-
-
-def _reasons(entry: Denied) -> str:
-    return ", ".join(map(str, entry.denials))
-
-
-def _denial(entry: Denied) -> Difference:
-    after = f"denies all requests ({_reasons(entry)}). To serve it without that restriction, run `{entry.command}`"
-    return Difference(_name(entry), "as it is", printable(after))
 
 
 def _remaining_differences(run: Run) -> Iterator[Difference]:

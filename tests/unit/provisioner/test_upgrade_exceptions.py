@@ -8,6 +8,7 @@ from cluster.backups.kinds import SESSION
 from inventory.kept import with_kept_settings, without_overridden
 from inventory.kept_model import KeptSettings
 from inventory.load import load_cluster
+from provisioner.actions.upgrade.closures import closed_load_balancers
 from provisioner.actions.upgrade.exceptions import ENFORCE, Usage, needed_exceptions, privileged_namespaces
 from provisioner.actions.upgrade.usage import outside_clients, translated_nodes
 from tests.earlier_defaults import FIRST, OF_0_6
@@ -122,6 +123,28 @@ def test_clients_with_a_route_to_pods_keep_it():
 
     assert found == {"network.routed_sources": ["198.51.100.7/32"]}
     assert with_kept_settings(spec, KeptSettings(exceptions=found)).network.routed_sources == ("198.51.100.7/32",)
+
+
+@pytest.mark.parametrize(
+    ("cloud", "annotation", "ranges", "is_closed"),
+    [
+        ("hetzner", None, ["192.0.2.0/24"], True),
+        ("hetzner", None, None, False),
+        ("aws", None, ["192.0.2.0/24"], False),
+        ("aws", "security-groups", None, True),
+        ("aws", "scheme", None, False),
+    ],
+)
+def test_a_load_balancer_whose_restriction_cannot_be_enforced_is_named(cloud, annotation, ranges, is_closed):
+    annotations = {f"service.beta.kubernetes.io/aws-load-balancer-{annotation}": "x"} if annotation else {}
+    ports = [{"port": 80, "nodePort": 30080, "protocol": "TCP"}]
+    spec = {"type": "LoadBalancer", "ports": ports, "loadBalancerSourceRanges": ranges}
+    status = {"loadBalancer": {"ingress": [{"ip": "192.0.2.9"}]}}
+    service = obj("Service", "shop", {"uid": "1", "annotations": annotations}, spec=spec, status=status)
+
+    assert [entry.name for entry in closed_load_balancers(cloud, [service])] == (
+        ["Service shop/x"] if is_closed else []
+    )
 
 
 def test_the_inventory_overrides_an_exception_and_then_ends_it():
