@@ -46,7 +46,7 @@ def declarations(boundary: Boundary, pods: str, services: str) -> str:
     else:
         checks = ['iifname "veth*" accept', f'iifname "{DEVICE}" accept', f"ip daddr {services} goto from-outside"]
         if boundary.pod_network is Mode.HOST_ROUTES:
-            checks.append(f"ip saddr {pods} fib saddr . iif oif exists accept")
+            checks.append(f"ip saddr {pods} ip daddr {pods} fib saddr . iif oif exists accept")
         checks += [f"ip saddr {pods} goto from-outside", f"ip daddr {pods} ip daddr != @routed-pods goto from-outside"]
     text = f"""\
   set routed-networks {{ type ipv4_addr; flags interval; {f"elements = {{ {listed} }}" if listed else ""} }}

@@ -223,6 +223,7 @@ def test_host_routes_admit_only_the_cluster(lab: Lab) -> None:
     lab.assert_cluster_works()
     for family in FAMILIES:
         assert lab.delivered(family) == {"node port"}
+        assert "private" not in lab.delivered(family, source=lab.addresses["pod2"][family])
         assert lab.delivered(family, "private", lab.addresses["pod2"][family]) == {"private"}  # only itself
 
 
