@@ -107,8 +107,8 @@ def _installation(home: homes.Home, report: Callable[[str], None]) -> Installati
 )
 @click.option(
     "--consistency",
-    type=click.Choice(["hooks", "stopped"], case_sensitive=False),
-    help="How to back up claims that have no instant copies (default: file by file while the Pods run).",
+    type=click.Choice(["instant", "hooks", "stopped", "live"], case_sensitive=False),
+    help="How to back up the claims (default: the best way that stops no Pod). live accepts files that change.",
 )
 @click.option("--drill/--no-drill", "drills", default=None, help="Prove the recovery every week (default: yes).")
 @click.option("--check", default="", metavar="COMMAND", help="Shell command that must succeed in each drill.")

@@ -40,7 +40,7 @@ DELETION_SECONDS = MINUTE
 """The time that a member normally needs at most to delete a copy."""
 EXPIRY_NOTICE = dt.timedelta(days=1)
 """A deletion that is kept for less than two days is reported when half of its time is left."""
-_BACKUP_REASONS = (Reason.BACKUP_FAILED, Reason.REPOSITORY_DAMAGED)
+_BACKUP_REASONS = (Reason.BACKUP_FAILED, Reason.REPOSITORY_DAMAGED, Reason.BACKUP_INCONSISTENT)
 _REPORTED_APART = (
     *_BACKUP_REASONS,
     Reason.DRILL_FAILED,

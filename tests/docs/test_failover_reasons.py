@@ -59,7 +59,7 @@ def test_no_operation_decides_by_a_reason_that_is_said_not_to_block() -> None:
 def test_the_warnings_are_the_reasons_that_never_become_a_hold() -> None:
     named = functions_naming("*/*.py").items()
     only_warnings = {reason for reason, functions in named if all("warnings" in name for name in functions)}
-    passed_on_as_warnings = {*ADVISORY, Reason.IMAGE_NOT_PULLED, Reason.OPERATION_FAILED}
+    passed_on_as_warnings = {*ADVISORY, Reason.OPERATION_FAILED}
 
     assert listed_in(WARNINGS) == only_warnings | passed_on_as_warnings
 

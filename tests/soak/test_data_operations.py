@@ -54,7 +54,9 @@ async def test_drill_loses_nothing_and_no_request_acts_twice(app, status):
             True,
             [],
         )
-        await app.protected()
+        unread = ["ClaimsNotChecked"] * (site is app.north)  # the federation would not notice the loss of its node
+        await app.until(lambda now, unread=unread: [hold["reason"] for hold in now["holds"]] == unread)
+    await app.protected()
     exported = (await app.api.list(DATA_OPERATIONS))["items"]
     await app.tenant.delete_collection(DATA_OPERATIONS, namespace=NAMESPACE)
     for key, value in ((DATA_IN, None), (DATA_IN, "east"), (RESTORE_IN, "north"), (DATA_IN, "east/again")):

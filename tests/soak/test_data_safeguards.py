@@ -124,6 +124,11 @@ SAFEGUARDS = {
         "has not become ready",
         History(["cordon west-1 lasting", "lose_site"], Shape(cache="apart", schedule=DAILY)),
     ),
+    "a standby's pool must be able to grow enough": (
+        {"federation.failover.standby.room.lack_of_room": lambda *_: None},
+        "has not become ready",
+        History(["leave west no lasting", "wait 30", "lose_site"], Shape(cache="apart", has_north=True)),
+    ),
     "a standby needs CPUs for all Pods": (
         {"federation.failover.standby.fitness.why_cannot_start": mock.AsyncMock(return_value="")},
         "has not become ready",

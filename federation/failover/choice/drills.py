@@ -36,12 +36,12 @@ def current_drills(state: DataState) -> list[DrillReport]:
     return [report for report in state.drills if not report.is_ended]
 
 
-def failed_drills(state: DataState, *, in_all: bool) -> Iterator[Problem]:
-    """Yield the failures if they concern all standbys, or else if they concern only some."""
+def failed_drills(state: DataState, *, in_all: bool, cluster: str = "") -> Iterator[Problem]:
+    """Yield the failures if they concern all standbys, or else if they concern only some. `cluster` selects one."""
     reports = current_drills(state)
     if all(report.error for report in reports) == in_all:
         for report in reports:
-            if report.error:
+            if report.error and cluster in ("", report.cluster):
                 yield Problem(
                     Reason.DRILL_FAILED, f"the drill in {report.cluster} failed at {report.time}: {report.error}"
                 )

@@ -160,6 +160,8 @@ class Checks:
     """Why the warm standby lacks an image."""
     services: tuple[Problem, ...] = ()
     """The Services of other namespaces that a failover would leave behind."""
+    local_objects: tuple[Problem, ...] = ()
+    """What a person has created only in the source."""
     shared_fate: tuple[Finding, ...] = ()
     """What a failover needs, and would be lost with the source."""
     silence: Silence = field(default_factory=Silence)

@@ -11,16 +11,18 @@ from msgspec.structs import replace
 
 from cluster.backups.history.continuity import Break
 from cluster.backups.kinds import EXCLUDE
+from cluster.backups.schedules import COMPLETE, failure_of
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
 from federation.failover.choice.availability import describe_node, node_hold
+from federation.failover.choice.consistency import inconsistent_backup, needs_backup
 from federation.failover.choice.deleted_claims import deleted_data_hold
 from federation.failover.choice.drills import failed_drills
 from federation.failover.choice.groups import group_holds
-from federation.failover.choice.places import Prospect
+from federation.failover.choice.places import Prospect, first_usable
 from federation.failover.choice.refusals import refusal_holds, unapplied_holds
 from federation.failover.choice.situation import Situation
-from federation.failover.choice.warnings import warnings_for
+from federation.failover.choice.warnings import unread_claims, warnings_for
 from federation.failover.inventory.patterns import missing_claims
 from federation.failover.records.operation import Safeguard, Type
 from federation.failover.records.reasons import Reason, importance
@@ -48,12 +50,27 @@ def with_troubles(state: DataState, situation: Situation, prospect: Prospect) ->
         told = {hold.reason for hold in holds}
         holds += (*(hold for hold in prospect.holds if hold.reason not in told), *failed_drills(state, in_all=True))
         holds += (*situation.checks.services, *situation.unacknowledged(situation.checks.shared_fate))
+        holds += (*situation.checks.local_objects, *_risks_of_choice(state, situation, listed))
         holds += (*unapplied_holds(state, situation), *refusal_holds(state, situation, listed))
     holds += group_holds(state, situation) if operation is None else ()
     message = state.message if state.cluster else _why_nowhere(state, situation).message[:_MAX_MESSAGE]
     shown = tuple(replace(place, obstacle=place.obstacle and _cut(place.obstacle)) for place in listed[:_MAX_PLACES])
     warnings = [warning for warning in warnings if warning not in holds]
     return replace(state, message=message, holds=_ordered(holds), warnings=_ordered(warnings), places=shown)
+
+
+def _risks_of_choice(state: DataState, situation: Situation, listed: Sequence[Place]) -> Iterator[Problem]:
+    """Yield the warnings that concern the very place that a failover would choose."""
+    checks, chosen = situation.checks, first_usable(listed)
+    if needs_backup(listed):
+        yield from filter(None, [inconsistent_backup(state, situation)])
+    if chosen is None:
+        return
+    yield from failed_drills(state, in_all=False, cluster=chosen.cluster)
+    if checks.images and state.standby and state.standby.cluster == chosen.cluster:
+        yield checks.images
+    if (problem := checks.standbys.get(chosen.cluster)) and problem.reason == Reason.REPOSITORY_NOT_CHECKED:
+        yield replace(problem, reason=Reason.STANDBY_NOT_CHECKED)
 
 
 def _with_advice(hold: Problem, state: DataState, situation: Situation) -> Problem:
@@ -155,6 +172,8 @@ def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place
         yield Problem(Reason.CLAIMS_NOT_READ, f"the federation has not yet read the claims in {cluster}")
     elif state.outage is None and cluster not in situation.silent and (event := _since_reading(state, situation)):
         yield Problem(Reason.NOT_CHECKED, f"the federation has not checked the Pods in {cluster} since {event}")
+    if cluster not in situation.silent:
+        yield from unread_claims(state, situation)
     if source is not None and source.unmanaged and situation.declared.is_whole_namespace:
         why = (
             f"claim {', '.join(source.unmanaged)} is used in {cluster} by Pods that would not fail over; apply their "
@@ -216,6 +235,8 @@ def _backup_risks(state: DataState, situation: Situation) -> Iterator[Problem]:
         resume = f"kubectl -n {key.namespace} patch backupschedule {key.name} --type merge -p '{patch}'"
         yield Problem(Reason.SCHEDULE_SUSPENDED, "the BackupSchedule is suspended", resume)
     yield from _failing_backups(situation)
+    if spec.get("savedObjects") and (why := failure_of({"spec": spec, "status": situation.status}, COMPLETE)):
+        yield Problem(Reason.OBJECTS_NOT_READ, why)
     if situation.is_superseded:
         condition = situation.condition("Current")
         choice = "" if state.takes_over else situation.command("use", "--cluster CLUSTER")

@@ -8,6 +8,7 @@ from cluster.backups.schedules import RETENTION_COMPLETE, failure_of, omission_o
 from cluster.problems import Problem
 from cluster.wording import printable
 from federation.failover.choice.availability import node_warnings, readiness_warnings
+from federation.failover.choice.consistency import inconsistent_backup
 from federation.failover.choice.drills import failed_drills
 from federation.failover.choice.replicas import replica_warnings
 from federation.failover.choice.shared_fate import single_machine_warnings
@@ -26,6 +27,11 @@ def _emptied_warnings(state: DataState, situation: Situation) -> Iterator[Proble
         command = situation.command("restore", "--at", point.until, "--claim", claim) if point else ""
         why += f"; otherwise restore its earlier files with `{command}`" if command else ""
         yield Problem(Reason.CLAIM_LOOKS_EMPTIED, why, command)
+
+
+def unread_claims(state: DataState, situation: Situation) -> Iterator[Problem]:
+    if (source := situation.source(state)) is not None and source.error:
+        yield Problem(Reason.CLAIMS_NOT_CHECKED, f"cannot read the claims in {state.cluster}: {source.error}")
 
 
 def warnings_for(state: DataState, situation: Situation) -> Iterator[Problem]:
@@ -55,12 +61,12 @@ def warnings_for(state: DataState, situation: Situation) -> Iterator[Problem]:
         else:
             why = standby.obstacle or standby.message
             yield Problem(Reason.STANDBY_COLD, f"no standby is warm, so a failover restores a backup: {why}")
-    if (spec.get("consistency") or situation.status.get("consistency")) == "Live" and not situation.has_no_claims:
+    yield from filter(None, [inconsistent_backup(state, situation)])
+    if spec.get("consistency") == "Live" and not situation.has_no_claims:
         yield Problem(Reason.LIVE_BACKUPS, "a database may not start from a backup with the consistency Live")
     for claim, loss in sorted(source.missing_writes.items() if source else ()):
         yield Problem(Reason.MISSING_WRITES, f"claim {claim} in {cluster}: {printable(loss)}")
-    if source is not None and source.error:
-        yield Problem(Reason.CLAIMS_NOT_CHECKED, f"cannot read the claims in {cluster}: {source.error}")
+    yield from unread_claims(state, situation)
     if source is not None and source.why_no_last_backup:
         yield Problem(Reason.OUTDATED_MEMBER, source.why_no_last_backup)
     if source is not None and source.others:

@@ -10,7 +10,7 @@ from cluster.wording import pluralize
 from federation.failover.choice.findings import id_in
 from federation.failover.records.reasons import Reason
 from federation.failover.status.groups import parts_of
-from federation.failover.status.preparedness import describe_preparedness
+from federation.failover.status.preparedness import describe_objective, describe_preparedness
 from federation.failover.status.summary import operation_text
 
 _RECENT = dt.timedelta(days=1)
@@ -44,6 +44,8 @@ def brief_status(summary: Object, now: dt.datetime) -> Iterator[str]:
     if restore and now - parse_time(restore["switchTime"]) < _RECENT:
         yield restore["message"]
     yield from (kept["messages"][-1] for kept in summary["unmergedWrites"] if kept["messages"])
+    missed = ((key, each) for key, each in (summary["objectives"] or {}).items() if each["met"] is False)
+    yield from (f"warning: {describe_objective(*each)}" for each in missed if not (holds or summary["operation"]))
     shown = [] if holds or summary["operation"] else warnings[:1]
     shown += [each for each in warnings if id_in(each["command"]) and each not in shown and not summary["operation"]]
     yield from (f"warning: {describe_warning(warning)}" for warning in shown)

@@ -12,7 +12,7 @@ from federation.failover.choice.situation import Checks, Situation
 from federation.failover.members.access import FAILURES, describe_failure
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import DataState
-from federation.failover.upkeep.job import Job, Tools
+from federation.failover.upkeep.job import STANDBY_SECONDS, Job, Tools
 
 IMAGE_SECONDS, PULL_SECONDS = 300.0, 6 * 3600.0
 """Seconds between checks, and between pulls of an image that a Node does not list."""
@@ -51,7 +51,7 @@ class PullImages(Job):
             node = await storage.client.get(NODES, name)
             problems += filter(None, [await self._pull(node, pull) for pull in sorted(pulls)])
         self.checks.images = Problem(Reason.IMAGE_NOT_PULLED, problems[0]) if problems else None
-        return IMAGE_SECONDS
+        return STANDBY_SECONDS if problems else IMAGE_SECONDS
 
     async def _pull(self, node: Object, pull: Pull) -> str:
         """Pull the images that the node lacks, and return why that has failed."""

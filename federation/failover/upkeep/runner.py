@@ -22,6 +22,7 @@ from federation.failover.upkeep.conversions import RecordConversions
 from federation.failover.upkeep.images import PullImages
 from federation.failover.upkeep.job import RETRY, TICK, Job, Tools
 from federation.failover.upkeep.kept_claims import MarkKeptClaims
+from federation.failover.upkeep.local_objects import CheckLocalObjects
 from federation.failover.upkeep.local_points import ReadLocalPoints
 from federation.failover.upkeep.precedence import Precedence
 from federation.failover.upkeep.replicas import KeepReplica
@@ -34,7 +35,8 @@ log = logging.getLogger(__name__)
 
 JOBS: tuple[type[Job], ...] = (
     *(FindFirstBackup, ReadSource, MarkKeptClaims, CheckStandby, CheckRepository, RecordConversions),
-    *(KeepReplica, KeepDrill, UpdateStandby, CleanStandby, PullImages, CheckServices, ReadLocalPoints, CheckSharedFate),
+    *(KeepReplica, KeepDrill, UpdateStandby, CleanStandby, PullImages, CheckServices, ReadLocalPoints),
+    *(CheckSharedFate, CheckLocalObjects),
 )
 _Name = tuple[type[Job], Key, str]
 

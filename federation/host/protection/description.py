@@ -13,7 +13,7 @@ from federation.host.protection.node_limits import single_replica_limits
 from federation.host.protection.plan import Plan
 from federation.placement.waits import FROM_OBJECTIVE, waits_of
 
-_CONSISTENCY = {"Hooks": "between its Pods' hooks", "Stopped": "while its Pods are stopped"}
+_CONSISTENCY = {"Stopped": "while its Pods are stopped", "Live": "file by file, so a database may not start from it"}
 
 
 def describe(plan: Plan) -> Object:
@@ -137,8 +137,8 @@ def _copying(plan: Plan, claim: ClaimPlan, is_converted: bool) -> str:
     backed_up = f"only backed up, {_when(spec['schedule'])}"
     if (consistency := spec.get("consistency")) in _CONSISTENCY:
         return f"{backed_up}, {_CONSISTENCY[consistency]}"
-    if (claim.problem and not is_converted) or consistency == "Live":
-        return f"{backed_up}, file by file, so a database may not start from it (see --consistency)"
+    if consistency == "Hooks" or (claim.problem and not is_converted):
+        return f"{backed_up}, file by file, so the namespace is AtRisk if they change meanwhile (see --consistency)"
     return f"{backed_up}, at one instant"
 
 

@@ -38,7 +38,9 @@ _TIMEOUTS: dict[str, int] = {
     Reason.USES_OTHER_NAMESPACE: 10,
     Reason.STANDBY_REFUSES: 30,
     Reason.STANDBY_CANNOT_START: 30,
+    Reason.NOT_FEDERATED: 30,
     Reason.CANNOT_SCHEDULE: 180,
+    Reason.IMAGE_NOT_PULLED: 180,
     Reason.BACKUP_FAILED: 180,
 }
 """The seconds after which these reasons count as lasting until the user acts."""
@@ -113,11 +115,20 @@ class Progress:
             state = (await read_states(client, [placement]))[key]
             summary = data_summary(key, with_current_copy(state, await list_all(client, CLUSTERS)), utc_now())
         self.summary = summary
-        holds = {hold["reason"]: hold for hold in self.summary.get("holds", ()) if hold["reason"] in _TIMEOUTS}
+        timeouts = self._timeouts()
+        holds = {hold["reason"]: hold for hold in self.summary.get("holds", ()) if hold["reason"] in timeouts}
         self._since = {reason: self._since.get(reason, monotonic()) for reason in holds}
         for reason, since in self._since.items():
-            if monotonic() - since >= _TIMEOUTS[reason]:
+            if monotonic() - since >= timeouts[reason]:
                 raise self._unfinished(describe_hold(holds[reason]))
+
+    def _timeouts(self) -> dict[str, int]:
+        """A backup from before the command is no reason to give up, because the command may have brought the remedy."""
+        plan, time = self.plan, self.summary.get("backupTime") or ""
+        chosen, before = (each and each["spec"].get("consistency") for each in (plan.schedule, plan.stored.schedule))
+        is_unchanged = chosen == before and any(claim.problem for claim in plan.claims)
+        is_new = time > (plan.stored.data.backup_time if plan.stored.data else "")
+        return _TIMEOUTS | ({Reason.BACKUP_INCONSISTENT: 10} if is_new or is_unchanged else {})
 
     def _first_hold(self, *ignored: Reason) -> str:
         return next((describe_hold(hold) for hold in self.summary["holds"] if hold["reason"] not in ignored), "")

@@ -30,6 +30,7 @@ from federation.failover.records.reasons import Reason
 from federation.failover.records.state import (
     DataState,
     DeadNode,
+    DrillReport,
     Kind,
     LockOwner,
     Place,
@@ -103,6 +104,60 @@ def problems(state, **changes):
         Observed([], [], [], [], (), {Key("shop", "db"): decided(state, situation(state, **changes))}), NOW
     )
     return {problem.reason: problem for problem in found}
+
+
+def reported(kind, reason):
+    return {"conditions": [{"type": kind, "status": "False", "reason": reason, "message": "why"}]}
+
+
+def scheduled(**spec):
+    return {
+        "metadata": {"name": "db"},
+        "spec": {"repository": {"url": "s3:bucket", "secretName": "repository"}, **spec},
+    }
+
+
+def checked(problem=None, **results):
+    return Checks(Source(origin="east-1"), standbys={"west": problem}, **results)
+
+
+@pytest.mark.parametrize(
+    ("is_warm", "facts", "holds"),
+    [
+        (False, {"status": reported("Consistent", "FilesChanged")}, ["BackupInconsistent"]),
+        (True, {"status": reported("Consistent", "FilesChanged")}, []),
+        (False, {"status": reported("Consistent", "FilesChanged"), "schedule": scheduled(consistency="Live")}, []),
+        (
+            False,
+            {"status": reported("Consistent", "HookFailed"), "schedule": scheduled(consistency="Live")},
+            ["BackupInconsistent"],
+        ),
+        (False, {"status": {"consistency": "Live"}}, ["BackupInconsistent"]),
+        (True, {"status": reported("Complete", "Incomplete")}, []),
+        (
+            True,
+            {"status": reported("Complete", "Incomplete"), "schedule": scheduled(savedObjects=["Secret"])},
+            ["ObjectsNotRead"],
+        ),
+        (True, {"checks": checked(images=Problem("ImageNotPulled", "why"))}, ["ImageNotPulled"]),
+        (True, {"checks": checked(Problem("RepositoryNotChecked", "why"))}, ["StandbyNotChecked"]),
+        (True, {"source": Source(origin="east-1", error="why")}, ["ClaimsNotChecked"]),
+    ],
+)
+def test_a_doubt_about_the_chosen_place_ends_the_promise_and_holds_no_failover(is_warm, facts, holds):
+    state = WARM if is_warm else replace(WARM, standby=None)
+    shown = status(state, **facts)
+    assert [hold["reason"] for hold in shown["holds"]] == holds
+    assert shown["prediction"]["source"] == ("Copy" if is_warm else "Backup")
+
+
+def test_a_failed_drill_counts_if_a_failover_would_choose_that_standby():
+    def holds(failed):
+        drills = {name: DrillReport(name, time=ago(9), error="why" * (name == failed)) for name in ("west", "north")}
+        facts = {"selected": ["east", *drills], "schedule": scheduled(drill={"schedule": "@weekly"})}
+        return [hold["reason"] for hold in status(WARM, checks=checked(drills=drills), **facts)["holds"]]
+
+    assert (holds("west"), holds("north")) == (["DrillFailed"], [])
 
 
 def test_protected_states_the_place_and_the_loss():

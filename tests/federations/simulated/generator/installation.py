@@ -5,11 +5,14 @@ import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path
 
+import pytest
+
 from cluster.api.resources import CONFIG_MAPS, ENDPOINTS, NAMESPACES, SERVICE_ACCOUNTS
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.kinds import DEFINITIONS
 from cluster.machinery.objects import copy_object, name_of
 from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
+from federation.errors import FederateError
 from federation.host.protection.options import Options
 from tests.federations.simulated.data_applications import in_namespace
 from tests.federations.simulated.data_copies import CLASS, DEFAULT_CLASS, REPLICATED_CLASS
@@ -28,7 +31,7 @@ from tests.federations.simulated.data_sites import NAMESPACE, Site, returning_me
 from tests.federations.simulated.data_workloads import DATABASE_DEFINITION
 from tests.federations.simulated.generator.shapes import OUTSIDE_ENDPOINTS, Shape
 from tests.federations.simulated.properties import BINDINGS
-from tests.federations.simulated.stack import TENANT
+from tests.federations.simulated.stack import TENANT, background
 from tests.federations.simulated.staged_application import put
 
 _STATE = {"position": "100"}
@@ -67,7 +70,8 @@ async def installed(
                 await history.commands.members["east"].patch(SERVICE_ACCOUNTS, "default", _ACCOUNT, namespace=NAMESPACE)
             await _protect(history, shape)
         first_write = east.volume[:1]
-        yield history
+        async with background(_keep_endpoints(history)) if shape.has_outside_service else contextlib.nullcontext():
+            yield history
         for site in history.sites.values():
             for name in ("cursor", "settings") if has_state and site.has_database else ():
                 data = (site.member.get(CONFIG_MAPS, name, NAMESPACE) or {}).get("data", {})
@@ -76,6 +80,16 @@ async def installed(
             if shape.has_pull_secret and site.has_database and site.volume[:1] == first_write:
                 account = site.member.get(SERVICE_ACCOUNTS, "default", NAMESPACE)
                 assert account.items() >= _ACCOUNT.items(), f"WRONG: {site.name} has the data without the pull secret"
+
+
+async def _keep_endpoints(history: DataHistory) -> None:
+    """Do as the status says. A site that the application has left deletes the Endpoints together with their Service."""
+    kind, endpoints = OUTSIDE_ENDPOINTS
+    while True:
+        await asyncio.sleep(10)
+        for member in (site.member for site in history.sites.values()):
+            if member.get(NAMESPACES, NAMESPACE) and not member.get(kind, name_of(endpoints), NAMESPACE):
+                member.put(kind, in_namespace(kind, endpoints))
 
 
 async def _deploy(history: DataHistory, shape: Shape) -> None:
@@ -102,6 +116,10 @@ async def _protect(history: DataHistory, shape: Shape) -> None:
     # A namespace that was protected while empty has a drill, which cannot start an operator's database.
     has_only_operator = shape.deployed != "in a member" and shape.has_operator and not (shape.cache or shape.web)
     options = {"loss_seconds": shape.accepted_loss, "drills": False if shape.front or has_only_operator else None}
+    if shape.has_outside_service:
+        with pytest.raises(FederateError, match="standby west lacks Endpoints"):
+            await protect(history, privileged=shape.tunes_kernel, **options)
+        await install(history, [OUTSIDE_ENDPOINTS], "west")
     lines = await protect(history, privileged=shape.tunes_kernel, **options)
     assert lines[-1] == f"Namespace {NAMESPACE} is Protected.", lines
     if shape.has_outside_service:

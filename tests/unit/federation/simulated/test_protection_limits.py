@@ -14,9 +14,10 @@ from federation.errors import FederateError, WrongInputError
 from federation.host.protection.keys.choice import bucket_at
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import CREDENTIALS
-from tests.federations.simulated.data_protection import protect, protector
-from tests.federations.simulated.data_scenarios import protected_scenario
-from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.federations.simulated.data_protection import install, protect, protector
+from tests.federations.simulated.data_scenarios import observed_problems, protected_scenario
+from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
+from tests.federations.simulated.generator.shapes import OUTSIDE_ENDPOINTS
 
 DATABASE = manifests.stateful_set(NAME)
 
@@ -162,3 +163,35 @@ async def test_the_members_own_schedule_is_suspended_for_as_long_as_the_namespac
     assert not (await member.get(SCHEDULES, NAMESPACE, namespace=NAMESPACE))["spec"].get("suspend")
     await (await protector(app.history, lines)).remove(NAMESPACE, dry_run=False)
     assert not (await member.get(SCHEDULES, "backup", namespace=NAMESPACE))["spec"]["suspend"]
+
+
+@protected_scenario(DATABASE, warm=False, drills=False)
+async def test_a_backup_of_changing_files_protects_nothing_unless_that_is_chosen_and_is_still_used(app, first):
+    history, often = app.history, {"spec": {"schedule": "@every 20s"}}
+    history.bucket.changing_claims.add(CLAIM)
+    await app.api.patch(SCHEDULES, NAMESPACE, often, namespace=NAMESPACE)
+    assert (await app.held_by("BackupInconsistent"))["command"] == f"federate protect {NAMESPACE} --convert"
+    assert (await app.status())["state"] == "AtRisk"
+    assert "BackupFailed" in {problem.reason for problem in await observed_problems(app.api)}
+    with pytest.raises(FederateError, match="--consistency live if such a copy is enough"):
+        await protect(history, bucket=None)
+
+    assert (await protect(history, bucket=None, consistency="Live"))[-1] == f"Namespace {NAMESPACE} is Protected."
+
+    await app.api.patch(SCHEDULES, NAMESPACE, {"spec": {"consistency": None}}, namespace=NAMESPACE)
+    await app.held_by("BackupInconsistent")
+    newest = (await app.status())["backupTime"]
+    await app.east.change(power=False)
+    assert (await app.runs_in(app.west, first))["lastRestore"]["backupTime"] >= newest
+
+
+@protected_scenario(DATABASE, drills=False)
+async def test_what_only_the_member_has_is_at_risk_until_it_is_taken_over_or_created_in_the_standby(app, first):
+    await install(app.history, [manifests.deployment("web")])
+    assert (await app.held_by("NotFederated"))["message"].startswith("Deployment web exists only in east")
+    assert (await protect(app.history, bucket=None))[-1] == f"Namespace {NAMESPACE} is Protected."
+
+    await install(app.history, [OUTSIDE_ENDPOINTS])
+    assert (await app.held_by("NotFederated"))["message"].startswith("standby west lacks Endpoints ")
+    await install(app.history, [OUTSIDE_ENDPOINTS], "west")
+    await app.protected()
