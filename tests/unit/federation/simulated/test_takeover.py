@@ -530,6 +530,9 @@ async def test_the_plan_and_the_status_name_what_a_standby_would_not_get(sites):
         "defaultAccount"
     ]
     west.member.put(DEFINITIONS, earlier)
+    with pytest.raises(FederateError, match="standby west lacks Endpoints outside"):
+        await protect(sites.history, loss_seconds=60, drills=False)
+    await carried_objects.apply(sites.client(west), NAMESPACE, manifest(endpoints, "outside", subsets=subsets))
 
     plan = "\n".join(await protect(sites.history, loss_seconds=60, drills=False))
 
