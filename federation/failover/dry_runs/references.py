@@ -3,20 +3,22 @@
 import re
 from collections.abc import Collection, Sequence
 
-from cluster.api.resources import SERVICES, Resource
+from cluster.api.ingress_classes import IS_DEFAULT
+from cluster.api.resources import SERVICES, Resource, named
 from cluster.api.storage.claims import class_of_claim
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.kinds import CLAIMS, kind_of, title_of
 from cluster.backups.provided_volumes import obstacles
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, annotations_of, key_of
 from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref, ref_of
 from federation.failover.dry_runs.refusals import Refusal, is_verdict
 from federation.membership.storage_classes import why_not_shared
 
 _NO_PORT = 65_536
+_INGRESS_CLASSES = named("ingressclasses.networking.k8s.io")
 _CLASSES = {
     ("", "PersistentVolumeClaim"): ("storageClassName", "storage.k8s.io", "StorageClass"),
     ("networking.k8s.io", "Ingress"): ("ingressClassName", "networking.k8s.io", "IngressClass"),
@@ -39,6 +41,23 @@ async def missing_classes(
         if resource is None or await get_or_none(client, resource, ref.name) is None:
             refusals.append(Refusal(f"lacks {ref.kind} {ref.name}, which {title_of(obj)} needs", ref))
     return refusals
+
+
+async def unserved_ingresses(source: ApiClient, target: ApiClient, objects: Sequence[Object]) -> list[Refusal]:
+    """Find an Ingress that names no class, and that a controller serves only in the source. Raises ApiError."""
+    ingresses = (obj for obj in objects if ref_of(obj)[:2] == ("networking.k8s.io", "Ingress"))
+    if not (unnamed := [obj for obj in ingresses if not obj["spec"].get("ingressClassName")]):
+        return []
+    had, has = [await list_all(client, _INGRESS_CLASSES) for client in (source, target)]
+    if had and not has:
+        return [Refusal(f"has no IngressClass, so nothing would serve {title_of(unnamed[0])}; install a controller")]
+    had_default, has_default = (
+        any(annotations_of(each).get(IS_DEFAULT) == "true" for each in own) for own in (had, has)
+    )
+    plain = (obj for obj in unnamed if "kubernetes.io/ingress.class" not in annotations_of(obj))
+    if had_default and not has_default and (ingress := next(plain, None)):
+        return [Refusal(f"has no default IngressClass, which {title_of(ingress)} needs")]
+    return []
 
 
 async def unsuitable_classes(client: ApiClient, objects: Sequence[Object]) -> list[Refusal]:

@@ -27,7 +27,7 @@ from federation.failover.choice.refusals import REFUSED
 from federation.failover.choice.situation import Situation
 from federation.failover.dry_runs.planned import Planned, federated, operated_pod
 from federation.failover.dry_runs.prerequisites import copy_command
-from federation.failover.dry_runs.references import fixed_addresses
+from federation.failover.dry_runs.references import fixed_addresses, unserved_ingresses
 from federation.failover.dry_runs.refusals import Refusal
 from federation.failover.dry_runs.target import ask
 from federation.failover.inventory.patterns import matches
@@ -109,6 +109,9 @@ class Admission:
             refusals = [Refusal(f"does not have namespace {self._key.namespace}", is_certain=False)]
         else:
             refusals = await ask(member, self._key.namespace, planned)
+        if state.cluster in situation.healthy and (source := situation.source(state)) and not source.error:
+            objects = [each.obj for each in planned]
+            refusals += await unserved_ingresses(self._members.client(state.cluster), member, objects)
         stuck = ((each.template, why_stuck(each.report)) for each in placed if not each.record.follows)
         refusals += [Refusal(f"has not accepted {title_of(template)}: {why}") for template, why in stuck if why]
         self._answer = await self._as_problems(refusals, state, situation)

@@ -4,7 +4,8 @@ import datetime as dt
 
 import pytest
 
-from cluster.api.resources import NODES, SERVICES
+from cluster.api.ingress_classes import IS_DEFAULT
+from cluster.api.resources import NODES, SERVICES, named
 from cluster.backups.kinds import SCHEDULES
 from cluster.clock import utc_now
 from cluster.problems import exit_code
@@ -19,6 +20,7 @@ from tests.federations.simulated.data_scenarios import observed_problems, protec
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 
 EAST, BESIDE_EAST, WEST, ELSEWHERE = "192.0.2.2", "10.1.0.9", "198.51.100.2", "203.0.113.2"
+INGRESS_CLASSES = named("ingressclasses.networking.k8s.io")
 APPLICATION = (stateful_set(NAME), *ingress({"/": NAME}))
 
 
@@ -100,3 +102,17 @@ async def test_a_local_federation_and_a_foreign_host_need_attention_until_they_a
         await give_addresses(app)
         assert "it runs on one of its machines" in (await app.held_by("FederationInSite"))["message"]
         await app.history.stack.stop_manager()
+
+
+@protected_scenario(*APPLICATION)
+async def test_a_standby_without_an_ingress_controller_protects_nothing(app, first):
+    members = app.history.commands.members
+    default = {"metadata": {"name": "own", "annotations": {IS_DEFAULT: "true"}}, "spec": {"controller": "a.test/own"}}
+    await members["east"].create(INGRESS_CLASSES, default)
+    await app.api.patch(INGRESSES, "shop", {"metadata": {"labels": {"edited": "yes"}}}, namespace=NAMESPACE)
+    assert "west has no IngressClass, so nothing would serve" in (await app.held_by("StandbyRefuses"))["message"]
+
+    await members["west"].create(INGRESS_CLASSES, {**default, "metadata": {"name": "own"}})
+    await app.until(lambda now: any("no default IngressClass" in hold["message"] for hold in now["holds"]))
+    await members["west"].patch(INGRESS_CLASSES, "own", {"metadata": default["metadata"]})
+    await app.protected()
