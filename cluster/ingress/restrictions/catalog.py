@@ -12,8 +12,8 @@ _CONTROLLER_WORDS = re.compile("ingress|haproxy|nginx|traefik")
 """Most controllers have one of these in their prefix, such as `alb.ingress.kubernetes.io` and `ingress.cilium.io`."""
 _CONTROLLER_DOMAINS = (
     "ako.vmware.com", "angie.software", "apisix.apache.org", "bunkerweb.io", "contour.heptio.com", "f5.com",
-    "gravitee.io", "higress.io", "konghq.com", "networking.gke.io", "ngrok.com", "projectcontour.io",
-    "router.openshift.io", "tyk.io", "zalando.org",
+    "getambassador.io", "gravitee.io", "higress.io", "konghq.com", "networking.gke.io", "ngrok.com",
+    "projectcontour.io", "router.openshift.io", "tyk.io", "zalando.org",
 )  # fmt: skip
 _RESTRICTION = re.compile(
     r"(ip[-_])?(allow|white|deny|black|block)[-_]?list|(load-balancer-)?source-range|(basic-)?auth-(type|url|secret)"
@@ -54,14 +54,15 @@ _HARMLESS = _any_of(
     # Paths, hosts and headers
     """
     rewrite rewrites rewrite-target* path-rewrite strip-path path path-handling path-type path-regex path_regex
-    prefix_rewrite backend-path-prefix use-regex* regex-* router.pathmatcher rule-type *priority app-root add-base-url
-    base-url-scheme x-forwarded-prefix preserve-host* preserve_host_header *passhostheader pass-host-header host-header
-    set-host backend-hostname upstream-vhost server-alias host-aliases hostname-extension from-to-www-redirect
-    redirect-from* *cors* *hsts* add-header* custom-headers custom-response-headers response-*-header*
-    set_response_headers request-*-header* custom-request-headers proxy-set-headers headers
-    proxy-hide-headers proxy-pass-headers proxy-cookie-* proxy-redirect-* forwarded-for server-tokens frame-deny
-    custom-frame-options-value content-type-nosniff browser-xss-filter content-security-policy referrer-policy
-    relative-redirects use-port-in-redirects *gzip* *brotli*
+    prefix_rewrite backend-path-prefix use-regex* regex-* router.pathmatcher rule-type traefik.frontend.rule.type
+    traefik.frontend.headers.* traefik.frontend.redirect.entrypoint *priority app-root add-base-url base-url-scheme
+    x-forwarded-prefix preserve-host* preserve_host_header *passhostheader pass-host-header host-header set-host
+    backend-hostname upstream-vhost server-alias host-aliases hostname-extension from-to-www-redirect redirect-from*
+    *cors* *hsts* add-header* custom-headers custom-response-headers response-*-header* set_response_headers
+    request-*-header* custom-request-headers proxy-set-headers headers proxy-hide-headers proxy-pass-headers
+    proxy-cookie-* proxy-redirect-* forwarded-for server-tokens frame-deny custom-frame-options-value
+    content-type-nosniff browser-xss-filter content-security-policy referrer-policy relative-redirects
+    use-port-in-redirects *gzip* *brotli*
     """
     # HTTPS
     """
@@ -83,7 +84,7 @@ _HARMLESS = _any_of(
     # A cloud's load balancer, and what controllers record
     """
     ingress.class tags group.name group.order target-type target-group-attributes target-node-labels ip-address-type
-    subnets actions.* loadbalancer-mode service-type mergeable-ingress-type backends *forwarding-rule *target-proxy
+    subnets ambassador-id loadbalancer-mode service-type mergeable-ingress-type backends *forwarding-rule *target-proxy
     url-map ssl-cert static-ip
     """
 )
@@ -115,6 +116,7 @@ def is_for_controller(key: str) -> bool:
     if f".{prefix}".endswith(".hanse.io"):
         return False
     is_known = any(f".{prefix}".endswith(f".{domain}") for domain in _CONTROLLER_DOMAINS)
+    is_known = is_known or key.startswith("traefik.frontend.")  # Traefik 1 also reads its labels as annotations
     return is_known or bool(_CONTROLLER_WORDS.search(prefix) or _RESTRICTION.match(name))
 
 
@@ -128,6 +130,8 @@ def is_harmless(name: str, value: str) -> bool:
     name, value = name.lower(), value.lower().replace(" ", "").strip()
     if name.startswith("listen-ports"):  # a firewall may protect any other port
         return set(re.findall("[0-9]+", value)) <= {"80", "443"}
+    if name.startswith("actions."):  # AWS's way to hide a path is a fixed response
+        return "fixed" not in value
     if not value or value in _HARMLESS_VALUES.get(name, ()):
         return True
     # Users choose the end of these names, which may then look like a harmless one.

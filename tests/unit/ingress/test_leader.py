@@ -1,4 +1,4 @@
-"""A new leader does not treat objects as deleted before its informers have synced."""
+"""The leader waits for its informers before it treats objects as deleted, and repeats the Events of denials."""
 
 import asyncio
 
@@ -6,11 +6,12 @@ from cluster.api import resources
 from cluster.api.ingress_names import SERVICE
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
-from cluster.ingress.ingress_source import IngressSource
+from cluster.ingress.ingress_source import INGRESSES, IngressSource
 from cluster.ingress.leader import IngressLeader
 from cluster.ingress.node_endpoints import slice_of
 from cluster.ingress.routes import Certificate
 from tests.fakes import virtual_time
+from tests.fakes.ingress_objects import ingress
 from tests.fakes.memory_api import MemoryApi, MemoryClient
 
 
@@ -48,6 +49,31 @@ def test_endpoints_stay_until_the_nodes_are_known() -> None:
         running.append(asyncio.create_task(nodes.run()))
         await asyncio.sleep(60)
         assert [obj["metadata"]["name"] for obj in api.list(resources.ENDPOINT_SLICES)] == ["ingress-n1"]
+        for task in running:
+            task.cancel()
+        await asyncio.gather(*running, return_exceptions=True)
+
+    virtual_time.run(play())
+
+
+def test_a_denial_is_reported_again_before_its_event_expires() -> None:
+    async def play() -> None:
+        api = MemoryApi()
+        client = MemoryClient(api)
+        for name, snippet in (("denied", "deny all;"), ("harmless", "etag off;")):
+            obj = ingress(f"default/{name}", name, spec={"ingressClassName": "hanse"}, configuration_snippet=snippet)
+            del obj["metadata"]["creationTimestamp"]
+            await api.create(INGRESSES, obj)
+        informers = [
+            Informer(client, kind) for kind in (resources.SERVICES, resources.ENDPOINT_SLICES, resources.NODES)
+        ]
+        events = EventRecorder(client, "ingress")
+        source = IngressSource(client, events, lambda _: None, lambda: Certificate("own", ""), (80, 443), lambda: None)
+        leader = IngressLeader(client, "n1", source, *informers, lambda: source.traffic()[1])
+        running = [asyncio.create_task(each.run()) for each in (*informers, *source.informers, events, leader)]
+        await asyncio.sleep(3000)
+        counts = {event["involvedObject"]["name"]: event["count"] for event in api.list(resources.EVENTS)}
+        assert counts == {"denied": 3, "harmless": 1}
         for task in running:
             task.cancel()
         await asyncio.gather(*running, return_exceptions=True)

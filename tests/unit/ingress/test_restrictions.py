@@ -93,6 +93,8 @@ RESTRICTIONS = pairs(
     k8s.apisix.apache.org/http-block-methods: PUT
     {ALB}auth-type: oidc
     {ALB}scheme: internal
+    {ALB}actions.hide: {{"type":"fixed-response"}}
+    traefik.frontend.whiteList.sourceRange: 192.0.2.0/24
     {ALB}security-groups: sg-1
     {ALB}wafv2-acl-arn: arn:aws:wafv2
     {ALB}conditions.health-service: [{{"field":"source-ip"}}]
@@ -147,6 +149,8 @@ HARMLESS = pairs(
     {ALB}listen-ports: [{{"HTTP": 80}}, {{"HTTPS": 443}}]
     {ALB}healthcheck-path: /health
     {ALB}auth-type: none
+    {ALB}actions.ssl-redirect: {{"Type": "redirect"}}
+    traefik.frontend.rule.type: PathPrefixStrip
     appgw.ingress.kubernetes.io/request-timeout: 300
     networking.gke.io/managed-certificates: web
     ingress.cilium.io/loadbalancer-mode: shared
