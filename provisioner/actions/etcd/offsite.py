@@ -18,6 +18,7 @@ from inventory.settings.host_file import stored_name
 from inventory.settings.offsite import STORED_CREDENTIALS, url_for
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.archive import repack
+from provisioner.bundle.builds import DEBIAN
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.operation_record import Move, Restore, end_operation
 from provisioner.phases.offsite.state import decrypt_state, directory_of, read_value, write_value
@@ -205,7 +206,7 @@ def _fetch_release(home: ClusterHome, bucket: S3Folder, report: Report, *, trust
     for architecture in Architecture:
         try:
             if release_name(release.digest, architecture.machine) in objects:
-                with_architectures(home, release, [architecture], (), report, copy)
+                with_architectures(home, release, [architecture], DEBIAN, report, copy)
             elif architecture in release.checksums and architecture not in release.architectures:
                 report(f"warning: the bucket lacks release {release.digest} for {architecture}")
         except (ProvisionError, SealError, tarfile.TarError) as error:

@@ -123,6 +123,7 @@ class Leaving:
         self._dead = dead
         self._keeps_data = keeps_data
         self._drained = self._cleaned = False
+        self._needs_revocation = dead and not run.spec.provider.makes_machines  # its disk was not cleaned
 
     def cordon(self) -> tuple[Action, Step]:
         node = (self._client, self._host.name)
@@ -164,7 +165,7 @@ class Leaving:
             yield self._action("clean", what, Difference("files", "installed", "")), clean
         if host.has(Role.NODE):
             delete = self._action("node", "delete its Node", Difference("node", host.name, ""))
-            yield delete, Step(self._delete_node, self._has_no_node)
+            yield delete, Step(self._delete_node, self._is_forgotten)
 
     def _action(self, name: str, what: str, *changes: Difference) -> Action:
         return Action(f"{self._host.name}/{name}", what, self._host.name, changes=changes)
@@ -210,10 +211,15 @@ class Leaving:
         return self._drained or not await release.is_involved()
 
     async def _delete_node(self) -> None:
-        if self._dead and not self._run.spec.provider.makes_machines:  # its disk was not cleaned
+        if self._needs_revocation:
             await revoke_node(self._client, self._run.home.pki, self._host.name, utc_now())
+            self._needs_revocation = False
         with contextlib.suppress(NotFound):
             await self._client.delete(resources.NODES, self._host.name)
+
+    async def _is_forgotten(self) -> bool:
+        """A Node that never registered, or that an operator has deleted, has certificates too."""
+        return not self._needs_revocation and await self._has_no_node()
 
     async def _has_no_node(self) -> bool:
         return await get_or_none(self._client, resources.NODES, self._host.name) is None
