@@ -8,7 +8,6 @@ from cluster.backups.schedules import CONSISTENT
 from cluster.problems import Problem
 from federation.failover.choice.places import first_usable
 from federation.failover.choice.situation import Situation
-from federation.failover.definition.objects import is_own
 from federation.failover.records.reasons import Reason
 from federation.failover.records.state import DataState, Kind, Place
 
@@ -27,7 +26,7 @@ def inconsistent_backup(state: DataState, situation: Situation) -> Problem | Non
     if is_unchecked:
         why = f"{state.cluster} does not report whether files changed while the newest backup read them"
     why += ", so a database may not start from it; give the claims instant copies, which restarts their Pods, or"
-    if not is_own(situation.schedule):
+    if not situation.declared.is_whole_namespace:  # a handwritten policy
         remedy = "set the schedule's spec.consistency to Stopped, or to Live if such a copy is enough"
         return Problem(Reason.BACKUP_INCONSISTENT, f"{why} {remedy}")
     protect = f"federate protect {situation.key.namespace}"
