@@ -32,7 +32,7 @@ from inventory.settings.proxy import service_environment
 from inventory.settings.quoting import systemd_word
 
 ALLOWLIST, ALLOWLISTED = "preloadedImagesVerificationAllowlist", "NeverVerifyAllowlistedImages"
-_UNLIKE_UPSTREAM = {SHUTDOWN_PERIOD: "0s", "seccompDefault": False}
+_UNLIKE_UPSTREAM = {"seccompDefault": False, SHUTDOWN_PERIOD: "0s"}
 """The fields whose default in the inventory differs from the kubelet's own, with the kubelet's."""
 
 
