@@ -81,6 +81,8 @@ _WATCH_SECONDS = 20
 _QUIET_SECONDS, _QUIET_CHECKS = 5, 12
 """A StatefulSet creates its claims one after another, and one backup is to have them all."""
 _ARRIVAL_SECONDS, _ARRIVAL_CHECKS = 2, 10
+_REPEAT_SECONDS = 120, 480, 1920
+"""The pauses before the attempts that follow an inconsistent backup. It may only have met a nightly job."""
 _LABELS = ("namespace", "schedule")
 _MAX_LISTED = 500
 _RESULTS = ("lastBackup", "inconsistentBackup", "unrelatedBackup")
@@ -96,6 +98,8 @@ CHECK_FAILED = Gauge("hanse_backup_check_failed", "1 if the last check or prunin
 
 class ScheduleRun(Run):
     _retry = FIRST_RETRY
+    _repeats = 0
+    """How many of _REPEAT_SECONDS have been used since the last scheduled time."""
     _is_catching_up = False
     """Whether it does the work that was already due when it began."""
     _checked: str | None = None
@@ -188,6 +192,7 @@ class ScheduleRun(Run):
                     await self._attempt(is_extra=True)
                 continue
             if seconds <= 0:
+                self._repeats = self._repeats + 1 if self._is_early() else 0
                 await self._attempt()
                 self._is_catching_up = self._is_catching_up and self._is_check_due()
 
@@ -284,10 +289,18 @@ class ScheduleRun(Run):
             return now
         if is_edited and failure_of(self._object, CONSISTENT):  # the edit may be the remedy
             return now if self._spec.get("consistency") != Consistency.STOPPED else scheduled
+        if failure_of(self._object, CONSISTENT) and not failure_of(self._object):
+            pauses = () if self._spec.get("consistency") == Consistency.STOPPED else _REPEAT_SECONDS[self._repeats :]
+            return min([scheduled, *(last + dt.timedelta(seconds=pause) for pause in pauses)])
         # A late retry would stop the application at a time that its owner did not choose.
         can_retry = self._spec.get("consistency") != Consistency.STOPPED or self._retry <= LAST_RETRY
         retry = last + dt.timedelta(seconds=self._retry)
         return min(scheduled, retry) if failure_of(self._object) and can_retry else scheduled
+
+    def _is_early(self) -> bool:
+        """Return whether the schedule's next time has not come yet."""
+        last = self._status.get("lastScheduleTime")
+        return last is not None and utc_now() < next_time(self._spec, parse_time(last))
 
     async def _read_claims(self) -> dict[str, Object]:
         await self._shares.polls.wait(self._namespace)

@@ -56,6 +56,11 @@ def _has_replicated_claims(shape: Shape) -> bool:
     return bool(shape.replicated_claims)
 
 
+def _is_often_read_in_place(shape: Shape) -> bool:
+    """After an inconsistent backup, a rare schedule has the next good one only after the history's end."""
+    return not shape.copy_seconds and shape.schedule.endswith((" 15s", " 1m"))
+
+
 def _can_drill(shape: Shape) -> bool:
     """A drill runs without the operator's custom resource, so it needs another workload."""
     has_workload = not shape.has_operator or shape.cache or shape.web
@@ -123,7 +128,7 @@ EVENTS = {
     "slow_member_without_bucket": _harmless(2, faults.slow_member_without_bucket, _LONGER, "1 2.5 4"),
     "wrong_clock": _fault(4, faults.wrong_clock, _SITE, "-7200 -40 40 7200 31536000", _SECONDS),
     "idle": _fault(3, faults.idle, _SECONDS),
-    "changing_files": _fault(3, faults.changing_files, _MAYBE_LASTING, applies=lambda s: not s.copy_seconds),
+    "changing_files": _fault(3, faults.changing_files, _MAYBE_LASTING, applies=_is_often_read_in_place),
     "crash": _fault(2, faults.crash, "controller kubelet federation", _SITE),
     "cut_route": _fault(5, faults.cut_route, _ROUTES, _SITE, _SECONDS),
     # Nodes and disks.

@@ -184,3 +184,16 @@ async def test_the_schedule_command_says_which_claims_are_read_in_place(tmp_path
         await east.start_database()
         output = await provision_backup(east, "schedule", "--cron=@daily", "--no-verify")
         assert f"only if none changes meanwhile: claim {CLAIM}" in output
+
+
+@pytest.mark.parametrize("ends", [False, True])
+async def test_a_schedule_repeats_an_inconsistent_backup_a_few_times(tmp_path, ends):
+    async with backup_sites(tmp_path, "east") as (bucket, east):
+        await east.add_claim(CLAIM, "1\n")
+        bucket.changing_claims = {CLAIM}
+        await east.schedule(schedule="@every 24h")
+        if ends:
+            bucket.changing_claims = set()
+        await asyncio.sleep(5400)
+
+        assert east.status["lastBackup" if ends else "inconsistentBackup"]["sequence"] == (2 if ends else 4)
