@@ -14,7 +14,7 @@ from federation.failover.records.state import DataState
 from federation.failover.upkeep.job import CLAIMS_SECONDS, STANDBY_SECONDS, Job
 
 _MAX_LISTED = 5
-_READ_SECONDS = 300.0
+_READ_SECONDS = 120.0
 """Seconds between readings while no Pod, Service or Secret of the namespace changes."""
 
 
