@@ -227,6 +227,12 @@ async def test_applications_show_where_their_data_is_and_whether_they_could_fail
     await page.run("document.querySelector('.row').click()")
     await page.until("document.getElementById('details').innerText.includes('at risk: no standby is available')")
 
+    command = "federate status --acknowledge host.shop.test"
+    await set_readings({"warnings": [{"reason": "HostNotPublished", "message": "shop.test stays", "command": command}]})
+
+    await page.until("document.getElementById('troubles').innerText.includes('shop/nightly: shop.test stays')")
+    assert command in await text(page, "#troubles")
+
     drill = {"cluster": "west", "recovery": {"time": now, "seconds": 75, "source": "Backup"}}
     measured = {"recoveryObjective": 60, "recoverySeconds": 105, "recoverySource": "the drill in west"}
     data = {"drills": [drill], "measurements": measured}
