@@ -10,8 +10,7 @@ from cluster.backups.writers import is_declared
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, labels_of, name_of
 from federation.api.refs import Ref, ref_of
-from federation.failover.moves.member_objects import is_left_behind
-from federation.membership.retention.marks import is_managed, is_retained
+from federation.membership.retention.marks import is_left_behind, is_managed, is_retained
 from federation.placement.not_propagated import is_propagated
 
 _SERVING = (*(kind for kind in WORKLOADS if kind.kind != "Job"), SERVICES, named("ingresses.networking.k8s.io"))

@@ -23,15 +23,18 @@ from federation.api.refs import Ref, ref_of
 from federation.failover.members.site import Site
 from federation.failover.moves.record import MoveRecord
 from federation.failover.records.move_request import Request
-from federation.membership.retention.marks import is_managed, is_retained
+from federation.membership.retention.marks import (
+    MOVED as MOVED,
+    is_left_behind as is_left_behind,
+    is_managed,
+    is_retained,
+)
 from federation.membership.retention.protect import protect_data
 from federation.migration.promote import Refused
 from federation.multicluster.kinds import IMPORTED
 from federation.placement.roles.extensions import BINDINGS, CALLERS, RBAC, bound_role, called_services
 from federation.placement.workloads import group_kind
 
-MOVED = "federation.hanse.io/moved"
-"""Label of an object that a move has left behind. The next move to its cluster replaces it."""
 _NEEDED_EARLY = ("CustomResourceDefinition", "StorageClass", "PriorityClass", "RuntimeClass")
 
 
@@ -47,10 +50,6 @@ class MemberObjects:
     @property
     def all(self) -> list[Object]:
         return [*self.shared, *self.namespaced, *self.callers]
-
-
-def is_left_behind(obj: Object) -> bool:
-    return MOVED in labels_of(obj) and not is_managed(obj)
 
 
 def moving(objects: Sequence[Object], request: Request) -> list[Object]:

@@ -13,6 +13,8 @@ MANAGED = "federation.hanse.io/managed"
 RETAINED = "federation.hanse.io/retained"
 """Label, set to "true"."""
 REASON, SINCE = "federation.hanse.io/retained-reason", "federation.hanse.io/retained-since"
+MOVED = "federation.hanse.io/moved"
+"""Label of an object that a move has left behind. The next move to its cluster replaces it."""
 CLAIM, NAMESPACE = ("", "PersistentVolumeClaim"), ("", "Namespace")
 DEFINITION = ("apiextensions.k8s.io", "CustomResourceDefinition")
 DATA_KINDS = frozenset(
@@ -33,6 +35,10 @@ def is_managed(obj: Object) -> bool:
 
 def is_retained(obj: Object) -> bool:
     return (obj["metadata"].get("labels") or {}).get(RETAINED) == "true"
+
+
+def is_left_behind(obj: Object) -> bool:
+    return MOVED in (obj["metadata"].get("labels") or {}) and not is_managed(obj)
 
 
 def retain_patch(obj: Object, reason: str) -> Object:
