@@ -7,7 +7,8 @@ import pytest
 import pytest_asyncio
 
 from cluster.api.pod_security import ALLOW_PRIVILEGED, ENFORCE, label_command, level_of
-from cluster.api.resources import DEPLOYMENTS, EVENTS, NAMESPACES, PODS
+from cluster.api.resources import DEPLOYMENTS, EVENTS, NAMESPACES, PODS, named
+from cluster.backups.objects import RBAC
 from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import Forbidden
 from federation.failover.applications.reading import read_data_state
@@ -17,10 +18,9 @@ from inventory.settings.control_plane import apiserver_files
 from provisioner.actions.status.refused_pods import read_refused_workloads
 from tests.federations.simulated.moved_database import SETS, install, running_sites
 from tests.federations.simulated.objects import Objects, TwoMembers
-from tests.federations.simulated.stack import running_apiserver
+from tests.federations.simulated.stack import TENANT, running_apiserver
 from tests.integration.federation.members import deployment
 from tests.long_runs import long_run
-from tests.unit.federation.simulated.test_tenants import policy, team_namespace
 from tests.waiting import until, until_equal
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), long_run]
@@ -49,6 +49,10 @@ def agent(namespace):
     obj = deployment("agent", namespace)
     obj["spec"]["template"]["spec"]["hostPID"] = True
     return obj
+
+
+def override(kind, name, **spec):
+    return {"apiVersion": "federation.hanse.io/v1beta1", "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
 async def run_label_command(objects, text):
@@ -102,7 +106,13 @@ async def test_default_namespace_keeps_a_members_own_level_and_the_allowed_clust
 
 
 async def test_tenant_cannot_raise_the_level(two_members):
-    api, team, east, west = await team_namespace(two_members, "team")
+    api, team, east, west = await two_members.new_namespace("team")
+    role, subjects = {"kind": "ClusterRole", "name": "admin"}, [{"kind": "User", "name": TENANT}]
+    await api.client.create(
+        named(f"rolebindings.{RBAC}"),
+        {"metadata": {"name": "team", "namespace": "team"}, "roleRef": role, "subjects": subjects},
+    )
+    await until(lambda: team.client.list(DEPLOYMENTS, namespace="team"), "permissions", ignore=(Forbidden,))
     rules = [{"overriders": {"labels": [{"operator": "add", "value": {ENFORCE: "privileged"}}]}}]
     await team.put(agent("team"))
 
@@ -111,9 +121,10 @@ async def test_tenant_cannot_raise_the_level(two_members):
     pod = {"metadata": {"name": "direct"}, "spec": agent("team")["spec"]["template"]["spec"]}
     with pytest.raises(Forbidden, match="violates PodSecurity"):
         await team.client.create(PODS, pod, namespace="team")
-    await team.put(policy("OverridePolicy", "everything", overrideRules=rules))
+    await team.put(override("OverridePolicy", "everything", overrideRules=rules))
     for kind in ("OverridePolicy", "ClusterOverridePolicy"):
-        await team.try_put(policy(kind, "raise", {"apiVersion": "v1", "kind": "Namespace"}, overrideRules=rules))
+        selectors = [{"apiVersion": "v1", "kind": "Namespace"}]
+        await team.try_put(override(kind, "raise", resourceSelectors=selectors, overrideRules=rules))
     await asyncio.sleep(30)
 
     assert await levels("team", api, east, west) == ["", "", ""]
