@@ -23,6 +23,8 @@ from federation.placement.workloads import QUOTA
 
 REBALANCE = "federation.hanse.io/rebalance"
 """Template annotation. Each new value reschedules the template once, as if it were new."""
+LEAVE_DATA = "leave-data:"
+"""A request that begins with this lets a workload start on empty or older claims."""
 _MAX_REQUEST_LENGTH = 1024
 
 
@@ -96,6 +98,10 @@ class EffectivePolicies:
         namespace, _, name = before.policy.rpartition("/")
         metadata = {"name": name, "namespace": namespace, "creationTimestamp": known.created}
         return propagation_policy_of({"kind": known.kind, "metadata": metadata, "spec": before.lazy_policy})
+
+
+def leaves_data(request: str) -> bool:
+    return request.startswith(LEAVE_DATA)
 
 
 def rebalance_request(template: Object) -> str:

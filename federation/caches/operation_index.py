@@ -94,5 +94,5 @@ def _named(operation: Operation) -> list[Ref]:
     schedules = () if operation.spec.type == Type.PREVIEW else filter(None, (operation.spec.schedule, *order.schedules))
     return [
         *(Ref(SCHEDULES.group, SCHEDULES.kind, namespace, name) for name in schedules),
-        *(Ref(stop.group, stop.kind, namespace, stop.name) for stop in order.stopped),
+        *(Ref(stop.group, stop.kind, namespace, stop.name) for stop in (*order.stopped, *order.handed_over)),
     ]

@@ -169,6 +169,7 @@ def _copy(objects: tuple[str, ...], source: str, target: str, federation: str | 
 @click.command()
 @OBJECTS
 @NAMESPACE
+@click.option("--leave-data", is_flag=True, help="Let workloads start on empty or older claims in other clusters.")
 @_timeout(60, "Seconds to wait for rescheduling.")
 @FEDERATION
 @JSON
@@ -176,7 +177,8 @@ def rebalance(objects: tuple[str, ...], federation: str | None, as_json: bool, *
     """
     Reschedule objects by their policies and current capacity.
 
-    Running workloads may move. Old copies are deleted after the new ones are ready.
+    Running workloads may move. Old copies are deleted after the new ones are ready. Workloads with claims stay
+    with their data, unless you pass --leave-data.
     """
 
     with report_errors(as_json):

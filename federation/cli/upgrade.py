@@ -107,11 +107,11 @@ def upgrade(
             for change in changes:
                 report(f"new default: {change}")
             done = upgrade_fleet(home, plan, report)
-            for change in () if back else record_after_restart(home):
-                if change not in changes:
-                    changes.append(change)
-                    report(f"new default: {change}")
-            _print_result(home.name, plan, done, changes, as_json)
+            recorded = [] if back else record_after_restart(home)
+            for change in (each for each in recorded if each not in changes):
+                changes.append(change)
+                report(f"new default: {change}")
+            _print_result(home.name, plan, done, changes if done.backup else recorded, as_json)
 
 
 def _check_options(options: upgrades.UpgradeOptions, *, has_members: bool) -> None:

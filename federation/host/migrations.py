@@ -143,14 +143,14 @@ def _repository(text: str) -> Repository | None:
 
 
 async def rebalance(
-    home: Home, objects: Sequence[str], *, namespace: str, seconds: int, report: ProgressCallback
+    home: Home, objects: Sequence[str], *, namespace: str, seconds: int, leave_data: bool, report: ProgressCallback
 ) -> dict[str, Any]:
     """Reschedule objects and return their old and new placements. Raises FederateError."""
     async with client(home) as federation:
         with _convert_errors("not all objects were rescheduled"):
             named = await _kinds_and_names(federation, objects)
             try:
-                done = await reschedule(federation, named, namespace, seconds)
+                done = await reschedule(federation, named, namespace, seconds, leave_data=leave_data)
             except Unfinished as error:
                 raise Refused(str(error)) from error
         for result in done:

@@ -8,7 +8,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.wording import pluralize
 from federation.api.refs import Ref
-from federation.caches.effective_policy import REBALANCE
+from federation.caches.effective_policy import LEAVE_DATA, REBALANCE
 from federation.controllers.placement.paced_moves import planned_clusters
 from federation.migration.progress import Placed, read_placement, until
 from federation.placement.record import Record, where
@@ -28,14 +28,19 @@ class Rebalanced:
 
 
 async def rebalance(
-    federation: ApiClient, wanted: Sequence[tuple[Resource, str]], namespace: str, seconds: float
+    federation: ApiClient,
+    wanted: Sequence[tuple[Resource, str]],
+    namespace: str,
+    seconds: float,
+    *,
+    leave_data: bool = False,
 ) -> list[Rebalanced]:
     """
     Request a rebalance and wait until all objects are replanned. Members apply it later, new copies first.
 
     Raises Unfinished on a timeout or an invalid policy, and ApiError (NotFound for an unknown object).
     """
-    request = utc_now().isoformat(timespec="milliseconds")
+    request = LEAVE_DATA * leave_data + utc_now().isoformat(timespec="milliseconds")
     refs = [
         Ref(wanted_kind.group, wanted_kind.kind, namespace if wanted_kind.namespaced else "", name)
         for wanted_kind, name in wanted

@@ -22,6 +22,11 @@ def user_kinds(secret: Object) -> Sequence[tuple[str, str]]:
     return _SERVERS if is_managed_secret(secret) else (BACKUP_SCHEDULE,)
 
 
+def is_key(secret: Object) -> bool:
+    """Return whether the Secret has a certificate of the federation or the password of a repository."""
+    return is_managed_secret(secret) or PASSWORD in (secret.get("data") or {})
+
+
 def secrets_of(user: Object) -> list[str]:
     return [reference.name for reference in dependencies_of(user) if reference.kind == "Secret"]
 
@@ -35,7 +40,7 @@ def confined(
     It goes to all groups of its users' policies, so that a standby has it before a failover. Without a user, it stays
     in the clusters to which it is `assigned`: a Secret is usually created before its first user.
     """
-    if not (users or is_managed_secret(secret) or PASSWORD in (secret.get("data") or {})):
+    if not (users or is_key(secret)):
         return None
     is_named = any(selector.name and selector.specificity(secret) is not None for selector in policy.selectors)
     has_failover = any(own.failover.backup_schedule == name_of(user) for user, own in users)

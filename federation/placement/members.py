@@ -95,6 +95,8 @@ class Member:
     """Its Kubernetes version."""
     suspends_failover: bool = False
     """A ClusterRemedy keeps its workloads in place while it is unreachable."""
+    uid: str = ""
+    """Identifies the cluster, also after it has left and joined again."""
 
     @property
     def ready(self) -> bool:
@@ -135,6 +137,7 @@ def member_of(cluster: Object) -> Member:
         capacity=_with_pools(_capacity(status), status),
         version=status.get("kubernetesVersion") or "",
         suspends_failover=any(remedy.get("failover") == "Suspend" for remedy in status.get("remedies") or ()),
+        uid=spec.get("uid") or "",
     )
 
 

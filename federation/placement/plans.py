@@ -8,6 +8,7 @@ import msgspec
 from federation.placement.members import NO_DEMAND, Demand
 from federation.placement.roles.role import NO_ROLE, Role
 from federation.placement.stored import Stored
+from federation.placement.volumes.homes import Volumes
 
 
 class Assignment(Stored, frozen=True):
@@ -124,6 +125,7 @@ class Plan:
     policy: str = ""
     demand: Demand = NO_DEMAND
     """The requests of one replica, for `Member.less`."""
+    volumes: Volumes | None = None
 
 
 EMPTY_INPUT = PlanInput()

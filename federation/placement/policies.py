@@ -18,6 +18,9 @@ from federation.placement.waits import waits_of
 DUPLICATED, DIVIDED = "Duplicated", "Divided"
 WEIGHTED, CAPACITY, AGGREGATED = "Weighted", "Capacity", "Aggregated"
 GRACEFULLY, DIRECTLY, NEVER = "Gracefully", "Directly", "Never"
+CURRENT, ALLOW_EMPTY, ALLOW_ANY = "Current", "AllowEmpty", "AllowAny"
+"""The values of `placement.volumes`."""
+KEEP_DELETED, KEEP_DELETED_SECONDS = "keepDeletedSeconds", 7 * 86400
 _NAMED, _LABELLED, _ALL = 2, 1, 0
 _ANY_KIND = -3
 """Added to the specificity of a selector of all kinds, so that every other selector wins."""
@@ -140,8 +143,8 @@ class Failover:
     warm_standby: WarmStandby | None = None
     replication: Replication | None = None
     objectives: Objectives | None = None
-    keep_deleted_seconds: int | None = None
-    """How long a deletion can be undone. None for a policy that was stored before the field existed."""
+    keep_deleted_seconds: int = KEEP_DELETED_SECONDS
+    """How long a deletion can be undone."""
     group: tuple[str, ...] = ()
     """The namespaces that fail over together, with the policy's own."""
 
@@ -181,6 +184,8 @@ class PropagationPolicy:
     """Whether the policy has `replicaScheduling`, which overrides the role of an object."""
     cron_jobs: str = ""
     """Once or InEachCluster. If empty, the CronJob's concurrency policy decides."""
+    volumes: str = CURRENT
+    """On which claims a workload that has data may start in another cluster."""
     propagate_dependencies: bool = True
     overwrite: bool = False
     """Whether conflicting unmanaged objects in members are overwritten."""
@@ -267,6 +272,7 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
         rollout=rollout,
         schedules_replicas="replicaScheduling" in placement,
         cron_jobs=placement.get("cronJobs") or "",
+        volumes=placement.get("volumes") or CURRENT,
         propagate_dependencies=spec.get("propagateDependencies", True),
         overwrite=spec.get("conflictResolution") == "Overwrite",
         delete_with_policy=spec.get("deletionPolicy") == "Delete",
@@ -284,7 +290,7 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
             _warm_standby((failover.get("data") or {}).get("warmStandby")),
             replication,
             _objectives(failover, waits.delay),
-            (failover.get("data") or {}).get("keepDeletedSeconds"),
+            (failover.get("data") or {}).get(KEEP_DELETED, KEEP_DELETED_SECONDS),
             tuple(sorted((failover.get("data") or {}).get("group") or ())),
         ),
         rights=rights_of(policy),

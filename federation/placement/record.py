@@ -14,6 +14,7 @@ from federation.placement.kind_rules import NO_PATHS, KindPaths, Switch, path_of
 from federation.placement.plans import Assignment, Displaced
 from federation.placement.rollout.state import Rollout
 from federation.placement.stored import Stored
+from federation.placement.volumes.homes import Volumes
 
 BACKGROUND, FOREGROUND, ORPHAN = "Background", "Foreground", "Orphan"
 """Deletion propagation of a tombstone. With Orphan, the copy stays in the member as an unmanaged object."""
@@ -175,6 +176,7 @@ class Record(Stored, frozen=True):
     """Hash of the template's labels when its policy selected it. Empty without a policy."""
     kept_replicas: KeptReplicas | None = None
     left_volumes: tuple[LeftVolumes, ...] = ()
+    volumes: Volumes | None = None
     rollout: Rollout | None = None
     move: Move | None = None
     data: PlacedData | None = None

@@ -28,6 +28,7 @@ from federation.membership.ownership.mark import HOLD_CONDITION
 from federation.placement.status.holds import holds_of
 from federation.problems.maintenance import of_maintenance, quiet_expected
 from federation.problems.names import of_names
+from federation.problems.volumes import of_volumes
 
 CERTIFICATES = certificates_in(GROUP)
 CRITICAL, WARNING, INFO = Severity.CRITICAL, Severity.WARNING, Severity.INFO
@@ -84,6 +85,7 @@ def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
     for deletion in observed.deletions:
         problems += _of_deletion(deletion, now)
     problems += _of_placements(observed.placements, lost)
+    problems += of_volumes(observed.placements)
     problems += _of_tombstones(observed.placements, observed.clusters, now)
     for record_set in observed.record_sets:
         problems += _of_record_set(record_set)

@@ -4,6 +4,7 @@ import json
 import os
 import pathlib
 import re
+import shlex
 import subprocess
 from collections.abc import Iterator
 
@@ -12,8 +13,8 @@ import pytest
 from federation.trial import Trial, TrialError
 from tests.helm_programs import helm_program
 from tests.long_runs import long_run
-from tests.machines.conftest import BIN, WEB, Kubectl, run
-from tests.machines.federated import EAST, WEST, Answers, federate, member, servers
+from tests.machines.conftest import BIN, WEB, Kubectl, Operator, run
+from tests.machines.federated import EAST, QUICK_FAILOVER, WEST, Answers, addresses, cut_off, federate, member, servers
 from tests.waiting import eventually
 
 CHART = pathlib.Path(__file__).parents[1] / "charts" / "shop"
@@ -111,6 +112,48 @@ def test_a_move_outlives_its_killed_command_and_dns_follows_the_data(trial: Tria
     answers = Answers(trial, servers(trial)[0], f"counter.{namespace}.{trial.name}.svc.{trial.zone}")
     eventually(lambda: answers.now() == {WEST.name}, "the name resolves to west")
     assert "persistentvolumeclaim/counts" in federate(trial, "retained", "list")
+
+
+def test_a_workload_waits_for_its_data_and_the_command_in_the_status_moves_it(trial: Trial, operator: Operator) -> None:
+    """The cluster with the data is first cut off, and then no longer selected."""
+    name, regions = f"stays-{os.urandom(3).hex()}", {region.name: region for region in (EAST, WEST)}
+    inside = f"--namespace={name}"
+
+    def problem(kind: str) -> dict[str, str] | None:
+        done = run([BIN / "federate", "status", trial.name, "--check", "--json"], env={**os.environ, **operator.env})
+        found = next((each for each in json.loads(done.out)["problems"] if each["kind"] == kind), None)
+        assert found is None or done.code != 0
+        return found
+
+    def select(*clusters: str) -> None:
+        spec = {
+            "resourceSelectors": [{"apiVersion": "apps/v1", "kind": "Deployment"}],
+            "placement": {"clusterAffinity": {"clusterNames": clusters}},
+            "failover": {"tolerationSeconds": 2},
+        }
+        trial.kubectl("apply", inside, "-f", "-", stdin=json.dumps({**QUICK_FAILOVER, "spec": spec}))
+
+    trial.kubectl("create", "namespace", name)
+    trial.kubectl("apply", inside, "-f", "-", stdin=COUNTER)
+    trial.kubectl("rollout", "status", "deployment/counter", inside, "--timeout=120s")
+    [home] = [each for each in regions if member(trial, regions[each]).get("pvc", inside)["items"]]
+    [other] = regions.keys() - {home}
+    select(home, other)
+
+    api = json.loads(trial.kubectl("get", "cluster", home, "-o", "json"))["spec"]["serverAddressByClientCIDRs"]
+    with cut_off(sorted({*addresses(trial, home), api[0]["serverAddress"].removeprefix("https://").partition(":")[0]})):
+        waiting = eventually(lambda: problem("DataUnreachable"), "the status reports the wait", timeout=120)
+        print(waiting)
+        assert member(trial, regions[other]).get("deployments,pvc", inside)["items"] == []
+    eventually(lambda: not problem("DataUnreachable") and len(trial.serving()) == 2, "it is back", timeout=120)
+
+    select(other)
+    command = eventually(lambda: problem("DataCannotMove"), "the status reports the wait")["command"]
+    federate(trial, *shlex.split(command)[1:])
+
+    check_restarts(member(trial, regions[other]), name, 1)
+    assert problem("DataCannotMove") is None
+    trial.kubectl("delete", "namespace", name, "--wait=false")
 
 
 @long_run

@@ -192,6 +192,31 @@ spec:
                     since: {type: string, maxLength: 253, format: date-time}
                     deleted: {type: boolean, description: Whether the persistentVolumeClaimRetentionPolicy deletes them.}
                 description: For a StatefulSet, the volumes left behind by Pods that moved to other clusters.
+              volumes:
+                type: object
+                description: For a workload with claims, and for a claim, where the current data is.
+                properties:
+                  claims: {type: array, items: {type: string}}
+                  homes:
+                    type: array
+                    items:
+                      type: object
+                      required: [cluster]
+                      properties:
+                        cluster: {type: string, maxLength: 253}
+                        uid: {type: string, maxLength: 64, description: That of the Cluster's spec.}
+                        ordinalStart: {type: integer, minimum: 0, description: Set if it has the claims of only some Pods.}
+                        replicas: {type: integer, minimum: 0}
+                  left: {type: array, items: {type: string, maxLength: 253}, description: The clusters with older data.}
+                  isRetained: {type: boolean, description: 'Whether the claims, and so this Placement, outlast the workload.'}
+                  wait:
+                    type: object
+                    description: Why the workload does not run where its policy asks.
+                    required: [reason, message]
+                    properties:
+                      reason: {type: string}
+                      message: {type: string}
+                      command: {type: string}
               fault: {type: string, maxLength: 4096, description: The error that prevents the placement from being updated.}
               clusters:
                 type: array

@@ -258,6 +258,12 @@ spec:
                     enum: [Once, InEachCluster]
                     description: Whether a CronJob runs in one of the selected clusters or in each. By default it runs
                       once if its concurrencyPolicy is Forbid or Replace.
+                  volumes:
+                    type: string
+                    enum: [Current, AllowEmpty, AllowAny]
+                    description: On which claims a workload that has data may start in another cluster. By default (Current)
+                      it stays with its data. AllowEmpty lets it start on empty claims. AllowAny also lets it return to older
+                      ones, and divides Pods that share a claim among clusters.
                   replicaScheduling:
                     type: object
                     description: How replicas are divided.
@@ -522,7 +528,7 @@ spec:
                       timers: {type: string, enum: [Fixed, FromObjective], description: 'FromObjective derives the toleration and the
                         lease from objectives.recoverySeconds. The default is Fixed.'}
                       keepDeletedSeconds: {type: integer, minimum: 0, maximum: 31536000, description: 'How long a deletion of the
-                        application can be undone. A new policy gets 604800, which is seven days. 0 keeps nothing.'}
+                        application can be undone. The default is 604800, which is seven days. 0 keeps nothing.'}
                       objectives:
                         type: object
                         description: What a failover may cost. The status has the measured values, and a miss is notified.

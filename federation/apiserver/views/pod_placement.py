@@ -13,11 +13,13 @@ from federation.api.refs import Ref, placement_key, ref_of_template
 from federation.apiserver.views.view_request import CLUSTER_LABEL
 from federation.placement.dependencies import dependencies_of
 from federation.placement.members import Member, member_of
-from federation.placement.policies import override_policy_of, overrides_for, policy_for, propagation_policy_of
+from federation.placement.policies import CURRENT, override_policy_of, overrides_for, policy_for, propagation_policy_of
+from federation.placement.record import record_of
 from federation.placement.rendering.overrides import override
 from federation.placement.roles.releases import is_same_release
 from federation.placement.select import SelectionRequest, select
 from federation.placement.tenancy.allowed_clusters import restricted
+from federation.placement.volumes.homes import clusters_of
 from federation.placement.workloads import demand_of
 
 
@@ -37,7 +39,8 @@ def candidates(reader: ObjectReader, pod: Object) -> list[Member]:
         raise forbidden("", "pods", name, policy.fault)
     wanted = (pod["metadata"].get("labels") or {}).get(CLUSTER_LABEL)
     members = [member for member in known.values() if wanted in (None, member.name)]
-    request = SelectionRequest("v1", "Pod", f"Pod/{namespace}/{name}", demand=demand_of(pod))
+    barred = _without_data(reader, pod, members) if policy.volumes == CURRENT else {}
+    request = SelectionRequest("v1", "Pod", f"Pod/{namespace}/{name}", barred=barred, demand=demand_of(pod))
     reasons: dict[str, str] = {}
     for group in policy.affinities:
         selection = select(request, members, policy, group)
@@ -59,6 +62,19 @@ def overridden(reader: ObjectReader, pod: Object, member: Member) -> Object:
     if labels_of(result.obj).get(SESSION) != labels_of(pod).get(SESSION):  # admission has seen only the original
         raise forbidden("", "pods", metadata["name"], f"an override cannot set the label {SESSION}")
     return result.obj
+
+
+def _without_data(reader: ObjectReader, pod: Object, members: Sequence[Member]) -> dict[str, str]:
+    """Return the members in which one of the Pod's claims would be empty or older, each with the reason."""
+    reasons: dict[str, str] = {}
+    for claim in (each for each in dependencies_of(pod) if each.kind == "PersistentVolumeClaim"):
+        key = placement_key(Ref("", claim.kind, claim.namespace, claim.name))
+        placement = reader.get(own.PLACEMENTS, key.namespace, key.name)
+        if placement is not None and (volumes := record_of(placement).volumes) is not None:
+            homes = clusters_of(volumes.homes)
+            why = f"the data of claim {claim.name} is in {', '.join(sorted(homes))}"
+            reasons |= {member.name: why for member in members if member.name not in homes}
+    return reasons
 
 
 def _ranked(reader: ObjectReader, pod: Object, members: Sequence[Member]) -> list[Member]:

@@ -16,7 +16,7 @@ from aiohttp import web
 from cluster.api.resources import PODS
 from cluster.apiserver import patches, responses, write_options
 from cluster.apiserver.call import Call
-from cluster.apiserver.requests import ObjectReader
+from cluster.apiserver.requests import ObjectReader, ObjectWriter
 from cluster.apiserver.verbs import Verbs
 from cluster.machinery.decode import media_type
 from cluster.machinery.objects import Object
@@ -34,6 +34,7 @@ from cluster.machinery.status_errors import (
 from cluster.waiting import Wait
 from federation.api.resources import CLUSTERS
 from federation.apiserver.views import cluster_label, pod_placement
+from federation.apiserver.views.pod_secrets import send_secrets
 from federation.apiserver.views.view_request import ViewRequest
 from federation.membership.member_clients import Member
 from federation.placement.members import member_of
@@ -64,8 +65,8 @@ def is_pod_write(call: Call) -> bool:
 
 
 class PodWrites:
-    def __init__(self, reader: ObjectReader, verbs: Verbs, connect: Connect) -> None:
-        self._reader, self._verbs, self._connect = reader, verbs, connect
+    def __init__(self, reader: ObjectReader, writer: ObjectWriter, verbs: Verbs, connect: Connect) -> None:
+        self._reader, self._writer, self._verbs, self._connect = reader, writer, verbs, connect
 
     async def serve(self, call: Call, request: ViewRequest) -> web.Response:
         """`request.clusters` are the members to consider. Raises ApiError."""
@@ -99,12 +100,12 @@ class PodWrites:
         failure: ApiError = ServiceUnavailable("no eligible member cluster is reachable")
         for candidate in pod_placement.candidates(self._reader, pod):
             for member in await self._connect({candidate.name} & set(request.clusters), call.warnings):
+                wanted = pod_placement.overridden(self._reader, pod, candidate)
+                if not _dry_run(call):
+                    wait = Wait(PROPAGATION_SECONDS, RETRY_SECONDS)
+                    await send_secrets(self._reader, self._writer, wanted, member.name, wait)
                 try:
-                    return (
-                        member,
-                        await _post(call, member, pod_placement.overridden(self._reader, pod, candidate)),
-                        201,
-                    )
+                    return member, await _post(call, member, wanted), 201
                 except Forbidden as error:
                     if "exceeded quota" not in error.message:
                         raise

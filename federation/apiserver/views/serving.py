@@ -95,7 +95,7 @@ class MemberViews:
         self._clients = MemberClients("federation-apiserver")
         self._tunnels = Tunnels(self._cluster, self._on_clusters)
         self._stopped = asyncio.Event()
-        self._pod_writes = PodWrites(registry, verbs, self._members)
+        self._pod_writes = PodWrites(registry, registry, verbs, self._members)
         self.pages = MemberPrometheus(lambda warnings: self._members(self._names(), warnings), self._is_lost)
 
     async def serve(self, call: Call) -> web.StreamResponse:

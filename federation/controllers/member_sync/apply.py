@@ -42,6 +42,7 @@ from federation.placement.assignments import CONFLICT, FAILED, PENDING, ClusterA
 from federation.placement.dependencies import dependencies_of
 from federation.placement.dropped_fields import allows_dropped_fields, describe_drop, dropped_fields
 from federation.placement.finished_jobs import shows_result
+from federation.placement.secret_uses import SECRET
 from federation.placement.workloads import BACKUP_SCHEDULE, is_finished, pod_template
 
 CONFLICT_RECHECK_SECONDS = (
@@ -228,11 +229,11 @@ class Applier:
                 continue
             if context.sources.template(needed) is None:
                 continue
-            if any(
-                cluster_assignment(placement, context.name).assignment
-                for placement in context.sources.placements_of(needed)
-            ):
+            placements = context.sources.placements_of(needed)
+            if any(cluster_assignment(placement, context.name).assignment for placement in placements):
                 return needed
+            if needed[:2] == SECRET and not any(placement["spec"].get("policy") for placement in placements):
+                return needed  # it is about to follow, and a Pod would start without one that is optional
         return None
 
     async def _execute(

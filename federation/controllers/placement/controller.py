@@ -41,7 +41,9 @@ from federation.controllers.placement.recovery.requests import TEMPLATE_RETRY, R
 from federation.controllers.placement.related_objects import RelatedObjects
 from federation.controllers.placement.replica_ownership import autoscaler_decisions, replicas_to_keep
 from federation.controllers.placement.reservations import Reservations
+from federation.controllers.placement.roles.extension_index import ExtensionIndex
 from federation.controllers.placement.roles.finder import RoleFinder
+from federation.controllers.placement.roles.secret_users import SecretUsers
 from federation.controllers.placement.rollouts.configuration import Configuration
 from federation.controllers.placement.rollouts.disruption_budgets import DisruptionBudgets
 from federation.controllers.placement.rollouts.held_dependencies import HeldDependencies
@@ -50,6 +52,7 @@ from federation.controllers.placement.rollouts.snapshots import Snapshots
 from federation.controllers.placement.tombstones import Tombstones
 from federation.controllers.placement.triggers import Triggers
 from federation.controllers.placement.unready_pods import UnreadyPods
+from federation.controllers.placement.volume_finder import VolumeFinder
 from federation.controllers.priority_queue import PriorityQueue
 from federation.failover.applications.data import ApplicationData
 from federation.failover.applications.placing import DataPlacing
@@ -115,7 +118,13 @@ class PlacementController:
         self.unready_pods = UnreadyPods(self.fleet, now)
         self.related = RelatedObjects(sources.templates, sources.rules)
         self.colocation = Colocation(sources.templates, self.store)
-        self.roles = RoleFinder(sources.templates, self.store, self.dependencies, clock)
+        operations = OperationIndex(sources.operations)
+        self.volumes = VolumeFinder(self.template, self.related, self.store, self.fleet, operations, self.queue.add)
+        extensions = ExtensionIndex(sources.templates)
+        self.roles = RoleFinder(
+            sources.templates, self.store, self.dependencies, self.related, self.volumes, extensions, clock
+        )
+        self.secrets = SecretUsers(sources.templates, self.store, self.fleet, self.index, self.policies, extensions)
         self.data = ApplicationData(
             templates=sources.templates,
             store=self.store,
@@ -125,13 +134,14 @@ class PlacementController:
             enqueue=self.queue.add,
             policies=self.policies,
             rules=sources.rules,
-            operations=OperationIndex(sources.operations),
+            operations=operations,
             applications=ApplicationStore(client, sources.applications),
             now=now,
         )
         self._planning = Planning(
             data=DataPlacing(self.data),
             roles=self.roles,
+            secrets=self.secrets,
             fleet=self.fleet,
             index=self.index,
             policies=self.policies,
@@ -140,6 +150,7 @@ class PlacementController:
             dependencies=self.dependencies,
             reservations=self.reservations,
             unready_pods=self.unready_pods,
+            volumes=self.volumes,
             store=self.store,
             template=self.template,
             now=now,
@@ -192,6 +203,7 @@ class PlacementController:
         self._restore_state()
         self.triggers.start(self.fleet, self.index)
         self.roles.start(self.queue.add)
+        self.secrets.start(self.queue.add)
         self._sources.rules.listen(self.triggers.kind_changed)
         self.fleet.on_limits(self.queue.add_slow)
         self._started = True
@@ -209,6 +221,7 @@ class PlacementController:
             template = self.template(ref)
             policy = self.policies.of(ref, template, record) if template is not None else None
             self.dependencies.put(ref, self._needed(ref, template, policy, record), record.holders())
+            self.volumes.decided(ref, record)
             rule = self._sources.rules.of(ref.group, ref.kind)
             if template is None or policy is None or not uses_capacity(read_as(template, rule), policy):
                 continue
@@ -352,6 +365,7 @@ class PlacementController:
         self.policies.placed(ref)
         self.unready_pods.forget(ref)
         self.colocation.forget(ref)
+        self.volumes.decided(ref, None)
         if record is None or not (record.clusters or record.evicting):
             self.tombstones.observed_deletions.discard(ref)
 

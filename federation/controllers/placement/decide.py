@@ -165,6 +165,7 @@ def decide(
         rule=RulePaths.of(inputs.rule.paths),
         kept_replicas=old.kept_replicas if _is_kept(old, template) else None,
         left_volumes=volumes,
+        volumes=plan.volumes,
         move=move,
     )
     return Decision(record, min(again or RECHECK_SECONDS, RECHECK_SECONDS) if late else again)
@@ -266,6 +267,7 @@ def tombstone_all(
         move=None,
         data=None,
         follows=None,
+        volumes=record.volumes and replace(record.volumes, wait=None),
     )
 
 

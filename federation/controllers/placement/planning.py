@@ -7,6 +7,7 @@ Only the placement controller calls this. It supplies the TemplateInfo and write
 import datetime as dt
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
+from functools import partial
 
 from msgspec import structs
 
@@ -14,7 +15,7 @@ from cluster.backups.finished_jobs import is_finished_job
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref
-from federation.caches.effective_policy import EffectivePolicies, rebalance_request
+from federation.caches.effective_policy import EffectivePolicies, leaves_data, rebalance_request
 from federation.caches.fleet import LEAVING, Fleet, with_kind
 from federation.caches.placement_store import PlacementStore
 from federation.caches.policy_index import PolicyIndex
@@ -30,8 +31,10 @@ from federation.controllers.placement.replica_ownership import (
 )
 from federation.controllers.placement.reservations import Reservations
 from federation.controllers.placement.roles.finder import RoleFinder
+from federation.controllers.placement.roles.secret_users import SecretUsers
 from federation.controllers.placement.rollouts.held_dependencies import clusters_that_need, recovered_template
 from federation.controllers.placement.unready_pods import UnreadyPods
+from federation.controllers.placement.volume_finder import VolumeFinder
 from federation.failover.applications.placing import DataPlacing, is_data_schedule
 from federation.failover.choice.planning import follower_plan, follower_policy, with_unmerged_tombstones
 from federation.failover.records.state import Following
@@ -43,10 +46,14 @@ from federation.placement.plans import Plan, PlanInput
 from federation.placement.record import EVICTED, Record, Tombstone, record_of
 from federation.placement.rendering.overrides import change_nodes
 from federation.placement.reports import APPLIED, is_complete, reports_of
-from federation.placement.roles.role import DEFAULTS_VERSION, NO_ROLE
+from federation.placement.roles.role import DEFAULTS_VERSION, NO_ROLE, Role
+from federation.placement.secret_uses import SECRET
 from federation.placement.template_info import TemplateInfo
 from federation.placement.tenancy.allowed_clusters import disallowed, without_disallowed
 from federation.placement.v1_preferences import with_annotations
+from federation.placement.volumes.homes import DIVIDED_DATA
+from federation.placement.volumes.staying import plan_with_volumes
+from federation.placement.volumes.usage import CLAIM
 from federation.placement.workloads import AUTOSCALER, JOB, group_kind, is_divided, pod_template
 
 NEW_MEMBER_SECONDS, PRUNED_SECONDS = 0.5, 5.0
@@ -70,9 +77,11 @@ class Planning:
     related: RelatedObjects
     colocation: Colocation
     roles: RoleFinder
+    secrets: SecretUsers
     dependencies: Dependencies
     reservations: Reservations
     unready_pods: UnreadyPods
+    volumes: VolumeFinder
     store: PlacementStore
     template: Callable[[Ref], Object | None]
     now: Callable[[], dt.datetime]
@@ -97,6 +106,13 @@ class Planning:
 
     def decide(self, info: TemplateInfo) -> Decision:
         """Return the next Placement, and the seconds until it may change even without an event."""
+        decision = self._decide(info)
+        if group_kind(info.template) == CLAIM:
+            return replace(decision, record=structs.replace(decision.record, volumes=self.volumes.of_claim(info.ref)))
+        self.volumes.decided(info.ref, decision.record)
+        return decision
+
+    def _decide(self, info: TemplateInfo) -> Decision:
         if is_data_schedule(info):
             result, data, state = self.data.plan_schedule(info)
             result = without_disallowed(result, info.policy, self.fleet.members)
@@ -141,7 +157,7 @@ class Planning:
             unconfirmed=unconfirmed,
             unreachable=frozenset(name for name, member in self.fleet.members.items() if not member.reachable),
             disallowed=disallowed(info.policy, self.fleet.members),
-            follows=self._clusters_of_dependents(info.ref),
+            follows=self._clusters_of_dependents(info),
             overrides_hash=self.index.overrides_hash(info.template),
             rebalanced=rebalance_request(info.template),
             rule=info.rule,
@@ -150,6 +166,8 @@ class Planning:
         policy = info.policy
         if not policy.overwrite and not policy.key and self._strongest_overwrites(info.ref):
             policy = replace(policy, overwrite=True)
+        if (wait := result.volumes and result.volumes.wait) and wait.reason == DIVIDED_DATA:
+            policy = replace(policy, suspended=True)  # the new template would mount an empty claim
         decision = decide(info.ref, info.template, stored, result, policy, inputs)
         moves = bool(decision.record.evicting) or any(assignment.surge for assignment in decision.record.clusters)
         unplaced_retry = UNPLACED_RETRY_SECONDS if result.unplaced else None
@@ -185,18 +203,24 @@ class Planning:
             together=together,
             apart=apart,
             displaced=before.displaced if before is not None else (),
-            fresh=before is not None and rebalance_request(template) not in ("", before.rebalanced),
+            fresh=_is_fresh(template, before),
             finished=frozenset(name for name, report in info.reports.items() if is_complete(template, report)),
             old_copies=old_copies_of(before, self.fleet.members, info.reports) if before is not None else (),
             autoscaled=autoscaled,
             unable=self._dropping_fields(info) | lacking,
-            role=self.roles.of(info) if _defaults_version(info) else NO_ROLE,
+            role=self._role(info),
             nodes_overridden=change_nodes(self.index.overrides_for(template)),
         )
         run_planner = self._plan_finished_job if is_finished_job(template) else self._run_planner
         result = without_disallowed(run_planner(info, plan_input, follows), policy, self.fleet.members)
         self.colocation.decided(ref, frozenset(assignment.cluster for assignment in result.assignments))
         return result, _earliest(again, soon, later, PRUNED_SECONDS if lacking else None)
+
+    def _role(self, info: TemplateInfo) -> Role:
+        version = _defaults_version(info)
+        if group_kind(info.template) == SECRET:
+            return self.secrets.role(info, version)
+        return self.roles.of(info) if version else NO_ROLE
 
     def lacking_objects(self, info: TemplateInfo) -> dict[str, str]:
         """Return the members that cannot get a copy for lack of an object that it needs, each with the reason."""
@@ -264,13 +288,15 @@ class Planning:
         members = self._members(info)
         if follows is not None:
             return follower_plan(info.template, members, info.policy, plan_input, follows)
+        volumes = self.volumes.of(info)
+        run = plan if volumes is None else partial(plan_with_volumes, volumes=volumes)
         if not uses_capacity(info.template, info.policy):
-            return plan(info.template, members, info.policy, plan_input)
+            return run(info.template, members, info.policy, plan_input)
         groups = with_annotations(info.policy, info.template).affinities
         by_name = {member.name: member for member in members}
         selected = [member for member in by_name.values() if any(group.matches(member) for group in groups)]
         by_name |= {member.name: member for member in self.reservations.less(selected, self.clock())}
-        result = plan(info.template, by_name.values(), info.policy, plan_input)
+        result = run(info.template, by_name.values(), info.policy, plan_input)
         self.reservations.reserve(info.ref, plan_input.held, result.assignments, result.demand, plan_input.running)
         return result
 
@@ -283,11 +309,13 @@ class Planning:
         going_to = frozenset(entry["name"] for entry in stored["spec"].get("clusters") or ()) if stored else frozenset()
         return with_kind(self.fleet.members, info.ref, info.template["apiVersion"], going_to)
 
-    def _clusters_of_dependents(self, ref: Ref) -> dict[str, str]:
+    def _clusters_of_dependents(self, info: TemplateInfo) -> dict[str, str]:
         """Return the clusters where a dependent needs this object, each with the reason."""
+        ref = info.ref
+        awaited = self.secrets.awaited_in(ref) if ref[:2] == SECRET and not info.policy.key else ()
         clusters = [
             name
-            for name in self.dependencies.clusters(ref)
+            for name in (*self.dependencies.clusters(ref), *awaited)
             if (member := self.fleet.members.get(name)) is not None and member.phase != LEAVING
         ]
         if not clusters:
@@ -300,6 +328,14 @@ class Planning:
             return False
         dependents = (self.template(dependent) for dependent in self.dependencies.dependents(ref))
         return self.policies.strongest_overwrites(dependent for dependent in dependents if dependent is not None)
+
+
+def _is_fresh(template: Object, before: Record | None) -> bool:
+    """Return whether a rebalance is due. One that ends a wait for data does not separate more Pods from theirs."""
+    request = rebalance_request(template)
+    if before is None or request in ("", before.rebalanced):
+        return False
+    return not (leaves_data(request) and before.volumes is not None and before.volumes.wait is not None)
 
 
 def _defaults_version(info: TemplateInfo) -> int:

@@ -49,11 +49,12 @@ class RelatedObjects:
         if template is not None and policy is not None and policy.propagate_dependencies:
             refs.update(
                 Ref(group_of(reference.api_version), reference.kind, reference.namespace, reference.name)
-                for reference in self._references(ref, template)
+                for reference in self.references(ref, template)
             )
         return frozenset(refs)
 
-    def _references(self, ref: Ref, template: Object) -> Iterator[Reference]:
+    def references(self, ref: Ref, template: Object) -> Iterator[Reference]:
+        """Yield the objects that its Pods or its KindRule name."""
         rule = self._rules.of(ref.group, ref.kind)
         yield from dependencies_of(read_as(template, rule))
         try:

@@ -110,10 +110,17 @@ class Tombstones:
                 return before, RECHECK_SECONDS
             why = NOT_SELECTED if live is TemplateState.NOT_PROPAGATED else self._deletion_reason(ref)
             after = await self._while_in_use(ref, before) or await self._tombstoned(ref, before, why)
-        record = await self._store_or_delete(stored, before, after)
+        record = await self._store_or_delete(stored, before, after, keeps=self._has_retained_claims(ref, after))
         if record is not None and record.tombstones and self.is_namespace_terminating(ref):
             return await self._move(ref, stored, record)
         return record, IN_USE_SECONDS if after.evicting else None
+
+    def _has_retained_claims(self, ref: Ref, record: Record) -> bool:
+        """Return whether the Placement must stay, so that a StatefulSet that is created again finds its claims."""
+        has_namespace = ref.namespace == "default" or self.namespace_of(ref) is not None
+        if record.volumes is None or not has_namespace or self.is_namespace_terminating(ref):
+            return False
+        return record.volumes.is_retained and any(home.cluster in self._fleet.members for home in record.volumes.homes)
 
     async def _tombstoned(self, ref: Ref, before: Record, why: str, propagation: str = BACKGROUND) -> Record:
         """The API server records a deletion that can be undone before it deletes, so a live read finds that."""
@@ -159,11 +166,13 @@ class Tombstones:
             raise ServiceUnavailable(f"cannot determine whether {ref} exists: its API group is unavailable")
         return next((resource for resource in served if (resource.group, resource.kind) == (ref.group, ref.kind)), None)
 
-    async def _store_or_delete(self, stored: Object, before: Record, after: Record) -> Record | None:
+    async def _store_or_delete(
+        self, stored: Object, before: Record, after: Record, *, keeps: bool = False
+    ) -> Record | None:
         """Store the Placement without completed tombstones, or delete it if nothing remains."""
         inputs = TransitionInput(now=self._clock(), members=self._fleet.members, reports=self._store.reports(stored))
         after = replace(after, tombstones=pending_tombstones(after, inputs))
-        if after.empty:
+        if after.empty and not keeps:
             await self._store.delete(stored)
             return None
         if after != before:

@@ -181,7 +181,7 @@ class Triggers:
                 concerns = assigned is None or _is_moving(spec)
             else:
                 concerns = assigned is not None and (member.phase == LEAVING or _may_move(spec, assigned))
-            if owes or concerns or "data" in spec or "follows" in spec:
+            if owes or concerns or not spec.keys().isdisjoint(("data", "follows", "volumes")):
                 self._enqueue_slow(ref_of_template(placement))
 
     def holders_of(self, phase: str, fleet: Fleet) -> None:

@@ -52,11 +52,13 @@ class FederatedObjects:
     async def prepare(self) -> None:
         """Place Services and dependencies in both clusters."""
         if others := self._move.others:
+            await self._allow_start_in(self._target, others)
             await self._put(self._move, others, both=True)
             await until(self._federation, refs_of(others), lambda placed: placed.lacks(self._target), self._seconds)
             await self._state.report(f"{subject_of(others)} in {self._source} and {self._target}.")
 
     async def hand_over(self) -> None:
+        await self._allow_start_in(self._target, self._move.policies)
         await self._put(self._move, self._move.workloads, both=False)
         if why := await wait_for_fence(self._context, self._templates.schedules):
             await self._state.report(f"Warning: {why}.")
@@ -91,6 +93,7 @@ class FederatedObjects:
 
     async def hand_back(self, proof: Proof, *, leaves_writes: bool) -> None:
         """Start the source. The target stays stopped until the operation ends."""
+        await self._allow_start_in(self._source, self._move.policies)
         # Pin first. Without a pin, a workload would stay in the target, and other objects would be orphaned there.
         changed = self._move.policies if self._record.has_handed_over else self._move.others
         await self._put(Move(self._source, self._source, ()), changed, both=True)
@@ -111,6 +114,11 @@ class FederatedObjects:
         added = refs_of([change for change in self._move.policies if self._target not in clusters_of(change.pinned)])
         await self._wait_until_unassigned(self._target, [ref for ref in added if ref.kind not in _DEPENDENCIES])
         await self._mover.restore_policies(self._move)
+
+    async def _allow_start_in(self, cluster: str, policies: Sequence[PolicyChange]) -> None:
+        """Without this order, a workload with claims stays where its data was, whatever its policy says."""
+        refs = [ref for ref in refs_of(policies) if ref.kind not in _DEPENDENCIES]
+        await self._context.order(handed_over=tuple(Stop(ref.kind, ref.name, (cluster,), ref.group) for ref in refs))
 
     async def _put(self, move: Move, policies: Sequence[PolicyChange], *, both: bool) -> None:
         await self._state.report(*await self._mover.put(move, policies, self._seconds, both=both))

@@ -107,6 +107,9 @@ class Mover:
         for template in templates:
             if keeps_data(template) and not leave_data:
                 raise Refused(f"{ref_of(template)} keeps data in PersistentVolumeClaims: {CHOOSE_DATA}")
+        for ref in () if leave_data else refs:
+            if why := why_operated_data_stays(await read_placement(self.federation, ref), target):
+                raise Refused(why)
         for change in changes.values():
             await self._check_stages(change.pinned, source, target)
         return Move(source, target, tuple(changes.values()))
@@ -214,6 +217,17 @@ class Mover:
                         namespace=namespace,
                         field_manager=self.field_manager,
                     )
+
+
+def why_operated_data_stays(placed: Placed, target: str) -> str:
+    """Return why a custom resource would start empty in the target, or an empty string."""
+    volumes = placed.record.volumes if placed.record is not None else None
+    if volumes is None or not volumes.claims or is_workload(placed.ref) or target in placed.assigned:
+        return ""
+    return (
+        f"an operator keeps the data of {placed.ref} in claims that a move does not copy: protect it and use "
+        "`federate data restore --cluster`, or start without the data with --leave-data"
+    )
 
 
 def refs_of(policies: Sequence[PolicyChange]) -> list[Ref]:

@@ -14,7 +14,15 @@ from federation.api.refs import Ref, ref_of_template
 from federation.api.resources import PLACEMENTS
 from federation.failover.applications.reading import read_states
 from federation.failover.moves.findings import Findings
-from federation.failover.moves.policies import CHOOSE_DATA, WORKLOAD_KINDS, Mover, PolicyChange, is_workload, refs_of
+from federation.failover.moves.policies import (
+    CHOOSE_DATA,
+    WORKLOAD_KINDS,
+    Mover,
+    PolicyChange,
+    is_workload,
+    refs_of,
+    why_operated_data_stays,
+)
 from federation.failover.moves.record import Templates
 from federation.failover.records.move_request import Request
 from federation.failover.records.operation import Type
@@ -26,6 +34,7 @@ from federation.migration.promote import Refused
 from federation.migration.templates import keeps_data, selects
 from federation.placement.members import Member
 from federation.placement.policies import propagation_policy_of
+from federation.placement.volumes.usage import OF_OPERATOR
 from federation.placement.workloads import is_finished
 
 
@@ -82,6 +91,7 @@ class TemplatePlanner:
         templates = {ref: template for ref, template in templates.items() if not _is_over(template)}
         stopped = [ref for ref, template in templates.items() if self._must_stop(ref, template)]
         self._check_placement(policies, templates, target)
+        self._check_shared_claims(templates)
         for ref in self._lacking():
             if ref not in (*templates, *own) and ref.kind in ("Ingress", "Gateway", "HTTPRoute", "NetworkPolicy"):
                 self._findings.warn(f"{ref} is not in {request.target}: name it to move it too")
@@ -169,7 +179,9 @@ class TemplatePlanner:
             block(f"{ref} has the annotation {STOPPED_IN}: remove it")
         if (ref.group, ref.kind) == ("batch", "Job"):
             block(f"{ref} is federated and has not finished: wait for it, or delete it")
-        if keeps_data(template) and not request.leave_data:
+        if not request.leave_data and (why := why_operated_data_stays(placed, request.target)):
+            block(why)
+        elif keeps_data(template) and not request.leave_data:
             if not request.with_data:
                 block(f"{ref} keeps data in PersistentVolumeClaims: {CHOOSE_DATA}")
             elif elsewhere:
@@ -179,6 +191,18 @@ class TemplatePlanner:
             elif not is_workload(ref):
                 block(f"{ref} is not a built-in workload, so its claims are unknown")
         return is_workload(ref) and not elsewhere
+
+    def _check_shared_claims(self, moving: Collection[Ref]) -> None:
+        """Block the move if a workload would stay on the old claims. One without Pods is not seen in the source."""
+        used = {
+            ref: set(placed.record.volumes.claims) - {OF_OPERATOR}
+            for ref, placed in self._placed.items()
+            if placed.record and placed.record.volumes and self._request.source in placed.assigned and ref.kind != "Job"
+        }
+        moved = set[str]().union(*(claims for ref, claims in used.items() if ref in moving))
+        for ref, claims in used.items() if self._request.with_data else ():
+            if ref not in moving and (shared := claims & moved):
+                self._findings.block(f"{ref} also uses claim {min(shared)}, and would stay on the old one: move it too")
 
     def _check_placement(
         self, policies: tuple[PolicyChange, ...], templates: Mapping[Ref, Object], target: Member

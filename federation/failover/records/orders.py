@@ -7,7 +7,7 @@ EVERYWHERE = "*"
 
 
 class Stop(Stored, frozen=True):
-    """A federated workload that runs no Pods in some clusters."""
+    """A federated workload and some clusters, such as those in which it runs no Pods."""
 
     kind: str
     name: str
@@ -35,6 +35,8 @@ class Order(Stored, frozen=True):
     schedules: tuple[str, ...] = ()
     """The BackupSchedules whose data only this operation may act on."""
     stopped: tuple[Stop, ...] = ()
+    handed_over: tuple[Stop, ...] = ()
+    """The workloads that may start in these clusters, although their data was elsewhere."""
     stops_application: bool = False
     """Stop all workloads that follow the data, in the cluster that has it."""
     final_backup: str = ""

@@ -1,6 +1,6 @@
 """Predicts what `--adopt` would do beyond keeping what runs: the values that it guesses, and new copies. Pure."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cluster.machinery.objects import Object
@@ -15,9 +15,13 @@ from federation.placement.dependencies import dependencies_of
 from federation.placement.members import READY, Member
 from federation.placement.plan import plan
 from federation.placement.plans import PlanInput
+from federation.placement.policies import CURRENT
 from federation.placement.record import assignment_of
+from federation.placement.roles.extensions import BINDINGS
+from federation.placement.secret_uses import named_secrets, needed_in
 from federation.placement.standby_objects import can_follow_data, policy_with_standbys
 from federation.placement.tenancy.allowed_clusters import restricted
+from federation.placement.volumes.usage import usage_of
 from federation.placement.workloads import BACKUP_SCHEDULE
 
 _SECRET = ("", "Secret")
@@ -47,7 +51,7 @@ def forecast(surveyed: Survey, prefer: Sequence[str] = ()) -> Forecast:
             Ref(group_of(dependency.api_version), dependency.kind, dependency.namespace, dependency.name)
             for dependency in dependencies_of(template)
         ]
-        for follower in planned.keys() & {ref, Ref(*NAMESPACE, "", ref.namespace), *needed}:
+        for follower in planned.keys() & {ref, Ref(*NAMESPACE, "", ref.namespace), *needed, *named_secrets(template)}:
             planned[follower] |= clusters
     new = {ref: sorted(planned[ref] - {*running[ref].copies, *running[ref].recorded}) for ref in sorted(running)}
     return Forecast(
@@ -64,6 +68,11 @@ def _users_of_secrets(templates: Mapping[Ref, Object], running: Mapping[Ref, Com
             if secret in templates and ref[:2] in user_kinds(templates[secret]):
                 users.setdefault(secret, []).append((templates[ref], running[ref].policy))
     return users
+
+
+def _may_have_readers(secret: Ref, running: Iterable[Ref]) -> bool:
+    """A role binding may send the Secret to the clusters of any workload, so all of them are listed then."""
+    return any(ref[:2] in BINDINGS and ref.namespace in ("", secret.namespace) for ref in running)
 
 
 def _planned(
@@ -84,4 +93,9 @@ def _planned(
     schedule = running.get(Ref(*BACKUP_SCHEDULE, comparison.ref.namespace, policy.failover.backup_schedule))
     if schedule is not None and own is None and can_follow_data(template) and not policy.failover.replicates(template):
         return set(schedule.running)  # after a failover, the data is not in the policy's first choice
+    usage = usage_of(template, ((each.kind, each.name) for each in dependencies_of(template)))
+    if usage.claims and policy.volumes == CURRENT and not policy.failover.replicates(template):
+        return set(comparison.running)
+    if is_secret and own is None and not policy.key and not _may_have_readers(comparison.ref, running):
+        return {*(needed_in(template) & members.keys()), *comparison.running}
     return {assignment.cluster for assignment in plan(template, members.values(), policy, plan_input).assignments}

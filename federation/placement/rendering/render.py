@@ -8,6 +8,7 @@ from cluster.machinery.objects import Object, copy_object
 from federation.placement.kind_rules import NO_PATHS, KindPaths, Path, write_into
 from federation.placement.plans import Assignment
 from federation.placement.rendering import member_owned
+from federation.placement.secret_uses import NEEDED_IN, SECRET
 from federation.placement.tenancy import allowed_clusters, quota_shares
 from federation.placement.workloads import AUTOSCALER, JOB, QUOTA, STATEFUL_SET, group_kind, is_divided
 
@@ -21,7 +22,11 @@ TEMPLATE_UID = "federation.hanse.io/template-uid"
 
 LEAST = "federation.hanse.io/least-replicas"
 """Annotation: the count that an autoscaled workload is scaled up to, once, before other copies are deleted."""
-CARRIED = {("", "Namespace"): (allowed_clusters.NAMES, allowed_clusters.SELECTOR), QUOTA: (quota_shares.SCOPE,)}
+CARRIED = {
+    ("", "Namespace"): (allowed_clusters.NAMES, allowed_clusters.SELECTOR),
+    QUOTA: (quota_shares.SCOPE,),
+    SECRET: (NEEDED_IN,),
+}
 """Instructions for the federation that copies carry, so that a lost template can be recovered with them."""
 
 

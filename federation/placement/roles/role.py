@@ -8,8 +8,8 @@ from federation.placement.affinity import EVERYWHERE
 from federation.placement.policies import DUPLICATED, Division, PropagationPolicy, Spread, Weight
 from federation.placement.workloads import CRON_JOB, group_kind
 
-DEFAULTS_VERSION = 1
-"""Placement.spec.defaultsVersion. Roles apply from version 1, so objects of earlier releases stay where they are."""
+DEFAULTS_VERSION = 2
+"""Placement.spec.defaultsVersion. An object keeps an earlier one until `federate upgrade` has checked it."""
 
 
 class Runs(Enum):

@@ -163,6 +163,9 @@ def _problem_events(placement: Object) -> Iterator[EventEntry]:
         yield EventEntry(
             WARNING, "Unplaced", f"no cluster has capacity for {pluralize(spec['unplaced'], 'replica')}", at
         )
+    if wait := (spec.get("volumes") or {}).get("wait"):
+        command = f": {wait['command']}" if wait.get("command") else ""
+        yield EventEntry(WARNING, wait["reason"], f"{wait['message'][0].upper()}{wait['message'][1:]}{command}", at)
     if spec.get("fault"):
         yield EventEntry(WARNING, "PlacementFault", f"Nothing is changed: {spec['fault']}", at)
 

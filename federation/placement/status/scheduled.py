@@ -46,6 +46,9 @@ def _reason_and_message(spec: Object) -> tuple[str, str]:
     if not clusters:
         if spec.get("tombstones"):
             return "Removing", f"being removed from {pluralize(len(spec['tombstones']), 'cluster')}"
+        if (volumes := spec.get("volumes") or {}).get("isRetained") and not passed:
+            homes = sorted({home["cluster"] for home in volumes.get("homes") or ()})
+            return "ClaimsRetained", f"it was deleted, and its claims are retained in {', '.join(homes)}"
         return "NoClusterFits", _with("no cluster is eligible", passed)
     if spec.get("suspended"):
         return (

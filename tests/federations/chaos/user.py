@@ -16,7 +16,8 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from federation.api.kinds import VERSION
 from federation.api.resources import PROPAGATION_POLICIES
-from tests.federations.chaos.schedule import KINDS, NAMESPACE, Step
+from federation.placement.secret_uses import NEEDED_IN
+from tests.federations.chaos.schedule import KINDS, MEMBERS, NAMESPACE, Step
 
 RESOURCES = {"ConfigMap": CONFIG_MAPS, "Secret": SECRETS, "Deployment": DEPLOYMENTS, "Service": SERVICES}
 GROUP_LABEL = "chaos/group"
@@ -39,6 +40,7 @@ def template(name: str, value: int, replicas: int, group: str) -> Object:
     if kind == "ConfigMap":
         obj["data"] = {"value": str(value)}
     elif kind == "Secret":
+        metadata["annotations"] = {NEEDED_IN: ",".join(MEMBERS)}
         obj["data"] = {"value": base64.b64encode(str(value).encode()).decode()}
     elif kind == "Service":
         metadata["annotations"] = {"chaos/value": str(value)}

@@ -3,7 +3,7 @@ Random histories of a platform team's work: claims, bad revisions, staged rollou
 and go, and a tenant who tries everything.
 
 They run the real API server, admission, controllers and member syncs (stack.py), and hold the properties in
-properties.py, staged_application.py and published_site.py. `north` is in pull mode.
+properties.py, staged_application.py, stored_application.py and published_site.py. `north` is in pull mode.
 """
 
 import asyncio
@@ -53,6 +53,7 @@ from tests.federations.simulated.published_site import ZONE, PublishedSite
 from tests.federations.simulated.repeatable import repeatable
 from tests.federations.simulated.stack import TENANT, Stack, background, running_stack
 from tests.federations.simulated.staged_application import CANARY, StagedApplication, put
+from tests.federations.simulated.stored_application import StoredApplication
 from tests.integration.federation.members import deployment
 
 NAMES = ("east", "north", "west")
@@ -60,6 +61,7 @@ START = 1_800_000_000  # Unix time
 CALM = 600.0
 """Seconds after the last event by which the desired state must be reached."""
 _BUDGETS = ((1, 0), (0, 1), (1, 1), (2, 1), ("25%", "25%"), ("50%", 0))
+_ON_ANY_VOLUMES = {"volumes": "AllowAny"}
 _ABUSES = {
     QUOTAS: {"op": "replace", "path": "/spec/hard/pods", "value": "400"},
     BINDINGS: {"op": "replace", "path": "/roleRef/name", "value": "cluster-admin"},
@@ -75,11 +77,13 @@ class History:
     holds: Properties
     staged: StagedApplication
     site: PublishedSite
+    stored: StoredApplication
     serial: int = 0
 
     def follow(self, member: FakeMember) -> None:
         self.holds.follow(member)
         self.staged.follow(member)
+        self.stored.follow(member)
 
     def next_number(self) -> int:
         self.serial += 1
@@ -112,7 +116,7 @@ async def live_through(seed: int, home: Path, script: Sequence[str]) -> Properti
         stack.exits.callback(logging.getLogger().removeHandler, errors)
         holds = Properties(random.Random(seed))
         staged, site = StagedApplication(stack.api, holds, chance, seed), PublishedSite(stack, holds, seed)
-        history = History(chance, stack, holds, staged, site)
+        history = History(chance, stack, holds, staged, site, StoredApplication(stack.api, holds, seed))
         for member in stack.members.values():
             history.follow(member)
         await stack.exits.enter_async_context(background(history.staged.check_dependencies()))
@@ -123,6 +127,7 @@ async def live_through(seed: int, home: Path, script: Sequence[str]) -> Properti
         await asyncio.sleep(15)
         has_claim = any(member.get(CLAIMS, "data", SHOP) for member in stack.members.values())
         assert has_claim, "\n".join(history.holds.story)
+        assert len(history.stored.homes) == 4, history.stored.homes
         assert history.holds.ready(), "\n".join(history.holds.story)
         for name in script:
             holds.tell(f"* {await EVENTS[name](history)}")
@@ -143,6 +148,7 @@ async def _random_events(history: History) -> None:
     names += chance.choices(list(EVENTS), [name not in _SCRIPTED for name in EVENTS], k=chance.randint(7, 11))
     for name in chance.sample(names, len(names)):
         history.holds.tell(f"* {await EVENTS[name](history)}")
+        history.holds.tell(f"* {await history.stored.change(list(NAMES))}")
         await asyncio.sleep(chance.choice((0.5, 5, 20, 40)) * chance.random())
         if chance.random() < 0.4:
             history.holds.tell(f"* {await history.staged.approve()}")
@@ -180,6 +186,9 @@ async def _set_up(history: History) -> None:
     await put(admin, QUOTAS, TEAM, "budget", spec={"hard": {"pods": str(POD_QUOTA)}})
     await put(admin, BINDINGS, TEAM, "team", **_binding("admin"))
     history.holds.tell(f"* {await history.staged.create()}")
+    await history.stored.create()
+    anywhere = {"resourceSelectors": [_selector(DEPLOYMENTS) | {"name": WEB.name}], "placement": _ON_ANY_VOLUMES}
+    await put(admin, PROPAGATION_POLICIES, SHOP, "web", spec=anywhere)
     await _put_claim(history, "data")
     web = deployment(WEB.name, SHOP, replicas=chance.randint(2, 7))
     surge, unavailable = chance.choice(_BUDGETS)
@@ -273,7 +282,7 @@ async def _move(history: History) -> str:
     clusters = _some(history)
     spec = {
         "resourceSelectors": [_selector(DEPLOYMENTS), _selector(CLAIMS)],
-        "placement": {"clusterAffinity": {"clusterNames": clusters}},
+        "placement": {"clusterAffinity": {"clusterNames": clusters}, **_ON_ANY_VOLUMES},
     }
     await put(history.stack.api, PROPAGATION_POLICIES, SHOP, "web", spec=spec)
     return f"placed in {clusters}"

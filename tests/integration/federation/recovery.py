@@ -1,6 +1,7 @@
 """A workload with data, for the tests of recovery and upgrades."""
 
 from federation.api.resources import PLACEMENTS
+from federation.placement.secret_uses import NEEDED_IN
 
 WIKI = """
 apiVersion: v1
@@ -34,7 +35,7 @@ spec:
 
 
 def secret(word):
-    metadata = {"name": "password", "namespace": "default"}
+    metadata = {"name": "password", "namespace": "default", "annotations": {NEEDED_IN: "east,west"}}
     return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {"word": word}}
 
 

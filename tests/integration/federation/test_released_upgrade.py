@@ -27,6 +27,7 @@ from tests.waiting import eventually
 pytestmark = [long_run, pytest.mark.timeout(1200)]
 
 RELEASED, WITH_STAGES, WITHOUT_ENCRYPTION = "9abb33b1", "6a492dfa", "bd17b73f"
+WITH_EMPTY_FAILOVERS = WITHOUT_ENCRYPTION
 PODS = 12
 KEPT_BY_THE_SERVER = ("Lease", "Event", "APIService")
 MORE = """
@@ -118,6 +119,44 @@ def test_federation_of_the_released_version_is_upgraded_without_touching_a_pod(t
         assert objects <= stored(new.api)
         assert [each["status"]["phase"] for each in new.api.items(CLUSTERS)] == ["Ready", "Ready"]
         assert not [each for each in new.api.items(PLACEMENTS) if each["spec"].get("fault")]
+
+
+def test_an_upgrade_keeps_a_workload_on_its_newer_claim_and_records_the_secrets_without_known_users(tmp_path):
+    with released_federation(tmp_path, WITH_EMPTY_FAILOVERS) as (old, members):
+        api, east, west = old.api, members["east"], members["west"]
+
+        def secrets(member):
+            return {each["metadata"]["name"] for each in member.items(resources.SECRETS, "wiki")}
+
+        def runs(member):
+            return [pod["status"].get("phase") for pod in member.items(resources.PODS, "wiki")] == ["Running"]
+
+        *objects, wiki = yaml.safe_load_all(WIKI)
+        wiki["spec"]["template"]["spec"]["imagePullSecrets"] = [{"name": "used"}]
+        for name in ("used", "unknown"):
+            objects.append({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "namespace": "wiki"}})
+        api.create(*objects, wiki)
+        eventually(lambda: runs(east), "it runs in east", timeout=180)
+        old.run("taint", "east", "repair:NoExecute")
+        eventually(lambda: runs(west) and not east.items(resources.PODS, "wiki"), "it has moved", timeout=180)
+        old.run("cordon", "east")
+        old.run("taint", "east", "repair-")
+        eventually(lambda: secrets(west) == {"used", "unknown"} and is_settled(api), "everything is applied")
+        pods, new = west.pods(), Operator(old.home)
+
+        plan = new.json("upgrade", "--dry-run")["new_defaults"]
+        assert plan[0].startswith("Deployment.apps wiki/wiki stays with its data in west")
+        assert plan[0].endswith("These claims are left behind: pages in east.")
+        assert "Secret wiki/unknown gets the annotation federation.hanse.io/needed-in=west" in plan[1]
+        assert set(plan) <= set(new.json("upgrade")["new_defaults"])
+        new.run("uncordon", "east")
+
+        api.create(config_map("later"))
+        eventually(lambda: east.get(resources.CONFIG_MAPS, "later") and is_settled(api), "east gets objects again")
+        placement = api.get(PLACEMENTS, "deployment.apps-wiki", "wiki")["spec"]
+        assert (placement["where"], placement["volumes"]["homes"][0]["cluster"]) == ("west (1)", "west")
+        assert (west.pods(), secrets(west), secrets(east)) == (pods, {"used", "unknown"}, set())
+        assert "Nothing to do" in new.run("upgrade", "--dry-run")
 
 
 def test_rollout_of_the_released_version_continues_after_the_upgrade(tmp_path):

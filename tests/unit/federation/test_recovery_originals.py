@@ -221,8 +221,9 @@ def test_a_job_keeps_its_backoff_limit():
 
 @pytest.mark.parametrize(("annotations", "reached"), [({ALLOWED: "east"}, []), ({}, ["north", "west"])])
 def test_a_namespace_keeps_its_allowed_clusters_or_new_copies_are_listed(annotations, reached):
-    lost = stored("v1", "Namespace", annotations), stored("v1", "Secret")
-    objects = [compared(None, [], template, entries()[:1]) for template in lost]
+    lost = stored("v1", "Namespace", annotations), stored("v1", "ConfigMap")
+    unused = stored("v1", "Secret")
+    objects = [compared(None, [], template, entries()[:1]) for template in (*lost, unused)]
     assert adoption_of(objects[0]).template["metadata"]["annotations"] == annotations
     new_copies = forecast(Survey(objects=objects, members=MEMBERS)).new_copies
     assert new_copies == {ref_of(template): reached for template in lost if reached}

@@ -12,6 +12,8 @@ from federation.failover.records.state import DataState
 from federation.placement.record import NOT_SELECTED, Record, Tombstone, assignment_of
 from federation.placement.rollout.phases import FAILED_PHASES, State
 from federation.placement.rollout.state import NO_BUDGET, ClusterRollout, Rollout
+from federation.placement.volumes.homes import whole
+from federation.placement.volumes.running import running_homes
 
 
 def starting_point(record: Record, request: Request, now: dt.datetime) -> Record:
@@ -34,7 +36,7 @@ def starting_point(record: Record, request: Request, now: dt.datetime) -> Record
     running, follows = {assignment.cluster for assignment in clusters}, record.follows
     if follows is not None and running - {follows.cluster, *(follows.replicas or ())}:
         follows = replace(follows, cluster="")
-    return replace(
+    corrected = replace(
         record,
         follows=follows,
         clusters=clusters,
@@ -44,6 +46,12 @@ def starting_point(record: Record, request: Request, now: dt.datetime) -> Record
         move=record.move if is_unmoved else None,
         rollout=rollout,
     )
+    if record.volumes is None or is_unmoved or not record.volumes.claims:
+        return corrected
+    homes = running_homes(replace(corrected, tombstones=()), {home.cluster: home.uid for home in record.volumes.homes})
+    has_ordinals = any(claim.endswith("*") for claim in record.volumes.claims)
+    homes = (homes if has_ordinals else whole(homes)) or record.volumes.homes
+    return replace(corrected, volumes=replace(record.volumes, homes=homes))
 
 
 def corrected_state(state: DataState, request: Request, now: dt.datetime) -> DataState:

@@ -3,14 +3,15 @@
 from collections.abc import Callable, Iterable, Iterator
 
 from cluster.machinery.objects import Object
-from federation.api.refs import Ref
+from federation.api.refs import Ref, ref_of
 from federation.caches.templates import Change, Templates
 from federation.controllers.placement.related_objects import DEFINITION
 from federation.placement.roles import extensions
 from federation.placement.roles.extensions import BINDINGS, CALLERS, ROLES
+from federation.placement.secret_uses import SECRET_READERS, may_read
 
 
-class _Links:
+class Links:
     """References from templates to namespaced objects, searchable by the namespace of the target."""
 
     def __init__(self) -> None:
@@ -36,16 +37,22 @@ class _Links:
         """Return the templates that refer to each object of a namespace."""
         return self._sources.get(namespace, {})
 
+    def sources(self, target: Ref) -> Iterable[Ref]:
+        return self.into(target.namespace).get(target, ())
+
 
 class ExtensionIndex:
     def __init__(self, templates: Templates) -> None:
         self._templates = templates
-        self._calls, self._bindings = _Links(), _Links()
+        self._calls, self._bindings = Links(), Links()
         self._groups: dict[str, set[Ref]] = {}
         """The CRDs of each custom API group."""
-        self.on_change: Callable[[Ref], None] = lambda _: None
-        """Called with a Service or ServiceAccount whose workloads may have become or ceased to be operators."""
+        self._listeners: list[Callable[[Ref], None]] = []
         templates.listen(self._on_template_change)
+
+    def listen(self, listener: Callable[[Ref], None]) -> None:
+        """Register a callback for each Service whose callers change, and each ServiceAccount whose roles do."""
+        self._listeners.append(listener)
 
     def callers_into(self, namespace: str) -> Iterator[Ref]:
         """Yield the webhook configurations and APIServices that call a Service in the namespace."""
@@ -71,6 +78,31 @@ class ExtensionIndex:
         rules = (rule for role in self._roles_of(extensions.account_of(workload)) for rule in role.get("rules") or ())
         return any("jobs" in (rule.get("resources") or ()) for rule in rules)
 
+    def bound_namespaces(self, account: Ref) -> set[str]:
+        """Return the namespaces in which `readers_of` may find the account."""
+        return {binding.namespace or account.namespace for binding in self._bindings.sources(account)}
+
+    def readers_of(self, secret: Ref) -> set[Ref]:
+        """
+        Return the ServiceAccounts that were given access to the Secret.
+
+        A ClusterRoleBinding counts only for the Secrets beside its account. Otherwise one Ingress controller or
+        operator would take every Secret to every cluster.
+        """
+        local = map(ref_of, self._templates.list_kind(extensions.RBAC, "RoleBinding", secret.namespace))
+        pairs = [(binding, account) for binding in local for account in self._bindings.targets.get(binding, ())]
+        for account, bindings in self._bindings.into(secret.namespace).items():
+            pairs += ((binding, account) for binding in bindings if not binding.namespace)
+        return {account for binding, account in pairs if self._allows_reading(binding, secret.name)}
+
+    def _allows_reading(self, binding: Ref, secret: str) -> bool:
+        if (template := self._templates.get(binding)) is None:
+            return False
+        ref = extensions.bound_role(template)
+        if (role := self._templates.get(ref)) is None:
+            return not ref.namespace and ref.name in SECRET_READERS
+        return may_read(role, secret)
+
     def _roles_of(self, account: Ref) -> Iterator[Object]:
         bindings = self._existing(self._bindings.into(account.namespace).get(account, ()))
         return self._existing(map(extensions.bound_role, bindings))
@@ -95,7 +127,8 @@ class ExtensionIndex:
         elif ref in self._calls.into(ref.namespace):
             affected.add(ref)
         for affected_ref in affected:
-            self.on_change(affected_ref)
+            for listener in self._listeners:
+                listener(affected_ref)
 
     def _index_group(self, definition: Ref, *, exists: bool) -> bool:
         """Return whether the CRD is the first or was the last of its API group."""

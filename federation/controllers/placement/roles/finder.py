@@ -11,34 +11,48 @@ from federation.api.refs import Ref, ref_of
 from federation.caches.placement_store import PlacementStore
 from federation.caches.templates import Change, Templates
 from federation.controllers.placement.dependencies import Dependencies
+from federation.controllers.placement.related_objects import RelatedObjects
 from federation.controllers.placement.roles.extension_index import ExtensionIndex
+from federation.controllers.placement.volume_finder import VolumeFinder
 from federation.placement.dependencies import dependencies_of
 from federation.placement.roles import extensions, releases
 from federation.placement.roles.role import NO_ROLE, Role, Runs
 from federation.placement.template_info import TemplateInfo
-from federation.placement.workloads import CRON_JOB, JOB, STATEFUL_SET, group_kind, is_finished
+from federation.placement.volumes.homes import are_by_ordinal, clusters_of
+from federation.placement.volumes.usage import CLAIM
+from federation.placement.workloads import AUTOSCALER, CRON_JOB, JOB, STATEFUL_SET, group_kind, is_finished
 
-CLAIM, DEPLOYMENT = ("", "PersistentVolumeClaim"), ("apps", "Deployment")
+DEPLOYMENT = ("apps", "Deployment")
 _SERVERS = (DEPLOYMENT, STATEFUL_SET, ("apps", "DaemonSet"))
 CLAIM_WAIT = 5.0
 """Seconds for which a new claim waits for a workload that uses it. Installers create the claim first."""
+POLICY_WAIT = 3.0
+"""Seconds for which a new workload with claims waits for a policy. Helm creates that last, and data does not move."""
 HOOK_WAIT = 0.5
 """Seconds for which a new hook waits, so that the role bindings created just before it are in the cache."""
 
 
 class RoleFinder:
     def __init__(
-        self, templates: Templates, store: PlacementStore, dependencies: Dependencies, clock: Callable[[], float]
+        self,
+        templates: Templates,
+        store: PlacementStore,
+        dependencies: Dependencies,
+        related: RelatedObjects,
+        volumes: VolumeFinder,
+        index: ExtensionIndex,
+        clock: Callable[[], float],
     ) -> None:
         self._templates, self._store, self._dependencies, self._clock = templates, store, dependencies, clock
-        self._index = ExtensionIndex(templates)
+        self._related, self._volumes = related, volumes
+        self._index = index
         self._first_seen: dict[Ref, float] = {}
         self._enqueue: Callable[[Ref], None] = lambda _: None
 
     def start(self, enqueue: Callable[[Ref], None]) -> None:
         """Enqueue objects whenever their role may have changed."""
         self._enqueue = enqueue
-        self._index.on_change = self._extension_changed
+        self._index.listen(self._extension_changed)
         self._templates.listen(self._template_changed)
         self._store.placements.add_handler(self._placed, self._placement_changed, self._placed)
 
@@ -47,6 +61,10 @@ class RoleFinder:
         seconds = 0.0
         if info.before is None and group_kind(info.template) == CLAIM:
             seconds = 0.0 if info.policy.key or any(self._dependencies.clusters(info.ref)) else CLAIM_WAIT
+            if seconds and self._volumes.is_awaited(info.ref, self._servers(info.ref.namespace)):
+                seconds += POLICY_WAIT
+        elif info.stored is None and not info.policy.key and (new := self._volumes.of(info)) and not new.shared:
+            seconds = POLICY_WAIT
         elif info.before is None and group_kind(info.template) == JOB and releases.is_hook(info.template):
             seconds = HOOK_WAIT
         now = self._clock()
@@ -69,6 +87,8 @@ class RoleFinder:
             return NO_ROLE if info.policy.key or not used else Role(None, used, "no workload uses it there")
         if not ref.namespace:
             return NO_ROLE
+        if kind == AUTOSCALER:
+            return self._of_autoscaler(ref)
         release = releases.release_of(template)
         group = f"{ref.namespace}/{release}" if release else ""
         if kind == DEPLOYMENT and self._index.is_operator(template):
@@ -87,6 +107,14 @@ class RoleFinder:
             return frozenset()
         readers = filter(self._index.reads_jobs, self._servers(job["metadata"]["namespace"]))
         return frozenset[str]().union(*map(self._clusters_of, readers))
+
+    def _of_autoscaler(self, ref: Ref) -> Role:
+        """The limits are divided only among the clusters in which a workload with data can run."""
+        target = self._related.scaled_by(ref)
+        homes = self._volumes.homes_of(target) if target is not None else ()
+        if are_by_ordinal(homes) and len(clusters_of(homes)) > 1:
+            return Role(None, frozenset(), "its StatefulSet has the claims of different ordinals in several clusters")
+        return Role(None, clusters_of(homes), "the data of its target is in other clusters") if homes else NO_ROLE
 
     def _of_caller(self, template: Object) -> Role:
         """Keep a webhook configuration or APIService to the clusters where each of its Services has a workload."""

@@ -10,8 +10,18 @@ from federation.host.home import Home
 from federation.host.lifecycle.new_defaults import exported_services, shared_keys
 from federation.host.lifecycle.new_defaults.change import Change, Check
 from federation.host.lifecycle.new_defaults.pod_security import privileged_namespaces
+from federation.host.lifecycle.new_defaults.quotas import check_quotas
+from federation.host.lifecycle.new_defaults.secret_users import check_secret_users
+from federation.host.lifecycle.new_defaults.volumes import check_volumes
 
-CHECKS: Sequence[Check] = (privileged_namespaces, exported_services.check, shared_keys.check)
+CHECKS: Sequence[Check] = (
+    check_volumes,
+    check_secret_users,
+    check_quotas,
+    privileged_namespaces,
+    exported_services.check,
+    shared_keys.check,
+)
 
 
 async def find_changes(members: Fleet) -> list[Change]:

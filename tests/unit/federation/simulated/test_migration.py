@@ -25,6 +25,7 @@ from tests.federations.simulated.data_history import MOVED, running_application
 from tests.federations.simulated.objects import Objects
 from tests.federations.simulated.rollout_fleet import stage, staged, workload
 from tests.federations.simulated.settling import settle
+from tests.federations.templates import DEFINITIONS, WIDGET, stateful_set, widget_definition
 from tests.integration.federation.members import config_map, deployment, get
 from tests.long_runs import long_run
 from tests.waiting import until, until_passes
@@ -297,6 +298,33 @@ async def killed_after(seconds: float, work: Coroutine[Any, Any, None]) -> None:
             await task
         raise TimeoutError
     await task
+
+
+@pytest.mark.parametrize("kind", ["statefulsets.apps", "widgets.db.test"])
+async def test_a_workload_with_claims_moves_without_them_only_on_request(world: World, kind: str) -> None:
+    await world.federation.create(DEFINITIONS, widget_definition("db.test"))
+    await asyncio.sleep(5)
+    widget = {**WIDGET, "apiVersion": "db.test/v1", "spec": {"storage": {"size": "1Gi"}}}
+    widgets = Resource("db.test", "v1", "widgets", "Widget", True)
+    resource, obj = (widgets, widget) if kind == widgets.qualified else (resources.named(kind), stateful_set("one", 1))
+    await world.federation.create(resource, obj, namespace="default")
+    await asyncio.sleep(20)
+    members = {"east": world.east, "west": world.west}
+
+    async def holders() -> list[str]:
+        return [name for name, member in members.items() if await get(member, resource, "one", "default")]
+
+    async def move(*, leave_data: bool) -> None:
+        request = Request(source, target, "default", (f"{kind}/one",), leave_data=leave_data)
+        await Command(world.federation, members.get, request, Settings(), None, world.said.append).move()
+
+    [source] = await holders()
+    [target] = members.keys() - {source}
+    with pytest.raises((FederateError, Refused), match="--leave-data"):
+        await move(leave_data=False)
+    await move(leave_data=True)
+    await asyncio.sleep(20)
+    assert await holders() == [target]
 
 
 async def test_a_move_that_would_empty_a_stage_is_refused(stack) -> None:

@@ -1,0 +1,157 @@
+"""Finds where the data of a workload's claims is, from its own Placement and from those that share the claims."""
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cluster.machinery.objects import Object
+from federation.api.refs import Ref, ref_of
+from federation.caches.effective_policy import leaves_data, rebalance_request
+from federation.caches.fleet import Fleet
+from federation.caches.operation_index import OperationIndex
+from federation.caches.placement_store import PlacementStore
+from federation.controllers.placement.related_objects import RelatedObjects
+from federation.failover.applications.data import with_created_only
+from federation.placement.record import Record, record_of
+from federation.placement.template_info import TemplateInfo
+from federation.placement.volumes.homes import Home, Volumes, whole
+from federation.placement.volumes.running import running_homes
+from federation.placement.volumes.staying import VolumeInput
+from federation.placement.volumes.usage import CLAIM, Usage, usage_of
+from federation.placement.volumes.waits import title_of
+from federation.placement.workloads import JOB, group_kind
+
+
+class _Use(NamedTuple):
+    """One workload's use of a claim."""
+
+    homes: tuple[Home, ...]
+    is_protected: bool
+
+
+class VolumeFinder:
+    """Decisions count as soon as they are made, so that workloads that are planned concurrently see each other."""
+
+    def __init__(
+        self,
+        template: Callable[[Ref], Object | None],
+        related: RelatedObjects,
+        store: PlacementStore,
+        fleet: Fleet,
+        operations: OperationIndex,
+        enqueue: Callable[[Ref], None],
+    ) -> None:
+        self._template, self._related, self._store, self._fleet = template, related, store, fleet
+        self._operations, self._enqueue = operations, enqueue
+        self._uses: dict[Ref, dict[Ref, _Use]] = {}
+        """The users of each claim."""
+        self._decided: dict[Ref, tuple[tuple[str, ...], _Use]] = {}
+
+    def usage(self, ref: Ref) -> Usage:
+        template = self._template(ref)
+        if template is None:
+            return Usage()
+        return usage_of(template, ((each.kind, each.name) for each in self._related.references(ref, template)))
+
+    def of(self, info: TemplateInfo) -> VolumeInput | None:
+        """Return the planner's input, or None for an object without claims."""
+        usage, ref = self.usage(info.ref), info.ref
+        if not usage.claims:
+            return None
+        claims = {name: Ref(*CLAIM, ref.namespace, name) for name in usage.named}
+        others = {user: use for claim in claims.values() for user, use in self._others(claim, ref).items()}
+        known = self._known(info.before or info.stored, usage, info)
+        if protected := whole(home for use in others.values() if use.is_protected for home in use.homes):
+            known = replace(known, claims=usage.claims, homes=protected)  # their failover takes the claims along
+        left = info.before.left_volumes if info.before is not None else ()
+        moved_to = self._moved_to(ref)
+        return VolumeInput(
+            usage=usage,
+            known=known,
+            shared={name: homes for name, claim in claims.items() if (homes := self._homes(claim, ref))},
+            sharers=[title_of(user[:2], user.name) for user in others if user[:2] != JOB],
+            older=[Home(each.cluster, "", each.start, each.replicas) for each in left],
+            released_to=moved_to or (set(self._fleet.members) if _gives_up_data(info) else None),
+            is_moved=bool(moved_to),
+        )
+
+    def of_claim(self, claim: Ref) -> Volumes | None:
+        """Return what a claim's Placement records, so that a workload that is installed again finds the data."""
+        homes = self._homes(claim, None)
+        return Volumes(homes=homes) if homes else None
+
+    def homes_of(self, workload: Ref) -> tuple[Home, ...]:
+        return self._decided[workload][1].homes if workload in self._decided else ()
+
+    def is_awaited(self, claim: Ref, workloads: Iterable[Object]) -> bool:
+        """Return whether a workload that mounts the claim is about to be placed."""
+        unplaced = (ref for ref in map(ref_of, workloads) if self._store.get(ref) is None)
+        return any(claim.name in self.usage(ref).named for ref in unplaced)
+
+    def decided(self, ref: Ref, record: Record | None) -> None:
+        """Note a workload's next Placement, or its deletion, and enqueue the objects that depend on its data."""
+        usage = self.usage(ref) if record is not None else Usage()
+        old, new = self._decided.pop(ref, None), None
+        if record is not None and usage.claims:
+            if record.follows is not None:
+                homes = whole([Home(record.follows.cluster)] if record.follows.cluster else [])
+            else:
+                homes = (record.volumes or Volumes(homes=running_homes(record, self._uids()))).homes
+            named = usage.named if record.volumes is None else record.volumes.claims
+            claims = tuple(name for name in usage.named if name in named)
+            new = self._decided[ref] = claims, _Use(homes, record.follows is not None)
+        if old == new:
+            return
+        for name in {*(old[0] if old else ()), *(new[0] if new else ())}:
+            claim = Ref(*CLAIM, ref.namespace, name)
+            users = self._others(claim, ref)
+            for affected in (claim, *users):
+                self._enqueue(affected)
+            self._uses[claim] = users | ({ref: new[1]} if new and name in new[0] else {})
+            if not self._uses[claim]:
+                del self._uses[claim]
+        for autoscaler in self._related.autoscalers_of(ref):
+            self._enqueue(autoscaler)
+
+    def _others(self, claim: Ref, user: Ref | None) -> dict[Ref, _Use]:
+        return {other: use for other, use in self._uses.get(claim, {}).items() if other != user}
+
+    def _homes(self, claim: Ref, user: Ref | None) -> tuple[Home, ...]:
+        """A Job stays where it ran, also when the data moves on, so it counts last."""
+        uses, stored = self._others(claim, user), self._store.get(claim)
+        recorded = record_of(stored).volumes if stored is not None else None
+        return (
+            whole(home for use in uses.values() if use.is_protected for home in use.homes)
+            or whole(home for other, use in uses.items() if other[:2] != JOB for home in use.homes)
+            or (recorded.homes if recorded is not None else ())
+            or whole(home for use in uses.values() for home in use.homes)
+        )
+
+    def _uids(self) -> Mapping[str, str]:
+        return {name: member.uid for name, member in self._fleet.members.items()}
+
+    def _known(self, record: Record | None, usage: Usage, info: TemplateInfo) -> Volumes:
+        """Without a record, the data is where the workload runs, unless it has only now got its claims."""
+        if record is None or (info.before is None and not (record.volumes and record.volumes.is_retained)):
+            return Volumes()
+        if record.volumes is not None:
+            return record.volumes
+        if record.follows is not None and record.follows.cluster:
+            return Volumes(usage.claims, (Home(record.follows.cluster),))
+        is_changed = record.generation != info.template["metadata"].get("generation")
+        if is_changed and not usage.own and group_kind(info.template) != JOB:
+            return Volumes()
+        homes = running_homes(with_created_only(record, info.reports) if record.suspended else record, self._uids())
+        return Volumes(usage.claims, homes if usage.own else whole(homes))
+
+    def _moved_to(self, ref: Ref) -> set[str]:
+        operations = self._operations.in_namespace(ref.namespace)
+        orders = (each for operation in operations for each in operation.status.order.handed_over)
+        own = (each for each in orders if (each.group, each.kind, each.name) == (ref.group, ref.kind, ref.name))
+        return {name for each in own for name in each.clusters}
+
+
+def _gives_up_data(info: TemplateInfo) -> bool:
+    request = rebalance_request(info.template)
+    return info.before is not None and request != info.before.rebalanced and leaves_data(request)
