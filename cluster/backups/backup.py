@@ -9,6 +9,7 @@ from functools import partial
 
 import msgspec
 
+from cluster.backups.carrying.table import is_custom
 from cluster.backups.catalog import (
     Catalog,
     Record,
@@ -45,6 +46,7 @@ from cluster.backups.instant.reading import instant_copies
 from cluster.backups.inventory import InventoryReader, Owner
 from cluster.backups.kinds import CLAIMS, RESTORING, kind_of, title_of
 from cluster.backups.objects import is_generated
+from cluster.backups.operated_claims import instance_counts, is_still_wanted
 from cluster.backups.pod_start import is_exclusive
 from cluster.backups.repository import Repository
 from cluster.backups.restic_cache import ResticCache
@@ -506,6 +508,12 @@ class _Copy:
             return True
         if claim in application.excluded_claims or not request.claims.includes(claim):
             return False
+        counts = {name_of(obj): {*instance_counts(obj.get("spec"))} for obj in application.objects if is_custom(obj)}
+        used = {
+            name for name in self._claims if request.final or any(is_using(pod, [name]) for pod in application.pods)
+        }
+        if is_still_wanted(claim, counts, used):
+            return True
         users = (*application.objects, *(pod for pod in application.pods if is_using(pod, [claim])))
         # For a final backup, an operator may have stopped its StatefulSet without recording the replicas.
         return any(

@@ -6,7 +6,7 @@ another cluster, and is restored beside the old `db-1`, the operator adopts both
 """
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 import msgspec
 
@@ -18,6 +18,7 @@ from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 OWNER = f"{GROUP}/owner"
 """Annotation of a claim that was copied or retained without its owner reference: a `CustomOwner` as JSON."""
 _SERIAL = re.compile(r"-[0-9]+(?=(-[a-z]+)*\Z)")
+_COUNT = re.compile(r"count|members|nodes|servers|size|.*instances|.*replicas|replicaCount", re.IGNORECASE)
 
 
 class CustomOwner(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -63,6 +64,35 @@ def is_operated_by(claim: Object, resources: Collection[tuple[str, str, str]]) -
     """Return whether the claim has data of one of these resources, which are given by group, kind and name."""
     owner = custom_owner(claim)
     return owner is not None and owner.identity in resources and labels_of(claim).get(EXCLUDE) != "true"
+
+
+def instance_counts(value: object) -> Iterator[int]:
+    """Yield the numbers in a custom resource's spec that may say how many instances it has."""
+    for key, inner in value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ():
+        if isinstance(inner, int) and not isinstance(inner, bool) and _COUNT.fullmatch(str(key)):
+            yield inner
+        yield from instance_counts(inner)
+
+
+def is_named_after(claim: str, resource: str) -> bool:
+    return f"-{resource}-" in f"-{claim}-"
+
+
+def is_still_wanted(claim: str, resources: Mapping[str, Collection[int]], used: Collection[str]) -> bool:
+    """
+    Return whether an operator's claim is absent although nothing shows that it was scaled away or replaced.
+
+    Args:
+        resources: the `instance_counts` of each custom resource, by its name.
+        used: the claims that the application's Pods mount.
+    """
+    owners = (name for name, counts in resources.items() if counts and is_named_after(claim, name))
+    if (owner := max(owners, key=len, default=None)) is None:
+        return False  # it is gone with its resource
+    if not _SERIAL.search(claim):
+        return not any(is_named_after(other, owner) for other in used)
+    siblings = sum(_SERIAL.sub("-*", other) == _SERIAL.sub("-*", claim) for other in used)
+    return not siblings or (siblings not in resources[owner] and max(resources[owner]) > siblings)
 
 
 def stale_claims(

@@ -64,7 +64,7 @@ async def run_operations(
     steps[Type.UNDELETE] = partial(undeleting.open_steps, data, access)
     deletions = DeletionController(client, members.secrets, operations, data, access, standbys)
     data.deleted_claims, data.deleted_generation = deletions.deleted_claims, deletions.deleted_generation
-    data.spawned_at_deletion = deletions.spawned_at_deletion
+    data.spawned_at_deletion, data.awaited_claims = deletions.spawned_at_deletion, deletions.awaited_claims
     await members.secrets.wait_synced()
     await data.started.wait()
     try:

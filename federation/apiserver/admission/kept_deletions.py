@@ -26,7 +26,6 @@ from federation.api.resources import (
     PROTECTED_APPLICATIONS,
     placement_name,
 )
-from federation.failover.choice.deletions import DEFAULT_SECONDS, FIELD
 from federation.failover.deletions.objects import destroyed_claims, is_kept, is_shared_part, role_of
 from federation.failover.deletions.record import (
     DELETED_FROM,
@@ -38,7 +37,7 @@ from federation.failover.deletions.record import (
     entry_secret,
 )
 from federation.failover.records.application import state_of
-from federation.placement.policies import policy_for, propagation_policy_of
+from federation.placement.policies import KEEP_DELETED, KEEP_DELETED_SECONDS, policy_for, propagation_policy_of
 
 MAX_ENTRIES, MAX_BYTES = 1000, 64 * 2**20
 """Limits for one namespace, because no quota counts these Secrets. The deletion of the namespace may exceed them."""
@@ -50,11 +49,9 @@ class KeptDeletions(Plugin):
     operations = frozenset({CREATE, UPDATE, DELETE})
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        """Set the default in a new policy. One that was stored without the field keeps its behavior."""
-        if request.resource.qualified in _POLICIES and (data := _data_of(request.obj)) and FIELD not in data:
-            before = _data_of(request.old)
-            if (seconds := before.get(FIELD) if before else DEFAULT_SECONDS) is not None:
-                data[FIELD] = seconds
+        """Give a policy without the field its earlier value, or else the default."""
+        if request.resource.qualified in _POLICIES and (data := _data_of(request.obj)) and KEEP_DELETED not in data:
+            data[KEEP_DELETED] = _data_of(request.old).get(KEEP_DELETED, KEEP_DELETED_SECONDS)
 
     async def validate(self, request: AdmissionRequest) -> None:
         if request.operation != DELETE or request.subresource or request.dry_run or request.old is None:
@@ -120,7 +117,7 @@ class KeptDeletions(Plugin):
         elif role == Role.OTHER:
             request.warnings.append(f"this deletion cannot be undone, because too many are kept for namespace {name}")
         else:
-            advice = f"discard some with `federate retained delete`, or set {FIELD} to 0 in the policy"
+            advice = f"discard some with `federate retained delete`, or set {KEEP_DELETED} to 0 in the policy"
             raise refuse(request, f"too many deletions are kept for namespace {name}; {advice}")
 
     async def _write(self, request: AdmissionRequest, entry: Entry, obj: Object) -> None:
@@ -145,7 +142,7 @@ class KeptDeletions(Plugin):
                 schedule = {**schedule, "apiVersion": SCHEDULES.api_version, "kind": SCHEDULES.kind}
                 failover = policy_for(schedule, policies).failover
                 if failover.backup_schedule == name:
-                    application = self._application(schedule, failover.keep_deleted_seconds or 0, application)
+                    application = self._application(schedule, failover.keep_deleted_seconds, application)
             elif not is_ending and any(_is_turned_off(policy, name) for policy in objects):
                 application = None
             if application is not None and application.keep_seconds:
@@ -180,7 +177,7 @@ def _data_of(policy: Object | None) -> Object:
 
 
 def _is_turned_off(policy: Object, schedule: str) -> bool:
-    return (_data_of(policy).get("backupSchedule"), _data_of(policy).get(FIELD)) == (schedule, 0)
+    return (_data_of(policy).get("backupSchedule"), _data_of(policy).get(KEEP_DELETED)) == (schedule, 0)
 
 
 def _is_full(secrets: Sequence[Object]) -> bool:

@@ -24,7 +24,6 @@ from federation.failover.applications.claim_owners import ownership_of
 from federation.failover.applications.states import ApplicationStates, Gathered, planned_from
 from federation.failover.applications.unapplied import unapplied_objects
 from federation.failover.applications.workload_reports import ReportedWorkload, why_not_fresh
-from federation.failover.choice.deletions import keep_deleted_command
 from federation.failover.choice.evidence import Evidence
 from federation.failover.choice.findings import ACKNOWLEDGED, Installation, acknowledged_in
 from federation.failover.choice.groups import joined
@@ -103,6 +102,7 @@ class ApplicationData(ApplicationStates):
     evidence: Callable[[Key], Evidence] = lambda _: Evidence()
     deleted_claims: Callable[[Key], Mapping[str, Sequence[str]]] = lambda _: {}
     """By origin. It is empty unless a deletion in the application can be undone."""
+    awaited_claims: Callable[[Key, str], Collection[str]] = lambda *_: ()
     deleted_generation: Callable[[Key], int] = lambda _: 0
     spawned_at_deletion: Callable[[Key], tuple[str, ...]] = lambda _: ()
 
@@ -310,7 +310,6 @@ class ApplicationData(ApplicationStates):
             ownership=ownership_of(
                 self.templates, self.store, key.namespace, followers, state, self.checks_of(key).source
             ),
-            keep_deleted_command=keep_deleted_command(policy),
             operations=self.operations.on(ref),
             ended=self.operations.ended_on(ref),
             installation=self.installation,

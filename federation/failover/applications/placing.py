@@ -13,6 +13,7 @@ from federation.failover.applications.data import ApplicationData, has_pods, wit
 from federation.failover.choice.planning import (
     next_following,
     schedule_plan,
+    with_awaited_claims,
 )
 from federation.failover.choice.stopping import stopped_clusters
 from federation.failover.fencing.caches import schedule_ref
@@ -67,9 +68,12 @@ class DataPlacing:
         if before is not None and before.follows is None:
             before = with_created_only(before, info.reports)
         state, is_replicated = self.data.state_of(schedule), info.policy.failover.replicates(info.template)
-        return info.policy.fault or next_following(
+        follows = info.policy.fault or next_following(
             info.template, before, schedule.name, state, is_replicated=is_replicated
         )
+        if isinstance(follows, str) or not (awaited := self.data.awaited_claims(schedule, follows.cluster)):
+            return follows
+        return with_awaited_claims(follows, info.template, awaited)
 
     def must_not_start(self, info: TemplateInfo) -> bool:
         """Return whether a waiting object was assigned before its policy existed, and has not been created yet."""

@@ -6,7 +6,8 @@ from dataclasses import replace
 from msgspec import structs
 
 from cluster.backups.kinds import SCHEDULES
-from cluster.machinery.objects import Object
+from cluster.backups.operated_claims import is_named_after
+from cluster.machinery.objects import Object, name_of
 from federation.failover.choice.start_order import stale_claims_of
 from federation.failover.inventory.patterns import claims_of, is_opaque, matches, may_have_data, missing_claims
 from federation.failover.records.state import DataState, Following
@@ -119,6 +120,16 @@ def next_following(
     return Following(schedule, state.origin, state.cluster, has_moved, claims, state.returns, replicas, stale)
 
 
+def with_awaited_claims(follows: Following, template: Object, awaited: Collection[str]) -> Following:
+    """Let the object wait for those of these claims that it would otherwise create empty."""
+    own = set(claims_of(template))
+    if is_opaque(template):
+        needed = {claim for claim in awaited if is_named_after(claim, name_of(template))}
+    else:
+        needed = {claim for claim in awaited if matches(claim, own)}
+    return structs.replace(follows, claims=tuple(sorted({*follows.claims, *needed})))
+
+
 def local_secrets(templates: Iterable[Object], schedule: Object, federated: Collection[str]) -> list[str]:
     """Return the Secrets that the Pods use, and that a standby gets neither from the federation nor from a backup."""
     used = {needed.name for template in templates for needed in dependencies_of(template) if needed.kind == "Secret"}
@@ -149,7 +160,7 @@ def follower_plan(
     stale = others.intersection(assignment.cluster for assignment in plan_input.held if has_older_data)
     why = f"the current data is in {follows.cluster}"
     if not policy.failover.backup_schedule:
-        why += "; `federate rebalance` places it regardless"
+        why += "; `federate rebalance --leave-data` places it regardless"
     barred, nowhere = dict.fromkeys(others, why), frozenset[str]()
     plan_input = replace(plan_input, barred=barred, lost=stale, unready=nowhere, together=None, apart=nowhere)
     result = plan(template, known, policy, plan_input)

@@ -197,8 +197,6 @@ class Situation:
     spawned_at_deletion: tuple[str, ...] = ()
     """The claims that its programs had added by then."""
     ownership: Ownership = field(default_factory=Ownership)
-    keep_deleted_command: str = ""
-    """Set if the policy does not say whether deletions are kept."""
     members: Collection[str] = ()
     preferred: Collection[str] = ()
     """The clusters of the policy's first group."""

@@ -100,5 +100,3 @@ def warnings_for(state: DataState, situation: Situation) -> Iterator[Problem]:
         )
     elif cluster not in situation.preferred and cluster in situation.healthy:
         yield Problem(Reason.NOT_PREFERRED, f"the data is in {cluster}, which is not in the policy's first group")
-    if command := situation.keep_deleted_command:
-        yield Problem(Reason.DELETION_NOT_KEPT, f"a deletion cannot be undone; to keep one for 7 days, run `{command}`")

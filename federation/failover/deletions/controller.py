@@ -18,6 +18,7 @@ from cluster.machinery.objects import Key, Object, labels_of, name_of
 from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.refs import ref_of
 from federation.api.resources import DATA_OPERATIONS
 from federation.failover.applications.data import ApplicationData
 from federation.failover.deletions.earlier_requests import create_operation_for
@@ -37,6 +38,7 @@ from federation.failover.deletions.record import (
     entry_of,
 )
 from federation.failover.deletions.restoring import clusters_deleting
+from federation.failover.inventory.patterns import claims_of, is_opaque
 from federation.failover.members.access import FAILURES, Members, describe_failure
 from federation.failover.records.operation import Operation, operation_of
 from federation.failover.standby.updates import WarmStandbys
@@ -88,6 +90,17 @@ class DeletionController:
                     claims.setdefault(application.origin, []).extend(entry.destroys)
         return claims
 
+    def awaited_claims(self, schedule: Key, cluster: str) -> set[str]:
+        """Return the claims that a restore has brought back in another cluster, and that must not be created empty."""
+        return {
+            claim
+            for deletion in self._deletions_of(schedule.namespace)
+            if (ending := deletion.ending) and deletion.is_kept and not (ending.force or ending.cluster)
+            for application in deletion.applications
+            if application.schedule == schedule.name and application.cluster not in ("", cluster)
+            for claim in deletion.left_claims(application)
+        }
+
     def deleted_generation(self, schedule: Key) -> int:
         """Return the highest generation that an application had at a deletion."""
         return max((each.generation for each in self._at_deletions(schedule)), default=0)
@@ -103,6 +116,9 @@ class DeletionController:
     def _changed(self, secret: Object) -> None:
         if namespace := labels_of(secret).get(DELETED_FROM):
             self._deletions.pop(namespace, None)
+            for template in self._data.templates.list(namespace) if ending_of(secret) else ():
+                if any(claims_of(template)) or is_opaque(template):
+                    self._data.enqueue(ref_of(template))  # it may await other claims now
             self._controller.queue.add_after(Key("", namespace), 0.1)
 
     def _operation_changed(self, operation: Object) -> None:

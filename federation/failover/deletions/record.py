@@ -24,6 +24,7 @@ from cluster.machinery.timestamps import parse_time
 from cluster.wording import pluralize
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.refs import Ref, group_of
+from federation.failover.inventory.patterns import as_pattern, matches
 from federation.membership.retention.kept_objects import KEEPS_VOLUMES, packed
 from federation.placement.stored import Stored
 
@@ -138,8 +139,9 @@ class Ending(Stored, frozen=True):
     cleaned: tuple[str, ...] = ()
     """The members that keep nothing for it any more."""
     end_time: str = ""
-    cluster: Annotated[str, for_releases_until("0.4.0")] = ""
-    force: Annotated[bool, for_releases_until("0.4.0")] = False
+    cluster: str = ""
+    force: bool = False
+    """As in the operation's spec. With either, the restore does not insist on the kept volumes."""
     notes: Annotated[tuple[str, ...], for_releases_until("0.4.0")] = ()
     refusals: Annotated[tuple[str, ...], for_releases_until("0.4.0")] = ()
 
@@ -184,6 +186,16 @@ class Deletion:
             if application.cluster and (not known.cluster or application.origin != known.origin):
                 found[application.schedule] = application
         return tuple(found.values())
+
+    def left_claims(self, application: Application) -> set[str]:
+        """Return the claims that no failover or move takes along before the deletion is undone."""
+        sets = [entry.name for entry in self.entries if entry.kind == "StatefulSet" and entry.role == Role.DATA]
+        destroyed = [pattern for entry in self.entries for pattern in entry.destroys]
+        return {
+            claim
+            for claim in application.claims
+            if matches(claim, destroyed) or any(as_pattern(claim).endswith(f"-{name}-*") for name in sets)
+        }
 
     @property
     def what(self) -> str:

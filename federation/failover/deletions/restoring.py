@@ -31,6 +31,7 @@ from federation.failover.deletions.objects import (
     to_create,
 )
 from federation.failover.deletions.record import Application, Deletion, Entry, Role
+from federation.failover.fencing.caches import schedule_ref
 from federation.failover.inventory.patterns import matches
 from federation.failover.members.access import FAILURES, Members, describe_failure
 from federation.failover.members.volumes import end_pods_of, rebind, restore_kept
@@ -276,9 +277,35 @@ class Restoring:
 
     async def choose_data(self) -> str:
         for application in self.deletion.applications:
-            if wait := await self._choose(application) or await self._rejoin_group(application):
+            if wait := await self._choose(application) or await self._check_claims_came_along(application):
+                return wait
+            if wait := await self._rejoin_group(application):
                 return wait
         return next(filter(None, map(self._wait_for_start, self.deletion.applications)), "")
+
+    async def _check_claims_came_along(self, application: Application) -> str:
+        """
+        Refuse if an operation that was planned before the objects were back has left their claims behind.
+
+        The objects are not created without those claims for as long as the deletion is kept, so it must not end yet.
+        """
+        key, left = self._key(application), self.deletion.left_claims(application)
+        if not left or self.spec.force or self.spec.target or application.cluster not in self.data.fleet.members:
+            return ""
+        if (state := self.data.state_of(key)) is None or state.cluster in ("", application.cluster):
+            others = (each for each in self.data.operations.on(schedule_ref(key)) if not each.status.switch_time)
+            return next((f"waiting until {each.title} has finished" for each in others), "")
+        listed = await list_all(self.members.client(state.cluster), CLAIMS, key.namespace)
+        present = {name_of(claim): contents_of(claim) for claim in listed}
+        restored = {name for name, saved in state.saved_contents() if name in present and present[name].has(saved, 0)}
+        if missing := sorted(left - restored):
+            raise Refusal(
+                f"{_where(application, state)} now, and claim {missing[0]} has stayed in {application.cluster}, so "
+                f"its workload does not start; move it back first with `federate data restore {key.name} --namespace "
+                f"{key.namespace} --cluster {application.cluster} --waive all-claims`, or add --force to start without "
+                "that data"
+            )
+        return ""
 
     def _wait_for_start(self, application: Application) -> str:
         """Return what an application needs to be ready. No other operation waits for that if it had a cluster."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 from cluster.backups.inventory import Owner
 from cluster.backups.kinds import CLAIMS, EXCLUDE
+from cluster.backups.operated_claims import instance_counts
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from federation.placement.dependencies import dependencies_of
 from federation.placement.workloads import (
@@ -33,6 +34,8 @@ class Declared:
     """The objects that may have Pods or claims."""
     operated: frozenset[Owner] = frozenset()
     """Those whose operators may create any."""
+    instances: frozenset[tuple[str, frozenset[int]]] = frozenset()
+    """The name and the `instance_counts` of each of those."""
     claims: frozenset[str] = frozenset()
     """Patterns."""
     required: frozenset[str] = frozenset()
@@ -71,6 +74,9 @@ def declared_by(templates: Collection[Object], excluded: Collection[str], unused
     return Declared(
         owners=frozenset(map(owner_of, templates)),
         operated=frozenset(owner_of(template) for template in templates if is_opaque(template)),
+        instances=frozenset(
+            (name_of(each), frozenset(instance_counts(each.get("spec")))) for each in templates if is_opaque(each)
+        ),
         claims=frozenset(name for template in templates for name in claims_of(template)).difference(excluded),
         required=required_claims(templates, excluded).difference(unused),
         replicas=replica_claims(templates),

@@ -105,7 +105,6 @@ class Reason(StrEnum):
     CLOCK_AHEAD = "ClockAhead"
     NOT_ELIGIBLE = "NotEligible"
     NOT_PREFERRED = "NotPreferred"
-    DELETION_NOT_KEPT = "DeletionNotKept"
     ONE_FEDERATION_HOST = "OneFederationHost"
 
 

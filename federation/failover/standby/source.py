@@ -11,6 +11,7 @@ from cluster.backups.history.contents import contents_of, is_lost
 from cluster.backups.history.continuity import Break, describe_breaks, visible_breaks
 from cluster.backups.inventory import Inventory
 from cluster.backups.kinds import RESTORING, WORKLOADS
+from cluster.backups.operated_claims import is_still_wanted
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import StandbyCopy
 from cluster.backups.workloads import mounted_claims
@@ -71,10 +72,12 @@ def sort_claims(
             intact[name] = claims[name]
 
     def is_needed(name: str) -> bool:
-        """Return whether the application needs the claim. An operator may retire one, but not all of them."""
+        """Return whether the application needs the claim. An operator may retire one that it can do without."""
         if not situation.declared.may_be_operated(name):
             return name in known and situation.declared.uses(name)
         is_wanted = name in claims or name in backup.earlier or any(mounts_any(pod, [name]) for pod in inventory.pods)
+        used = [other for other, claim in inventory.claims.items() if claim.pods or state.stopped]
+        is_wanted = is_wanted or is_still_wanted(name, dict(situation.declared.instances), used)
         return name in known and (is_wanted or not intact)
 
     records = {name: record for name in intact if (record := inventory.claims[name].record)}

@@ -10,7 +10,7 @@ from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.failover.definition.objects import secret_name
 from tests.federations.simulated.data_applications import in_namespace, stateful_set
 from tests.federations.simulated.data_sites import CLAIM, FEDERATION, NAME, NAMESPACE
-from tests.federations.simulated.generator.changes import backups, operate_on_data
+from tests.federations.simulated.generator.changes import operate_on_data
 from tests.federations.simulated.generator.ledger import numbers_of
 from tests.federations.simulated.generator.world import LASTING, WRONG_CLOCK, World
 from tests.federations.simulated.windows import Window
@@ -198,9 +198,6 @@ async def replace_claim(world: World, place: str, name: str, then: str) -> None:
 
 
 async def lose_volume(world: World) -> None:
-    """A backup that finds neither an operator's claim nor its Pod takes that for a scale-down, as the manual says."""
-    origin = world.story.status["origin"]
-    await world.until(lambda: origin in backups(world).values(), 30 * world.shape.has_operator)
     await replace_claim(world, "owner", CLAIM, "nothing")
 
 

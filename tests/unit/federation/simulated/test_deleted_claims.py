@@ -6,7 +6,8 @@ from unittest import mock
 
 import pytest
 
-from cluster.api.resources import DEPLOYMENTS, NAMESPACES
+from cluster.api.resources import DEPLOYMENTS, NAMESPACES, PODS
+from cluster.backups.history.lines import last_reported
 from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import name_of
 from federation.errors import FederateError
@@ -21,7 +22,7 @@ from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import NAMES
 from tests.federations.simulated.data_scenarios import scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
-from tests.federations.simulated.data_workloads import DATABASES
+from tests.federations.simulated.data_workloads import DATABASES, Workloads
 from tests.long_runs import long_run
 
 WITH_CLAIM = (manifests.claim(CLAIM), manifests.deployment(NAME, claims=[CLAIM]))
@@ -221,6 +222,49 @@ async def test_an_undo_fails_if_a_switchover_overtakes_it(app, before):
     await undo(app)
     await app.until(lambda _: app.writers() == ["east"])
     assert_has_every_write(app, app.east)
+
+
+@protected(*WITH_BOTH)
+async def test_a_switchover_that_overtakes_the_objects_of_an_undo_starts_nothing_on_empty_claims(app, before):
+    async def create_late(restoring):
+        if not switched:
+            switched.append(await app.operate("Restore", to="west"))
+        return await create(restoring)
+
+    create, switched = Restoring.restore_objects, []
+    await delete(app, (STATEFUL_SETS, NAME))
+    with (
+        mock.patch.object(Restoring, "restore_objects", autospec=True, side_effect=create_late),
+        mock.patch("federation.failover.deletions.steps.ATTEMPT_TIMEOUT", 600),
+        pytest.raises(FederateError) as refusal,
+    ):
+        await undo(app)
+
+    await asyncio.sleep(60)
+    assert f"claim {CLAIM} has stayed in east" in refusal.value.why
+    assert (app.writers(), app.west.claim(CLAIM)) == ([], None)
+    await app.operate("Restore", to="east", waive=["AllClaims"])
+    await undo(app)
+    await app.until(lambda _: app.writers() == ["east"])
+    assert_has_every_write(app, app.east)
+
+
+@protected(manifests.database(NAME, 2))
+async def test_an_operators_absent_claim_keeps_its_backup_until_the_resource_asks_for_fewer(app, before):
+    async def saved_after_a_backup():
+        await asyncio.sleep(70)
+        schedule = app.east.member.get(SCHEDULES, app.history.schedule, NAMESPACE)
+        return last_reported(schedule["status"])["claims"]
+
+    second = f"data-{NAME}-1"
+    with mock.patch.object(Workloads, "_operate", return_value={}):  # the operator is down
+        app.east.nodes.delete(PODS, app.east.member.get(PODS, f"{NAME}-1", NAMESPACE))
+        app.east.nodes.delete(CLAIMS, app.east.claim(second))
+        assert await saved_after_a_backup() == [CLAIM, second]
+        assert app.east.claim(second) is None
+        await app.tenant.patch(DATABASES, NAME, {"spec": {"instances": 1}}, namespace=NAMESPACE, patch_type="merge")
+        assert await saved_after_a_backup() == [CLAIM]
+    await app.protected()
 
 
 @long_run

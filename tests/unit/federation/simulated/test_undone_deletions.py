@@ -251,7 +251,7 @@ async def test_discarding_frees_the_volumes_even_of_a_member_that_was_away(app, 
 
 
 @protected()
-async def test_only_a_new_policy_keeps_deletions_and_a_rejected_deletion_is_forgotten(app, before):
+async def test_a_policy_of_any_age_keeps_deletions_and_a_rejected_deletion_is_forgotten(app, before):
     async def without_field(priority):
         patch = {"spec": {"priority": priority, "failover": {"data": {"keepDeletedSeconds": None}}}}
         policy = await app.tenant.patch(PROPAGATION_POLICIES, NAME, patch, namespace=NAMESPACE)
@@ -268,16 +268,15 @@ async def test_only_a_new_policy_keeps_deletions_and_a_rejected_deletion_is_forg
         earlier_release.setattr(KeptDeletions, "mutate", Plugin.mutate)
         await app.history.stack.stop()
         await app.history.stack.start_apiserver()
-        await without_field(2)
+        assert await without_field(2) is None
     await app.history.stack.stop()
     await app.history.stack.start_apiserver()
     await app.history.stack.start_manager()
-    assert await without_field(3) is None
 
-    assert "keepDeletedSeconds" in (await app.held_by("DeletionNotKept"))["message"]
     await delete_namespace(app, app.east)
-    await until(lambda: not app.east.volumes(), "the volumes are reclaimed")
-    assert await kept_secrets(app) == []
+    await asyncio.sleep(60)
+    assert len(await list_deletions(app.api)) == 1
+    assert app.east.volumes()
 
 
 @protected()
