@@ -119,7 +119,7 @@ class PlacementController:
         self.related = RelatedObjects(sources.templates, sources.rules)
         self.colocation = Colocation(sources.templates, self.store)
         operations = OperationIndex(sources.operations)
-        self.volumes = VolumeFinder(self.template, self.related, self.store, self.fleet, operations, self.queue.add)
+        self.volumes = VolumeFinder(sources.templates, self.related, self.store, self.fleet, operations, self.queue.add)
         extensions = ExtensionIndex(sources.templates)
         self.roles = RoleFinder(
             sources.templates, self.store, self.dependencies, self.related, self.volumes, extensions, clock

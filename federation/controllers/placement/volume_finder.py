@@ -1,6 +1,6 @@
 """Finds where the data of a workload's claims is, from its own Placement and from those that share the claims."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -11,14 +11,17 @@ from federation.caches.effective_policy import leaves_data, rebalance_request
 from federation.caches.fleet import Fleet
 from federation.caches.operation_index import OperationIndex
 from federation.caches.placement_store import PlacementStore
+from federation.caches.templates import Templates
 from federation.controllers.placement.related_objects import RelatedObjects
 from federation.failover.applications.data import with_created_only
+from federation.failover.inventory.patterns import as_pattern
 from federation.placement.record import Record, record_of
+from federation.placement.status.conditions import number
 from federation.placement.template_info import TemplateInfo
-from federation.placement.volumes.homes import Home, Volumes, whole
+from federation.placement.volumes.homes import Home, Volumes, are_by_ordinal, whole, with_idle_ordinals, within
 from federation.placement.volumes.running import running_homes
 from federation.placement.volumes.staying import VolumeInput
-from federation.placement.volumes.usage import CLAIM, Usage, usage_of
+from federation.placement.volumes.usage import CLAIM, OF_OPERATOR, Usage, usage_of
 from federation.placement.volumes.waits import title_of
 from federation.placement.workloads import JOB, group_kind
 
@@ -27,7 +30,8 @@ class _Use(NamedTuple):
     """One workload's use of a claim."""
 
     homes: tuple[Home, ...]
-    is_protected: bool
+    is_decisive: bool
+    """The claim moves with this workload: it is protected, or it is the StatefulSet that has created the claim."""
 
 
 class VolumeFinder:
@@ -35,21 +39,21 @@ class VolumeFinder:
 
     def __init__(
         self,
-        template: Callable[[Ref], Object | None],
+        templates: Templates,
         related: RelatedObjects,
         store: PlacementStore,
         fleet: Fleet,
         operations: OperationIndex,
         enqueue: Callable[[Ref], None],
     ) -> None:
-        self._template, self._related, self._store, self._fleet = template, related, store, fleet
+        self._templates, self._related, self._store, self._fleet = templates, related, store, fleet
         self._operations, self._enqueue = operations, enqueue
-        self._uses: dict[Ref, dict[Ref, _Use]] = {}
-        """The users of each claim."""
+        self._uses: dict[str, dict[Ref, dict[Ref, _Use]]] = {}
+        """By namespace: the users of each claim, and the StatefulSet of each pattern such as `data-db-*`."""
         self._decided: dict[Ref, tuple[tuple[str, ...], _Use]] = {}
 
     def usage(self, ref: Ref) -> Usage:
-        template = self._template(ref)
+        template = self._templates.get(ref)
         if template is None:
             return Usage()
         return usage_of(template, ((each.kind, each.name) for each in self._related.references(ref, template)))
@@ -60,10 +64,12 @@ class VolumeFinder:
         if not usage.claims:
             return None
         claims = {name: Ref(*CLAIM, ref.namespace, name) for name in usage.named}
-        others = {user: use for claim in claims.values() for user, use in self._others(claim, ref).items()}
+        others = {user: use for claim in claims.values() for user, use in self._users(claim, ref).items()}
         known = self._known(info.before or info.stored, usage, info)
-        if protected := whole(home for use in others.values() if use.is_protected for home in use.homes):
-            known = replace(known, claims=usage.claims, homes=protected)  # their failover takes the claims along
+        if decisive := whole(home for use in others.values() if use.is_decisive for home in use.homes):
+            known = replace(known, claims=usage.claims, homes=decisive)
+        elif not known.homes and (filled := self._filled_ordinals(ref, usage)):
+            known = Volumes(usage.claims, filled)
         left = info.before.left_volumes if info.before is not None else ()
         moved_to = self._moved_to(ref)
         return VolumeInput(
@@ -98,31 +104,60 @@ class VolumeFinder:
                 homes = whole([Home(record.follows.cluster)] if record.follows.cluster else [])
             else:
                 homes = (record.volumes or Volumes(homes=running_homes(record, self._uids()))).homes
-            named = usage.named if record.volumes is None else record.volumes.claims
-            claims = tuple(name for name in usage.named if name in named)
+            recorded = usage.claims if record.volumes is None else record.volumes.claims
+            claims = tuple(name for name in usage.claims if name in recorded and name != OF_OPERATOR)
             new = self._decided[ref] = claims, _Use(homes, record.follows is not None)
         if old == new:
             return
         for name in {*(old[0] if old else ()), *(new[0] if new else ())}:
             claim = Ref(*CLAIM, ref.namespace, name)
             users = self._others(claim, ref)
-            for affected in (claim, *users):
-                self._enqueue(affected)
-            self._uses[claim] = users | ({ref: new[1]} if new and name in new[0] else {})
-            if not self._uses[claim]:
-                del self._uses[claim]
+            for mounted in self._ordinal_claims(ref.namespace, [name]) if name.endswith("*") else (claim,):
+                for affected in (mounted, *self._others(mounted, ref)):
+                    self._enqueue(affected)
+            uses = self._uses.setdefault(ref.namespace, {})
+            uses[claim] = users | ({ref: new[1]} if new and name in new[0] else {})
+            if not uses[claim]:
+                del uses[claim]
+            if not uses:
+                del self._uses[ref.namespace]
         for autoscaler in self._related.autoscalers_of(ref):
             self._enqueue(autoscaler)
 
     def _others(self, claim: Ref, user: Ref | None) -> dict[Ref, _Use]:
-        return {other: use for other, use in self._uses.get(claim, {}).items() if other != user}
+        return {
+            other: use for other, use in self._uses.get(claim.namespace, {}).get(claim, {}).items() if other != user
+        }
+
+    def _users(self, claim: Ref, user: Ref | None) -> dict[Ref, _Use]:
+        """Return the other workloads that mount the claim, and the StatefulSet whose Pod has it."""
+        uses, pattern = self._others(claim, user), as_pattern(claim.name)
+        for owner, use in self._others(claim._replace(name=pattern), user).items() if pattern != claim.name else ():
+            ordinal = _ordinal(claim)
+            homes = within(use.homes, range(ordinal, ordinal + 1)) if are_by_ordinal(use.homes) else use.homes
+            uses[owner] = _Use(tuple(homes), is_decisive=True)
+        return uses
+
+    def _ordinal_claims(self, namespace: str, patterns: Collection[str]) -> list[Ref]:
+        """Return the claims with these patterns that have a template, or that a workload mounts by name."""
+        known = {*map(ref_of, self._templates.list_kind(*CLAIM, namespace)), *self._uses.get(namespace, ())}
+        return sorted(claim for claim in known if as_pattern(claim.name) in patterns and claim.name not in patterns)
+
+    def _filled_ordinals(self, ref: Ref, usage: Usage) -> tuple[Home, ...]:
+        """Return where other workloads have filled the claims of a new StatefulSet, for example from a dump."""
+        filled = {
+            _ordinal(claim): homes[0]
+            for claim in (self._ordinal_claims(ref.namespace, usage.own) if usage.own else ())
+            if (homes := self._homes(claim, ref))
+        }
+        return with_idle_ordinals([home.with_ordinals(range(at, at + 1)) for at, home in filled.items()], ())
 
     def _homes(self, claim: Ref, user: Ref | None) -> tuple[Home, ...]:
         """A Job stays where it ran, also when the data moves on, so it counts last."""
-        uses, stored = self._others(claim, user), self._store.get(claim)
+        uses, stored = self._users(claim, user), self._store.get(claim)
         recorded = record_of(stored).volumes if stored is not None else None
         return (
-            whole(home for use in uses.values() if use.is_protected for home in use.homes)
+            whole(home for use in uses.values() if use.is_decisive for home in use.homes)
             or whole(home for other, use in uses.items() if other[:2] != JOB for home in use.homes)
             or (recorded.homes if recorded is not None else ())
             or whole(home for use in uses.values() for home in use.homes)
@@ -142,6 +177,10 @@ class VolumeFinder:
         is_changed = record.generation != info.template["metadata"].get("generation")
         if is_changed and not usage.own and group_kind(info.template) != JOB:
             return Volumes()
+        if not usage.own and any(copy.replicas for copy in record.evicting):
+            # A replacement that is not ready has served no requests.
+            serving = {name for name, report in info.reports.items() if number(report.status, "readyReplicas")}
+            record = replace(record, clusters=tuple(each for each in record.clusters if each.cluster in serving))
         homes = running_homes(with_created_only(record, info.reports) if record.suspended else record, self._uids())
         return Volumes(usage.claims, homes if usage.own else whole(homes))
 
@@ -150,6 +189,10 @@ class VolumeFinder:
         orders = (each for operation in operations for each in operation.status.order.handed_over)
         own = (each for each in orders if (each.group, each.kind, each.name) == (ref.group, ref.kind, ref.name))
         return {name for each in own for name in each.clusters}
+
+
+def _ordinal(claim: Ref) -> int:
+    return int(claim.name.rpartition("-")[2])
 
 
 def _gives_up_data(info: TemplateInfo) -> bool:

@@ -257,6 +257,24 @@ async def test_workloads_that_share_a_claim_and_their_autoscaler_run_in_one_clus
     assert await sites.waits() == []
 
 
+async def test_a_stateful_set_and_another_user_of_one_of_its_claims_meet_whichever_comes_first(sites):
+    pin = policy("import", "Deployment", "apps/v1", {}, select={"name": "import"})
+    for home in ("east", "west"):
+        await sites.client.apply(
+            PROPAGATION_POLICIES, {**pin, "spec": {**pin["spec"], "placement": only(home)}}, field_manager="test"
+        )
+        await sites.create_wiki(1, "import", claim=f"data-{home}-0")
+        await sites.client.delete(resources.DEPLOYMENTS, "import", namespace="default")
+        await sites.client.create(SETS, stateful_set(home, 1))
+        assert await sites.runs(DB._replace(name=home)) == {home: 1}
+
+    for home, [ordinal] in (await sites.create_db(2)).items():
+        reader = deployment(f"reader-{ordinal}", 2, volumes=mounting(f"data-db-{ordinal}"))
+        await sites.client.create(resources.DEPLOYMENTS, reader)
+        assert await sites.runs(deployment_ref(f"reader-{ordinal}")) == {home: 2}
+    assert await sites.waits() == []
+
+
 async def test_a_workload_is_not_updated_to_mount_a_claim_whose_data_is_elsewhere(sites):
     for name, home in (("wiki", "east"), ("import", "west")):
         pin = policy(name, "Deployment", "apps/v1", only(home), select={"name": name})
