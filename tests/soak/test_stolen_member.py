@@ -14,6 +14,7 @@ from cluster.client.kubeconfig import ClientConfig, load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ServiceUnavailable, Unauthorized
 from cluster.snapshots.s3 import new_client
+from federation.placement.secret_uses import NEEDED_IN
 from tests.machines.conftest import BIN, Done, Kubectl, Operator, operator as operator, run, run_runbook
 from tests.released_restic import released_restic
 from tests.s3_server import ACCESS, BUCKET, SECOND_KEYS
@@ -55,6 +56,7 @@ def test_nothing_that_the_member_had_opens_anything_new(guestbook: Guestbook, tm
     east, west, federation = guestbook.east, guestbook.west, guestbook.federation
     guestbook.deploy()
     federation.kubectl("create", "secret", "generic", "dns", "--from-literal=token=old", IN_NAMESPACE)
+    federation.kubectl("annotate", "secret", "dns", f"{NEEDED_IN}={east.name},{west.name}", IN_NAMESPACE)
     guestbook.terminal.follow(PAGE, "Sign the guestbook")
     guestbook.wait_for_new_backup()
     stolen, certificate, logins = values(east, "repository"), values(east, "web-tls"), logins_of(east)

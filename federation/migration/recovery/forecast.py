@@ -96,6 +96,7 @@ def _planned(
     usage = usage_of(template, ((each.kind, each.name) for each in dependencies_of(template)))
     if usage.claims and policy.volumes == CURRENT and not policy.failover.replicates(template):
         return set(comparison.running)
+    planned = {assignment.cluster for assignment in plan(template, members.values(), policy, plan_input).assignments}
     if is_secret and own is None and not policy.key and not _may_have_readers(comparison.ref, running):
-        return {*(needed_in(template) & members.keys()), *comparison.running}
-    return {assignment.cluster for assignment in plan(template, members.values(), policy, plan_input).assignments}
+        return planned & {*needed_in(template), *comparison.running}
+    return planned

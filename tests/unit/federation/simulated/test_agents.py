@@ -20,6 +20,7 @@ from federation.controllers.member_sync.deletion_brake import CONFIRM
 from federation.host import members
 from federation.membership.health import UNREACHABLE_AFTER
 from federation.membership.member_clients import tunnel_config
+from federation.placement.secret_uses import NEEDED_IN
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities
 from tests.federations.simulated.installed import agent
@@ -70,7 +71,9 @@ async def test_agent_bootstraps_reports_facts_and_propagates_until_it_stops(inst
         system = await member.get(NAMESPACES, "kube-system")
         assert (await federation.get(CLUSTERS, "one"))["spec"]["uid"] == system["metadata"]["uid"]
 
-        await federation.put(config_map("settings", color="blue"), secret("password", "one"))
+        await federation.put(
+            config_map("settings", color="blue"), secret("password", "one", annotations={NEEDED_IN: "one"})
+        )
         await until_equal(lambda: field(member, CONFIG_MAPS, "settings", "data"), {"color": "blue"})
         await until_equal(lambda: field(member, SECRETS, "password", "data"), {"word": "b25l"})
         await federation.patch(SECRETS, "password", {"stringData": {"word": "two"}})

@@ -12,6 +12,7 @@ from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
+from federation.placement.secret_uses import NEEDED_IN
 from tests.integration.federation.members import config_map, deployment
 from tests.waiting import until_passes
 
@@ -95,7 +96,8 @@ async def test_each_kind_is_propagated_restored_and_deleted_with_its_namespace(
     await federation.create(NAMESPACES, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": SPACE}})
     wanted: list[tuple[Resource, str]] = []
     for api_version, kind, body in KINDS:
-        metadata = {"name": kind.lower(), "namespace": SPACE}
+        annotations = {NEEDED_IN: ",".join(members)} if kind == "Secret" else {}
+        metadata = {"name": kind.lower(), "namespace": SPACE, "annotations": annotations}
         await federation.create(
             resource_of(api_version, kind), {"apiVersion": api_version, "kind": kind, "metadata": metadata, **body}
         )

@@ -8,6 +8,7 @@ from cluster.client.rest import ApiClient
 from federation.migration.recovery.forecast import forecast
 from federation.migration.recovery.run import adopt
 from federation.migration.recovery.survey import survey
+from federation.placement.secret_uses import NEEDED_IN
 from federation.placement.tenancy.allowed_clusters import NAMES as ALLOWED
 from tests.federations.simulated.objects import Objects
 from tests.federations.simulated.stack import running_stack
@@ -24,7 +25,11 @@ async def test_an_adopted_secret_reaches_no_new_member(tmp_path):
         await stack.back_up()
         await api.put(
             {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "bank", "annotations": {ALLOWED: "east"}}},
-            {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "key"}},
+            {
+                "apiVersion": "v1",
+                "kind": "Secret",
+                "metadata": {"name": "key", "annotations": {NEEDED_IN: "east,west"}},
+            },
             deployment("web", "bank", replicas=2),
         )
         await asyncio.sleep(CALM)

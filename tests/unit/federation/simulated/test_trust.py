@@ -22,6 +22,7 @@ from federation.membership.leave import expel
 from federation.migration.exposure import list_exposed, renew_certificates
 from federation.migration.recovery.privileges import privileged_adoptions
 from federation.migration.recovery.survey import survey
+from federation.placement.secret_uses import NEEDED_IN
 from federation.placement.tenancy.allowed_clusters import NAMES as ALLOWED
 from tests.fakes.certificate_objects import secure_ingress
 from tests.federations.simulated.objects import Objects
@@ -37,7 +38,9 @@ STANDBY = {"clusterAffinities": [{"affinityName": name, "clusterNames": [name]} 
 
 
 def secret(name, labels=None, **values):
-    metadata = {"name": name, "labels": labels or {}, "annotations": {RENEWAL_TIME: "2099-01-01T00:00:00Z"}}
+    """Every member asks for it, which decides only for one that is neither a certificate nor a repository's key."""
+    annotations = {RENEWAL_TIME: "2099-01-01T00:00:00Z", NEEDED_IN: ",".join(NAMES)}
+    metadata = {"name": name, "labels": labels or {}, "annotations": annotations}
     return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": values}
 
 
