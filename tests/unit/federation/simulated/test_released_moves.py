@@ -17,6 +17,7 @@ from cluster.backups import restic
 from cluster.backups.kinds import SCHEDULES
 from cluster.backups.selection import list_all
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.controllers.placement.volume_finder import VolumeFinder
 from federation.errors import FederateError
 from federation.failover.records.requests import MOVING, STOPPED_IN
 from tests.federations.simulated.moved_database import OTHER, SETS, Killed, install, running_sites
@@ -95,6 +96,8 @@ async def released_command(released, sites, what, route, point):
         exits.enter_context(mock.patch.multiple(released.restic, **stand_in))
         exits.enter_context(mock.patch.object(journal, "write", write_and_die))
         exits.enter_context(mock.patch.object(released.objects.FederatedObjects, "pause_failover", pause_failover))
+        # That release's controller placed a workload wherever its policy said.
+        exits.enter_context(mock.patch.object(VolumeFinder, "_moved_to", return_value=set(route)))
         exits.enter_context(pytest.raises(Killed))
         request = released.record.Request(*route, sites.namespace, with_data=True, **what)
         transfer = released.transfer.Transfer(sites.folder)
