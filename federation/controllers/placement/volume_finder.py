@@ -90,6 +90,10 @@ class VolumeFinder:
     def homes_of(self, workload: Ref) -> tuple[Home, ...]:
         return self._decided[workload][1].homes if workload in self._decided else ()
 
+    def has_choice(self, info: TemplateInfo) -> bool:
+        """Return whether the first plan of a new workload chooses among several clusters for its data."""
+        return len(self._fleet.members) > 1 and (new := self.of(info)) is not None and not new.shared
+
     def is_awaited(self, claim: Ref, workloads: Iterable[Object]) -> bool:
         """Return whether a workload that mounts the claim is about to be placed."""
         unplaced = (ref for ref in map(ref_of, workloads) if self._store.get(ref) is None)

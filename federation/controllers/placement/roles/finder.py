@@ -63,7 +63,7 @@ class RoleFinder:
             seconds = 0.0 if info.policy.key or any(self._dependencies.clusters(info.ref)) else CLAIM_WAIT
             if seconds and self._volumes.is_awaited(info.ref, self._servers(info.ref.namespace)):
                 seconds += POLICY_WAIT
-        elif info.stored is None and not info.policy.key and (new := self._volumes.of(info)) and not new.shared:
+        elif info.stored is None and not info.policy.key and self._volumes.has_choice(info):
             seconds = POLICY_WAIT
         elif info.before is None and group_kind(info.template) == JOB and releases.is_hook(info.template):
             seconds = HOOK_WAIT
