@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
 from cluster.api import resources
+from cluster.api.pod_security import ALLOW_PRIVILEGED, ENFORCE, level_of
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.machinery.objects import labels_of
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.service_account_key import PUBLIC_FILE
 from cluster.wording import printable
@@ -27,7 +27,7 @@ from provisioner.actions.admin_client import admin_client
 from provisioner.actions.denied_ingresses import Denied, read_denied_ingresses
 from provisioner.actions.describe import current_inventory, describe_record, with_waiting_members
 from provisioner.actions.upgrade.closures import Closure, closed_ingresses, closed_load_balancers
-from provisioner.actions.upgrade.exceptions import ENFORCE, Usage, needed_exceptions, privileged_namespaces
+from provisioner.actions.upgrade.exceptions import Usage, needed_exceptions, privileged_namespaces
 from provisioner.actions.upgrade.usage import read_usage
 from provisioner.bundle.build import builds_of_release
 from provisioner.bundle.model import Bundle
@@ -84,16 +84,15 @@ class DefaultsChange:
         builder.add(Action("defaults", what, changes=self.changes), Step(self._store, self._is_stored))
 
     async def _label(self, namespace: str) -> None:
-        change = {"metadata": {"labels": {ENFORCE: "privileged"}}}
         try:
-            await self.client.patch(resources.NAMESPACES, namespace, change, patch_type="merge")
+            await self.client.patch(resources.NAMESPACES, namespace, ALLOW_PRIVILEGED, patch_type="merge")
         except ApiError as error:
             next_step = f"Give it the label {ENFORCE} yourself, then run again."
             raise ProvisionError(f"cannot label namespace {namespace}", why=str(error), next_step=next_step) from error
 
     async def _is_labelled(self, namespace: str) -> bool:
         found = await get_or_none(self.client, resources.NAMESPACES, namespace)
-        return found is None or ENFORCE in labels_of(found)
+        return found is None or bool(level_of(found))
 
     async def _remove_unused_certificates(self) -> None:
         remove_unused_certificates(self.run.spec, self.run.home.pki)

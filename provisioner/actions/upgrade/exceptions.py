@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from cluster.api.ingress_classes import is_managed_ingress
 from cluster.api.ingress_names import reservation_key, reserved_for
+from cluster.api.pod_security import level_of
 from cluster.api.validation.pods.security_standards import violations
 from cluster.backups.kinds import SESSION
 from cluster.backups.workloads import pod_of
@@ -17,7 +18,6 @@ from inventory.hardening.policy import POD_PIDS_LIMIT, policy_of
 from inventory.model import ClusterSpec
 from inventory.settings.control_plane import feature_gates_of, pod_security_of
 
-ENFORCE = "pod-security.kubernetes.io/enforce"
 _IMPERSONATION, _AUDIENCES = "ConstrainedImpersonation", "ServiceAccountNodeAudienceRestriction"
 
 
@@ -55,7 +55,7 @@ def privileged_namespaces(before: ClusterSpec, after: ClusterSpec, usage: Usage)
     if new is None or new.enforce == (old.enforce if old else "privileged"):
         return {}
     open_to_all = {"kube-system", *new.exempt_namespaces}
-    unlabelled = {name_of(obj) for obj in usage.of_kind("Namespace") if ENFORCE not in labels_of(obj)} - open_to_all
+    unlabelled = {name_of(obj) for obj in usage.of_kind("Namespace") if not level_of(obj)} - open_to_all
     reasons: dict[str, str] = {}
     for obj in sorted(filter(_may_start_pods, usage.objects), key=lambda obj: (_is_owned(obj), key_of(obj))):
         pod, namespace = pod_of(obj) or {}, key_of(obj).namespace

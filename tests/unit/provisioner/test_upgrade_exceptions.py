@@ -4,12 +4,13 @@ import socket
 
 import pytest
 
+from cluster.api.pod_security import ENFORCE
 from cluster.backups.kinds import SESSION
 from inventory.kept import with_kept_settings, without_overridden
 from inventory.kept_model import KeptSettings
 from inventory.load import load_cluster
 from provisioner.actions.upgrade.closures import closed_load_balancers
-from provisioner.actions.upgrade.exceptions import ENFORCE, Usage, needed_exceptions, privileged_namespaces
+from provisioner.actions.upgrade.exceptions import Usage, needed_exceptions, privileged_namespaces
 from provisioner.actions.upgrade.usage import outside_clients, translated_nodes
 from tests.earlier_defaults import FIRST, OF_0_6
 
