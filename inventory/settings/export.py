@@ -85,7 +85,7 @@ def settings_variable(
             "runtimes": containerd.runtime_tables(host, cgroup_driver) if is_node else "",
             "logins": locate(containerd.REGISTRY_LOGINS) if has_logins else "",
         },
-        "kubelet": {name: json.dumps(value) for name, value in _kubelet_fields(host).items() if is_node},
+        "kubelet": {name: json.dumps(value) for name, value in _kubelet_fields(spec, host).items() if is_node},
         "sysctls": dict(host.settings.sysctls),
         "mounts": bind_mounts(host),
     }
@@ -107,7 +107,7 @@ def bind_mounts(host: HostSpec) -> dict[str, str]:
     }
 
 
-def _kubelet_fields(host: HostSpec) -> dict[str, Any]:
+def _kubelet_fields(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
     fields: dict[str, Any] = {VERIFICATION_POLICY: KUBELET[VERIFICATION_POLICY].default, **host.settings.kubelet}
     for name, own_default in _UNLIKE_UPSTREAM.items():
         if fields.setdefault(name, KUBELET[name].default) == own_default:
@@ -117,7 +117,8 @@ def _kubelet_fields(host: HostSpec) -> dict[str, Any]:
     elif fields[VERIFICATION_POLICY] in ("AlwaysVerify", ALLOWLISTED):
         # No registry has the release's images, so they cannot be verified.
         fields |= {VERIFICATION_POLICY: ALLOWLISTED, ALLOWLIST: [*fields.get(ALLOWLIST, ()), "hanse.local/*"]}
-    return fields
+    # Sorted, so that stating a default does not change the file. Before the upgrade, the file must stay as it is.
+    return fields if spec.kept.awaits_upgrade else dict(sorted(fields.items()))
 
 
 def _flags(spec: ClusterSpec, host: HostSpec) -> dict[str, Mapping[str, str]]:

@@ -52,6 +52,13 @@ def test_the_level_privileged_needs_no_configuration() -> None:
     assert not any("admission-control-config-file" in flag for flag in settings["flags"]["apiserver"])
 
 
+def test_stating_the_kubelets_defaults_does_not_reorder_its_file() -> None:
+    own = "systemReserved: {cpu: 100m}, cpuManagerPolicy: none"
+    stated = settings_of_host(f"kubelet: {{seccompDefault: true, shutdownGracePeriod: 60s, {own}}}")
+
+    assert list(stated["kubelet"].items()) == list(settings_of_host(f"kubelet: {{{own}}}")["kubelet"].items())
+
+
 def test_own_admission_file_does_not_remove_the_level() -> None:
     settings = settings_of_host("control_plane: {extra_args: {apiserver: {admission-control-config-file: /own.yaml}}}")
     flags = [flag.strip('"') for flag in settings["flags"]["apiserver"] if "config-file" in flag]
