@@ -108,7 +108,8 @@ def _is_harmless(words: Sequence[str], block: str) -> bool:
             return _PREFLIGHT.match(block) is not None
         case ["return", "301" | "302" | "307" | "308", _]:
             return bool(_PLAIN_HTTP.match(block) or _WWW.match(block))
-    return _HARMLESS.fullmatch(words[0]) is not None
+        case _:
+            return _HARMLESS.fullmatch(words[0]) is not None
 
 
 def _replaced_headers(words: Sequence[str]) -> Iterator[str]:
