@@ -138,7 +138,8 @@ def _copying(plan: Plan, claim: ClaimPlan, is_converted: bool) -> str:
     if (consistency := spec.get("consistency")) in _CONSISTENCY:
         return f"{backed_up}, {_CONSISTENCY[consistency]}"
     if consistency == "Hooks" or (claim.problem and not is_converted):
-        return f"{backed_up}, file by file, so the namespace is AtRisk if they change meanwhile (see --consistency)"
+        risk = "a database may not start from it, and the namespace is AtRisk (see --consistency)"
+        return f"{backed_up}, file by file; if they change meanwhile, {risk}"
     return f"{backed_up}, at one instant"
 
 
