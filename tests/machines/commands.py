@@ -52,6 +52,7 @@ NOT_IN_A_MEMBER = {
     "it needs a cloud, and does what `nodes add` and `nodes remove` do": (
         "pools add", "pools autoscale", "pools remove", "pools scale", "pools update",
     ),
+    "it changes only a copy in another namespace": ("backup release",),
     "it only runs other commands": ("runbook run",),
 }  # fmt: skip
 """The other commands of `provision`, by reason."""

@@ -166,7 +166,8 @@ def test_a_copy_cannot_act_as_the_original_until_it_is_released(database, cluste
     assert copy.get("service", "web")["spec"]["type"] == "ClusterIP"
     assert hold["release"] in cluster.provision("status", NAME).out
 
-    assert cluster.provision(*hold["release"].split()[1:]).code == 0
+    options = hold["release"].removeprefix("provision backup release ").split()
+    assert cluster.provision("backup", "release", *options).code == 0
 
     eventually(lambda: all(reaches(*target) for target in outside), "the copy is open", timeout=60)
     assert not copy.get("cronjob", "mail")["spec"]["suspend"]
