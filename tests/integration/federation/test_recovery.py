@@ -224,7 +224,7 @@ def test_evicted_claim_keeps_its_volume_is_listed_and_is_reused(prod, east, west
 
     prod.join("east", east)
     prod.join("west", west)
-    prod.api.create_yaml(WIKI)
+    prod.api.create_yaml(WIKI.replace("  placement:\n", "  placement:\n    volumes: AllowAny\n"))
     first = eventually(lambda: volume(east), "the claim is bound")
     prod.run("taint", "east", "maintenance:NoExecute")
     eventually(lambda: retained() == {("east", "pages", ""), ("east", "wiki", "")}, "the data stays")
