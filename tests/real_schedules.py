@@ -21,9 +21,9 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.poly1305 import Poly1305
 
 from cluster.api.resources import SECRETS
-from cluster.backups import restic, scans
-from cluster.backups.copy_pods import SCRATCH
 from cluster.client.pod_exec import STDERR
+from cluster.data.copies.pods.manifests import SCRATCH
+from cluster.data.copies.restic import process as restic, scans
 from tests import s3_server
 from tests.federations.simulated import data_restic
 from tests.federations.simulated.backup_sites import BackupSite, backup_sites

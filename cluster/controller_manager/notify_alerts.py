@@ -5,11 +5,11 @@ import asyncio
 import orjson
 
 from cluster.api.resources import NAMESPACES, NODES, SECRETS
-from cluster.backups.standby import survival
 from cluster.clock import utc_now
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.nodes.maintenance_window import WINDOW_KEY, window_informer
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
+from cluster.data.replicas import survival
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError
 from cluster.maintenance.alerts import interrupted_host, is_caused_by

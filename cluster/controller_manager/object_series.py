@@ -10,9 +10,9 @@ from typing import Any
 
 from cluster import prometheus_text
 from cluster.api import resources
-from cluster.backups.standby.survival import Verdict, local_claims, verdicts
 from cluster.clock import utc_now
 from cluster.controller_manager.context import SharedInformers
+from cluster.data.replicas.survival import Verdict, local_claims, verdicts
 from cluster.machinery.objects import Object, controller_of
 from cluster.machinery.quantity import Quantity
 from cluster.machinery.timestamps import parse_time

@@ -8,6 +8,9 @@ from collections.abc import Iterable, Sequence
 
 from cluster.machinery.objects import Object
 
+OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
+"""The taint with which an operator confirms that a node is switched off."""
+
 
 def tolerates(toleration: Object, taint: Object) -> bool:
     """Return whether the toleration matches the taint. An empty key or effect matches all."""

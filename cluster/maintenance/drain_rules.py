@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from cluster.api.node_terms import node_term
 from cluster.api.storage.matching import volume_reaches_node
-from cluster.backups.kinds import SESSION
+from cluster.data.kinds import SESSION
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Key, Object, controller_of, is_being_deleted, is_ready, key_of, labels_of, name_of
 from cluster.machinery.pod_claims import claim_keys

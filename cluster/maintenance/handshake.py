@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from cluster.api.resources import CONFIG_MAPS
 from cluster.client.rest import ApiClient
-from cluster.fencing import maintenance as announcements
+from cluster.data.leases import maintenance as announcements
 from cluster.machinery.objects import Object
 from cluster.maintenance.permission import NAME, NAMESPACE, REQUEST, Request, answer_in, request_in
 from cluster.maintenance.records import encode

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from cluster.backups.drills.isolation import is_drill_namespace
+from cluster.data.kinds import is_drill_namespace
 from cluster.machinery.objects import Object, annotations_of, is_ready, key_of, labels_of, name_of
 from cluster.maintenance.decoding import decode, text_in
 from cluster.maintenance.records import MAX_AGE, RELAYED, REPORT, Report

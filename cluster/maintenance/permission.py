@@ -9,7 +9,7 @@ from typing import Annotated
 
 import msgspec
 
-from cluster.fencing.maintenance import Announcement
+from cluster.data.leases.maintenance import Announcement
 from cluster.machinery.objects import Object, annotations_of
 from cluster.maintenance.decoding import decode, text_in
 

@@ -25,7 +25,7 @@ from cluster.client.certificate_requests import DeniedError
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
-from cluster.fencing.federation_trust import ANNOTATION, Trust
+from cluster.data.leases.federation_trust import ANNOTATION, Trust
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.authority import PkiError
 from cluster.pki.issue import KeyPair

@@ -18,8 +18,8 @@ from yarl import URL
 from cluster.apiserver import responses
 from cluster.apiserver.proxy import headers as proxied
 from cluster.apiserver.proxy.forwarding import ProxyOptions, Target, forward, new_session
-from cluster.backups import privileges
 from cluster.client.rest import ApiClient
+from cluster.data.applications.changes import privileges
 from cluster.machinery.status_errors import ApiError, ServiceUnavailable
 from cluster.net.proxy_connections import connector_through, http_proxy
 from federation.agent.login import USER_AGENT

@@ -1,7 +1,7 @@
 """Serves BackupSchedules as templates. A VolumeRestore acts once on one cluster's claims, so it is not served."""
 
 from cluster.api.custom_resource import established
-from cluster.backups.kinds import SCHEDULES, definitions
+from cluster.data.kinds import SCHEDULES, definitions
 from cluster.machinery.objects import Object, name_of
 
 

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.apiserver.requests import ObjectReader
+from cluster.data.applications.carrying.table import LOCAL
 from cluster.machinery.objects import Object
-from federation.placement.not_propagated import LOCAL
 
 CALLED = "federation.hanse.io/call-from-federation"
 """Annotation, "true" or "false", on a webhook configuration or APIService. It overrides the default."""

@@ -10,8 +10,8 @@ from cluster.apiserver.registry.services import ServiceStrategy
 from cluster.apiserver.registry.strategies import DriverStrategy
 from cluster.apiserver.registry.strategy import Undo
 from cluster.apiserver.registry.workload_strategies import Generational, JobStrategy
-from cluster.backups.carrying.rules import drop_unless_set
-from cluster.backups.carrying.table import NO_ADDRESS, NODE_PORT
+from cluster.data.applications.carrying.rules import drop_unless_set
+from cluster.data.applications.carrying.table import NO_ADDRESS, NODE_PORT
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.api import backup_schedules, cluster_profiles

@@ -2,11 +2,11 @@
 
 from collections.abc import Callable
 
-from cluster.backups.kinds import SCHEDULES
 from cluster.client.informer import Informer
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Object
+from federation.api.records.operation import Operation, Type, operation_of
 from federation.api.refs import Ref
-from federation.failover.records.operation import Operation, Type, operation_of
 
 
 class OperationIndex:

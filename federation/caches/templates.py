@@ -16,12 +16,12 @@ from enum import Enum
 from typing import Any, NamedTuple
 
 from cluster.api.resources import Resource
-from cluster.backups.carrying.rules import needs_managed_fields
-from cluster.backups.carrying.table import Way
-from cluster.backups.finished_jobs import is_finished_job
 from cluster.client.discovery import preferred_resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.data.applications.carrying.rules import needs_managed_fields
+from cluster.data.applications.carrying.table import Way
+from cluster.data.applications.finished_jobs import is_finished_job
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError

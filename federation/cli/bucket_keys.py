@@ -10,21 +10,21 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
-from cluster.backups.repository import CA, KEY_ID, SECRET_KEY, SESSION_TOKEN
+from cluster.data.repositories.repository import CA, KEY_ID, SECRET_KEY, SESSION_TOKEN
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, Forbidden, Invalid
 from cluster.wording import printable
+from federation.applications.command.keys import plan
+from federation.applications.command.keys.choice import bucket_at
+from federation.applications.command.keys.holders import DEFAULT, Holder, find, read_holders
+from federation.applications.command.keys.policy import policy_for
+from federation.applications.command.keys.reach import describe_keys
+from federation.applications.command.keys.replacement import KeyReplacer
+from federation.applications.command.keys.servers import identify, server_warnings
 from federation.cli.frame import FEDERATION, JSON, YES, confirm, format_columns, print_json, report_errors
 from federation.errors import FederateError, UnreachableError
 from federation.host import home as homes
 from federation.host.fleet import Fleet, fleet
-from federation.host.protection.keys import plan
-from federation.host.protection.keys.choice import bucket_at
-from federation.host.protection.keys.holders import DEFAULT, Holder, find, read_holders
-from federation.host.protection.keys.policy import policy_for
-from federation.host.protection.keys.reach import describe_keys
-from federation.host.protection.keys.replacement import KeyReplacer
-from federation.host.protection.keys.servers import identify, server_warnings
 
 T = TypeVar("T")
 _OF_CHANGES = ("names", "dry_run", "seconds", "sure", "as_json")

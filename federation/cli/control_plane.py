@@ -17,10 +17,10 @@ from cluster.machinery.status_errors import ApiError
 from cluster.problems import exit_code
 from cluster.shell_quoting import export_command
 from cluster.wording import pluralize
+from federation.applications.status.text import status_lines
 from federation.cli.frame import JSON, age, print_json, progress_printer, report_errors
 from federation.dns.providers.choose import PROVIDERS
 from federation.errors import FederateError, UnreachableError, WrongInputError
-from federation.failover.status.text import status_lines
 from federation.host import control_plane, home as homes, hosts as hosts_of_its_own, members
 from federation.host.acknowledge import acknowledge
 from federation.host.dashboard import login

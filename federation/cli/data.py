@@ -8,10 +8,14 @@ from typing import Any
 import click
 from rich.filesize import decimal
 
-from cluster.backups.times import parse_age, parse_time
 from cluster.clock import utc_now
+from cluster.data.backups.times import parse_age, parse_time
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import format_time
+from federation.api.records.operation import Safeguard
+from federation.api.records.state import DataState, Point
+from federation.applications.decisions.points import all_points
+from federation.applications.status.points import list_notes, point_fields
 from federation.cli.frame import (
     FEDERATION,
     JSON,
@@ -24,10 +28,6 @@ from federation.cli.frame import (
     report_errors,
 )
 from federation.errors import WrongInputError
-from federation.failover.choice.points import all_points
-from federation.failover.records.operation import Safeguard
-from federation.failover.records.state import DataState, Point
-from federation.failover.status.points import list_notes, point_fields
 from federation.host import home as homes
 from federation.host.control_plane import client
 from federation.host.data import group_lines, operate, pod_warnings, read_others, read_state, restore_lines

@@ -10,21 +10,21 @@ from typing import Any
 import click
 import yaml
 
-from cluster.backups.repository import CA
-from cluster.backups.times import parse_age
+from cluster.data.backups.times import parse_age
+from cluster.data.repositories.repository import CA
 from cluster.machinery.objects import Object
+from federation.applications.command.command import Protector
+from federation.applications.command.conversion import VolumeMoves
+from federation.applications.command.keys.choice import bucket_at
+from federation.applications.command.options import Options
+from federation.applications.command.plan import Federation
+from federation.applications.decisions.findings import Installation
+from federation.applications.description.settings import WARM_MINIMUM_LOSS
 from federation.cli.frame import FEDERATION, JSON, YES, confirm, print_json, report_errors
 from federation.errors import FederateError
-from federation.failover.choice.findings import Installation
-from federation.failover.definition.settings import WARM_MINIMUM_LOSS
 from federation.host import home as homes
 from federation.host.fleet import fleet
 from federation.host.lifecycle.choose import deployment_of
-from federation.host.protection.command import Protector
-from federation.host.protection.conversion import VolumeMoves
-from federation.host.protection.keys.choice import bucket_at
-from federation.host.protection.options import Options
-from federation.host.protection.plan import Federation
 from federation.host.repository_password import repository_password
 from federation.placement.waits import SHORTEST_RECOVERY
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import click
 
-from cluster.backups.errors import BackupError
 from cluster.cli_support.options import ASK_BECOME_PASS
+from cluster.data.errors import BackupError
 from cluster.machinery.status_errors import ApiError
 from cluster.waiting import Wait
 from federation.api.resources import CLUSTERS
@@ -27,11 +27,11 @@ from federation.host.fleet import Fleet, fleet
 from federation.host.lifecycle import backup_key, backups
 from federation.host.lifecycle.choose import deployment_of
 from federation.membership.ownership.mark import hold_of
-from federation.migration.recovery import run
-from federation.migration.recovery.forecast import Forecast, forecast
-from federation.migration.recovery.preferences import Preference, parse_preference
-from federation.migration.recovery.privileges import privileged_adoptions
-from federation.migration.recovery.survey import Survey, survey
+from federation.recovery import run
+from federation.recovery.forecast import Forecast, forecast
+from federation.recovery.preferences import Preference, parse_preference
+from federation.recovery.privileges import privileged_adoptions
+from federation.recovery.survey import Survey, survey
 
 RESUME_SECONDS, POLL_SECONDS = 30.0, 0.3
 _CONSEQUENCES = {

@@ -7,9 +7,9 @@ import click
 
 from cluster.clock import utc_now
 from cluster.wording import printable
+from federation.applications.operations.deletions.record import Deletion
 from federation.cli.frame import FEDERATION, JSON, YES, age, confirm, format_columns, print_json, report_errors
 from federation.errors import UnreachableError, WrongInputError
-from federation.failover.deletions.record import Deletion
 from federation.host import deletions, home as homes
 from federation.host.control_plane import client
 from federation.host.fleet import fleet

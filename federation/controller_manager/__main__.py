@@ -128,6 +128,7 @@ async def run_controllers(
 ) -> None:
     """Run all controllers until cancelled. `epoch` identifies this term as leader, if there is an election."""
     # Imported late because only the leader needs these modules.
+    from federation.applications.decisions.findings import Installation
     from federation.controller_manager.collect_dependents import DependentCollector
     from federation.controller_manager.default_roles import DefaultRoles
     from federation.controller_manager.maintenance.controller import MaintenanceController
@@ -140,7 +141,6 @@ async def run_controllers(
     from federation.controllers.import_services import ServiceImportController
     from federation.controllers.keep_remedies import ClusterRemedyController
     from federation.controllers.propagation import run_propagation
-    from federation.failover.choice.findings import Installation
     from federation.problems.reporter import ProblemReporter, silent_hosts
 
     members = ClusterStatusController(client, outages=outages)

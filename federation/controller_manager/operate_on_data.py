@@ -7,27 +7,27 @@ from pathlib import Path
 
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from federation.api.records.operation import Type
+from federation.applications.controller.applications import ApplicationController
+from federation.applications.controller.specs import SpecController
+from federation.applications.decisions.findings import Installation
+from federation.applications.members.access import Members
+from federation.applications.operations import previews
+from federation.applications.operations.context import Environment, OpenSteps
+from federation.applications.operations.continuing import promotion_slots
+from federation.applications.operations.controller import OperationController
+from federation.applications.operations.deletions import steps as undeleting
+from federation.applications.operations.deletions.controller import DeletionController
+from federation.applications.operations.moves import steps as moves
+from federation.applications.operations.steps import open_steps
+from federation.applications.standby.confirmations import Confirmations
+from federation.applications.standby.updates import WarmStandbys
+from federation.applications.state.data import ApplicationData
+from federation.applications.upkeep.heartbeats import HeartbeatWatch
+from federation.applications.upkeep.job import Tools
+from federation.applications.upkeep.liveness import renew_liveness_lease
+from federation.applications.upkeep.runner import Upkeep
 from federation.controllers.watch_members import ClusterStatusController
-from federation.failover.applications.data import ApplicationData
-from federation.failover.choice.findings import Installation
-from federation.failover.controller.applications import ApplicationController
-from federation.failover.controller.specs import SpecController
-from federation.failover.deletions import steps as undeleting
-from federation.failover.deletions.controller import DeletionController
-from federation.failover.members.access import Members
-from federation.failover.moves import steps as moves
-from federation.failover.operations import previews
-from federation.failover.operations.context import Environment, OpenSteps
-from federation.failover.operations.continuing import promotion_slots
-from federation.failover.operations.controller import OperationController
-from federation.failover.operations.steps import open_steps
-from federation.failover.records.operation import Type
-from federation.failover.standby.confirmations import Confirmations
-from federation.failover.standby.updates import WarmStandbys
-from federation.failover.upkeep.heartbeats import HeartbeatWatch
-from federation.failover.upkeep.job import Tools
-from federation.failover.upkeep.liveness import renew_liveness_lease
-from federation.failover.upkeep.runner import Upkeep
 
 CLOSE_SECONDS = 60.0
 """Seconds between the closing of clients whose member has left or has new credentials."""

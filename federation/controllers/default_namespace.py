@@ -14,7 +14,7 @@ from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.machinery.objects import Key, Object, labels_of, name_of
-from federation.failover.members.access import FAILURES, READ_TIMEOUT, Members, describe_failure
+from federation.applications.members.access import FAILURES, READ_TIMEOUT, Members, describe_failure
 from federation.membership.health import READY
 from federation.multicluster.member import phase_of
 from federation.placement.tenancy.allowed_clusters import may_use

@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine
 from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.fencing.timers import Timers
+from cluster.data.leases.timers import Timers
 from cluster.machinery.objects import Key
 from federation.api.resources import (
     CLUSTER_PROPAGATION_POLICIES,
@@ -16,6 +16,10 @@ from federation.api.resources import (
     PROTECTED_APPLICATIONS,
     SCALING_SCHEDULES,
 )
+from federation.applications.decisions.gate import Replacement, replacement_of
+from federation.applications.fencing.caches import schedule_ref
+from federation.applications.fencing.safeguards import Safeguards
+from federation.applications.state.data import ApplicationData
 from federation.caches.kind_rule_index import KindRuleIndex
 from federation.caches.policy_index import PolicyInformers
 from federation.caches.templates import MAX_BACKOFF, Templates
@@ -31,10 +35,6 @@ from federation.controllers.status.controller import StatusController
 from federation.controllers.status.history import RevisionHistory
 from federation.controllers.status.kind_rules import KindRuleStatuses
 from federation.controllers.watch_members import ClusterStatusController
-from federation.failover.applications.data import ApplicationData
-from federation.failover.choice.gate import Replacement, replacement_of
-from federation.failover.fencing.caches import schedule_ref
-from federation.failover.fencing.safeguards import Safeguards
 
 TemplateController = Callable[[Sources, ApplicationData], Coroutine[None, None, None]]
 DataController = Callable[[ApplicationData, Informer, Informer], Coroutine[None, None, None]]

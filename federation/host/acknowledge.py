@@ -4,15 +4,15 @@ import datetime as dt
 from collections.abc import Collection
 
 from cluster.api.resources import CONFIG_MAPS
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
+from cluster.data.applications.selection import list_all
 from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import PLACEMENTS
+from federation.applications.decisions.findings import ACKNOWLEDGED, acknowledged_in, id_in
+from federation.applications.state.reading import read_states
 from federation.errors import WrongInputError
-from federation.failover.applications.reading import read_states
-from federation.failover.choice.findings import ACKNOWLEDGED, acknowledged_in, id_in
 
 _EFFECT_SECONDS = 30.0
 

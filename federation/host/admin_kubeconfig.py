@@ -12,7 +12,7 @@ from cluster.pki.validity import read_validity
 from cluster.process.atomic_file import write_atomically
 from federation.errors import FederateError
 from federation.host.home import Home
-from federation.host.provisioning import provision
+from federation.provisioning import provision
 
 log = logging.getLogger(__name__)
 

@@ -22,20 +22,20 @@ from cluster.pki.authority import PkiError
 from cluster.problems import Problem, most_urgent_first, reported_fields
 from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE, definitions
+from federation.applications.command.keys.holders import key_warnings, read_holders
+from federation.applications.state.reading import read_states
+from federation.applications.status.groups import data_summaries
+from federation.applications.status.liveness import LEASE_NAME, silent_controller
 from federation.dns.cluster_problems import ClusterProblem, problems_in
 from federation.dns.key_files import KeyFileError
 from federation.dns.public_addresses import warnings_in
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
-from federation.failover.applications.reading import read_states
-from federation.failover.status.groups import data_summaries
-from federation.failover.status.liveness import LEASE_NAME, silent_controller
 from federation.host.admin_kubeconfig import renewed_kubeconfig
 from federation.host.deletions import read_deletions, summary_of
 from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider
 from federation.host.home import FederationConfig, Home
 from federation.host.host_problems import ControlPlaneState
 from federation.host.processes import Processes, Service
-from federation.host.protection.keys.holders import key_warnings, read_holders
 from federation.host.services import APISERVER, DNS_SERVICE, SERVICES, expected, prepare, processes, url
 from federation.host.supervisor import SUPERVISOR, supervisor_of
 from federation.membership.cluster_status import credential_problem

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from cluster.api import resources
+from cluster.data.applications.carrying.table import LOCAL
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from federation.api.kinds import GROUP, SYSTEM_NAMESPACE
@@ -11,7 +12,6 @@ from federation.errors import UnreachableError
 from federation.host.control_plane import client
 from federation.host.home import Home
 from federation.host.services import url
-from federation.placement.not_propagated import LOCAL
 
 ACCOUNT = "board"
 ROLE = "federation:board"

@@ -9,15 +9,15 @@ import msgspec
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.status_errors import ApiError, BadRequest, Forbidden, Invalid, NotFound
+from federation.api.records.current_copies import with_current_copy
+from federation.api.records.operation import Operation, Result, Stage, Type, operation_of
+from federation.api.records.state import DataState, Part, Point
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS
+from federation.applications.decisions.points import all_points, point_at, why_no_point
+from federation.applications.state.reading import read_data_state
+from federation.applications.status.points import restore_plan
+from federation.applications.status.text import describe_hold
 from federation.errors import FederateError, UnreachableError, WrongInputError
-from federation.failover.applications.reading import read_data_state
-from federation.failover.choice.points import all_points, point_at, why_no_point
-from federation.failover.records.current_copies import with_current_copy
-from federation.failover.records.operation import Operation, Result, Stage, Type, operation_of
-from federation.failover.records.state import DataState, Part, Point
-from federation.failover.status.points import restore_plan
-from federation.failover.status.text import describe_hold
 
 POLL_SECONDS = 0.5
 

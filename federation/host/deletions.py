@@ -7,18 +7,18 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from msgspec.structs import replace
 
 from cluster.api.resources import SECRETS, Resource
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic, utc_now
+from cluster.data.applications.selection import list_all
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, Invalid, NotFound
 from cluster.machinery.timestamps import format_micro_time, format_time, parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.records.operation import DeletionRef, Operation, Result, operation_of
 from federation.api.resources import DATA_OPERATIONS
-from federation.errors import FederateError, UnreachableError, WrongInputError
-from federation.failover.deletions.endings import DISCARDED, NOT_KEPT, undelete_manifest, write_ending
-from federation.failover.deletions.record import (
+from federation.applications.operations.deletions.endings import DISCARDED, NOT_KEPT, undelete_manifest, write_ending
+from federation.applications.operations.deletions.record import (
     DELETED_FROM,
     Deletion,
     Ending,
@@ -27,7 +27,7 @@ from federation.failover.deletions.record import (
     ending_name,
     ending_of,
 )
-from federation.failover.records.operation import DeletionRef, Operation, Result, operation_of
+from federation.errors import FederateError, UnreachableError, WrongInputError
 
 PREFIX = "deletion/"
 POLL_SECONDS, OUTAGE_SECONDS = 0.5, 60.0

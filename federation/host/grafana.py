@@ -4,6 +4,7 @@ from pathlib import Path
 
 from cluster.cli_support.grafana.login import make_token, provisioning
 from cluster.cli_support.grafana.render import FEDERATION_DASHBOARDS
+from cluster.data.applications.carrying.table import LOCAL
 from cluster.machinery.status_errors import ApiError
 from cluster.process.atomic_file import write_atomically
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -11,7 +12,6 @@ from federation.errors import UnreachableError
 from federation.host.control_plane import client
 from federation.host.home import Home
 from federation.host.services import url
-from federation.placement.not_propagated import LOCAL
 
 
 async def write_grafana_files(home: Home, folder: Path, days: int) -> None:

@@ -13,7 +13,7 @@ from cluster.process.atomic_file import write_atomically
 from federation.errors import UnfitHostError, WrongInputError
 from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider, zone_flags
 from federation.host.home import FederationConfig, Home
-from federation.host.provisioning import ProgressCallback, provision
+from federation.provisioning import ProgressCallback, provision
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

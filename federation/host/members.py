@@ -16,6 +16,8 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.process.atomic_file import write_atomically
 from federation.api.resources import CLUSTERS
+from federation.applications.command.keys.holders import read_holders
+from federation.applications.command.keys.reach import reached_by
 from federation.dns.providers.choose import EMBEDDED
 from federation.dns.secondaries import read_secondary
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
@@ -24,8 +26,6 @@ from federation.host.fleet import fleet
 from federation.host.home import Home
 from federation.host.lifecycle.choose import deployment_of
 from federation.host.member_kubeconfig import is_loopback, load_member_config
-from federation.host.protection.keys.holders import read_holders
-from federation.host.protection.keys.reach import reached_by
 from federation.membership import invite as inviting, join as joining, leave as leaving
 from federation.membership.agent_manifest import agent_objects, arguments, manifest
 from federation.membership.bootstrap_tokens import LIFETIME

@@ -9,23 +9,23 @@ from typing import Any
 from msgspec.structs import replace
 
 from cluster.api.resources import Resource
-from cluster.backups.errors import BackupError
-from cluster.backups.repository import PASSWORD, ClaimDirectory, Directory, Repository, parse_location
 from cluster.client.rest import ApiClient
+from cluster.data.errors import BackupError
+from cluster.data.repositories.repository import PASSWORD, ClaimDirectory, Directory, Repository, parse_location
 from cluster.machinery.objects import kind_name
 from cluster.machinery.status_errors import ApiError
+from federation.api.records.move_request import Request, Settings
+from federation.applications.operations.moves.command import Command
 from federation.errors import FederateError, UnreachableError, WrongInputError
-from federation.failover.moves.command import Command
-from federation.failover.records.move_request import Request, Settings
 from federation.host.control_plane import client
 from federation.host.fleet import Fleet, fleet
 from federation.host.home import Home
 from federation.host.kinds import find_kind, served
 from federation.host.lifecycle.choose import deployment_of
+from federation.host.rebalance import describe, rebalance as reschedule
 from federation.host.repository_password import repository_password
 from federation.migration.progress import Unfinished
 from federation.migration.promote import Promoter, Refused
-from federation.migration.rebalance import describe, rebalance as reschedule
 
 ProgressCallback = Callable[[str], None]
 

@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 
-from cluster.backups.creation import Created
-from cluster.backups.errors import BackupError
+from cluster.data.applications.changes.creation import Created
+from cluster.data.errors import BackupError
 from cluster.machinery.status_errors import ApiError
+from federation.applications.dry_runs.prerequisites import copy_prerequisites
 from federation.errors import FederateError, UnreachableError
-from federation.failover.dry_runs.prerequisites import copy_prerequisites
 from federation.host.fleet import fleet
 from federation.host.home import Home
 

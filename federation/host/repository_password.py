@@ -2,8 +2,8 @@
 
 import os
 
-from cluster.backups.repository import PASSWORD
 from cluster.cli_support.secret_files import read_secret_file
+from cluster.data.repositories.repository import PASSWORD
 from federation.errors import WrongInputError
 
 

@@ -7,18 +7,17 @@ from dataclasses import dataclass, replace
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.backups.restore import was_set_aside_by
 from cluster.client.rest import ApiClient
+from cluster.data.backups.restore import was_set_aside_by
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, NotFound
+from federation.api.records.operation import Operation, Type, operation_of
+from federation.api.records.state import DataState
 from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
+from federation.applications.members.restores import unmerged_restores
+from federation.applications.operations.moves.record import record_of
+from federation.applications.state.reading import read_states
 from federation.errors import FederateError, UnreachableError, WrongInputError
-from federation.failover.applications.reading import read_states
-from federation.failover.inventory.patterns import matches
-from federation.failover.members.restores import unmerged_restores
-from federation.failover.moves.record import record_of
-from federation.failover.records.operation import Operation, Type, operation_of
-from federation.failover.records.state import DataState
 from federation.host.fleet import Fleet
 from federation.host.kinds import find_kind, served
 from federation.membership.retention.kept_objects import KEPT_FOR
@@ -26,6 +25,7 @@ from federation.membership.retention.kept_volumes import RECLAIM_POLICY, STAYS, 
 from federation.membership.retention.marks import CLAIM, MANAGED, REASON, RETAINABLE_KINDS, RETAINED, SINCE, is_retained
 from federation.membership.retention.unmerged import is_unmerged, why_unmerged
 from federation.migration.promote import Refused
+from federation.placement.volumes.patterns import matches
 
 SECONDS = 20.0
 """Timeout for reading one member."""

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from cluster.backups.kinds import SCHEDULES
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Object, name_of
 
 

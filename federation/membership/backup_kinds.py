@@ -4,14 +4,13 @@ import contextlib
 import logging
 
 from cluster.api.resources import LEASES, NAMESPACES, Resource
-from cluster.backups.distribution import is_upstream
-from cluster.backups.drills.isolation import DRILL, is_drill_namespace
-from cluster.backups.drills.namespace import delete_namespace
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import DEFINITIONS, DRILLS, RESTORES, SCHEDULES, SESSION, definitions
-from cluster.backups.selection import list_all
-from cluster.backups.session import end_if_abandoned
 from cluster.client.rest import ApiClient
+from cluster.data.applications.changes.session import end_if_abandoned
+from cluster.data.applications.selection import list_all
+from cluster.data.backups.isolation.namespace import delete_namespace
+from cluster.data.distribution import is_upstream
+from cluster.data.errors import BackupError
+from cluster.data.kinds import DEFINITIONS, DRILL, DRILLS, RESTORES, SCHEDULES, SESSION, definitions, is_drill_namespace
 from cluster.machinery.objects import Object, key_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.waiting import Wait

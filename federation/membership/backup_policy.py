@@ -7,8 +7,8 @@ The backup controller acts with the federation's credentials, so its users must 
 from collections.abc import Iterable, Sequence
 
 from cluster.api.resources import LEASES, Resource, named
-from cluster.backups import kinds
-from cluster.backups.permissions import TO_DO_ANYTHING, TO_END_ANY_SESSION, Permission, describe
+from cluster.data import kinds
+from cluster.data.backups.permissions import TO_DO_ANYTHING, TO_END_ANY_SESSION, Permission, describe
 from cluster.machinery.objects import Object
 
 POLICIES = named("validatingadmissionpolicies.admissionregistration.k8s.io")

@@ -18,10 +18,10 @@ from cluster.api import resources
 from cluster.api.node_pools import autoscaler_status
 from cluster.api.node_pools.autoscaler_status import ScalablePool
 from cluster.api.resources import Resource
-from cluster.backups.distribution import is_upstream_version
 from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.data.distribution import is_upstream_version
 from cluster.machinery.objects import Object, is_ready
 from cluster.machinery.status_errors import Forbidden, NotFound
 from cluster.machinery.timestamps import parse_time

@@ -9,7 +9,7 @@ import datetime as dt
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from cluster.fencing.maintenance import keeps_pods_running
+from cluster.data.leases.maintenance import keeps_pods_running
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.membership.turns import REMEDY, WINDOW, Phase, turn_of

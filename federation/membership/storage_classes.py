@@ -8,9 +8,9 @@ import contextlib
 
 from cluster.api.storage.claims import class_of_claim
 from cluster.api.storage.classes import NO_PROVISIONER, STORAGE_CLASSES, default_class
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import NotFound

@@ -14,7 +14,7 @@ import jwt
 from cluster.api import resources
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.fencing.federation_trust import ANNOTATION, NAMESPACE, Trust, trust_in
+from cluster.data.leases.federation_trust import ANNOTATION, NAMESPACE, Trust, trust_in
 from cluster.machinery.base64_text import from_base64
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Forbidden, NotFound

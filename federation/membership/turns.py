@@ -5,7 +5,7 @@ from enum import StrEnum
 
 import msgspec
 
-from cluster.fencing.maintenance import Announcement
+from cluster.data.leases.maintenance import Announcement
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 

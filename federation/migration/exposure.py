@@ -7,10 +7,10 @@ from typing import NamedTuple
 from cluster.acme.tls_secrets import RENEWAL_TIME
 from cluster.api.acme.names import is_managed_secret
 from cluster.api.resources import SECRETS
-from cluster.backups.kinds import SCHEDULES
-from cluster.backups.repository import PASSWORD
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import SCHEDULES
+from cluster.data.repositories.repository import PASSWORD
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import NotFound
 from federation.api.resources import PLACEMENTS
@@ -30,7 +30,7 @@ class Exposed(NamedTuple):
     """
     `copy` if the member had the Secret, or `backups` if it could open a repository of the namespace.
 
-    federation/host/protection/keys/reach.py adds entries for what the keys in those Secrets reach.
+    federation/applications/command/keys/reach.py adds entries for what the keys in those Secrets reach.
     """
 
 

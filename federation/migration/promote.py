@@ -18,9 +18,9 @@ from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, Invalid, NotFound
 from federation.api.refs import Ref, ref_of
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PROPAGATION_POLICIES
-from federation.controllers.member_sync.copies import ADOPTED, FIELD_MANAGER, HANDED_OVER
-from federation.controllers.member_sync.member_api import MemberApi
-from federation.controllers.member_sync.rendering import change_between, with_tracking_annotations
+from federation.member_copies.copies import ADOPTED, FIELD_MANAGER, HANDED_OVER
+from federation.member_copies.member_api import MemberApi
+from federation.member_copies.tracking import change_between, with_tracking_annotations
 from federation.membership.retention.marks import is_managed
 from federation.migration.pinned_policies import (
     MIGRATION,

@@ -4,12 +4,12 @@ from collections.abc import Iterable
 
 from cluster.api.resources import Resource
 from cluster.machinery.objects import Object, annotations_of, copy_object
-from federation.controllers.member_sync.copies import item_of
-from federation.failover.inventory.patterns import NEEDED_REPLICAS
+from federation.member_copies.copies import item_of
 from federation.placement.not_propagated import is_propagated, is_propagated_kind
 from federation.placement.rendering import member_owned
 from federation.placement.rendering.node_ports import keep_per_member
 from federation.placement.rendering.render import MANAGED
+from federation.placement.volumes.patterns import NEEDED_REPLICAS
 from federation.placement.workloads import pod_template
 
 FEDERATED = "it is already federated"

@@ -7,12 +7,12 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.machinery.objects import Key, Object, key_of
-from federation.failover.inventory.patterns import as_fields
-from federation.failover.records.state import Restore
+from federation.api.records.state import Restore
 from federation.placement.kind_rules import NO_PATHS, KindPaths
 from federation.placement.plans import Assignment
 from federation.placement.record import assignment_of, paths_of
 from federation.placement.rollout.release import NO_RELEASE, Release, release_of
+from federation.placement.volumes.patterns import as_fields
 
 APPLIED, PENDING, CONFLICT, FAILED, DELETING, GONE = "Applied", "Pending", "Conflict", "Failed", "Deleting", "Gone"
 """Placement.status.clusters[].state."""

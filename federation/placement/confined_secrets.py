@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from cluster.api.acme.names import is_managed_secret
-from cluster.backups.repository import PASSWORD
+from cluster.data.repositories.repository import PASSWORD
 from cluster.machinery.objects import Object, name_of
 from federation.placement.affinity import Affinity
 from federation.placement.dependencies import dependencies_of

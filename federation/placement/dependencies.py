@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from cluster.api.ingress_secrets import authentication_secrets
-from cluster.backups.carrying.table import IN_EVERY_NAMESPACE
+from cluster.data.applications.carrying.table import IN_EVERY_NAMESPACE
 from cluster.machinery.objects import Object
 from federation.placement.workloads import BACKUP_SCHEDULE, group_kind, pod_template
 

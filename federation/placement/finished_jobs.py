@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from cluster.backups.finished_jobs import is_finished_job
+from cluster.data.applications.finished_jobs import is_finished_job
 from cluster.machinery.objects import Object
 from federation.placement.plans import Assignment, Eviction, Plan
 from federation.placement.select import LOST

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from cluster.backups.kinds import WORKLOADS
+from cluster.data.kinds import WORKLOADS
 from cluster.machinery.objects import Object
 from federation.placement.dependencies import Reference
 from federation.placement.workloads import DIVIDED_KINDS, ReadByRule, StoppedByRule

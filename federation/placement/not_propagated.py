@@ -1,16 +1,18 @@
 """
 Tells which objects the federation stores but does not propagate. Pure.
 
-These are its own, and those that cluster/backups/carrying/table.py leaves to each cluster.
+These are its own, and those that cluster/data/applications/carrying/table.py leaves to each cluster.
 """
 
 from cluster.api.resources import Resource
-from cluster.backups.carrying.rules import kind_stays, stays
-from cluster.backups.carrying.table import LOCAL as LOCAL, Way
+from cluster.data.applications.carrying.rules import kind_stays, stays
+from cluster.data.applications.carrying.table import Way
 from cluster.machinery.objects import Object
 from federation.api.kinds import CLUSTER_VERSION, GROUP, SYSTEM_NAMESPACE
 from federation.api.refs import group_of
 
+SHADOW = "federation.hanse.io/shadow"
+"""Label, set to "true" on shadow ReplicaSets and on the federation's ControllerRevisions."""
 _VERBS = frozenset({"list", "watch", "create"})
 _OWN_GROUPS = frozenset({GROUP, group_of(CLUSTER_VERSION)})
 

@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from federation.api.stored import Stored
 from federation.placement.members import NO_DEMAND, Demand
 from federation.placement.roles.role import NO_ROLE, Role
-from federation.placement.stored import Stored
 from federation.placement.volumes.homes import Volumes
 
 

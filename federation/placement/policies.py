@@ -7,7 +7,7 @@ An invalid policy carries its error in `fault`, and planning with it changes not
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from cluster.fencing.timers import Timers
+from cluster.data.leases.timers import Timers
 from cluster.machinery.labels import Selector, selector_of
 from cluster.machinery.objects import Object
 from federation.placement.affinity import EVERYWHERE, Affinity, affinity_of

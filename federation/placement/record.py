@@ -7,13 +7,13 @@ import msgspec
 import orjson
 
 from cluster.machinery.objects import Object
+from federation.api.records.placed_data import PlacedData
+from federation.api.records.state import Following
 from federation.api.refs import Ref
-from federation.failover.records.placed_data import PlacedData
-from federation.failover.records.state import Following
+from federation.api.stored import Stored
 from federation.placement.kind_rules import NO_PATHS, KindPaths, Switch, path_of, text_of
 from federation.placement.plans import Assignment, Displaced
 from federation.placement.rollout.state import Rollout
-from federation.placement.stored import Stored
 from federation.placement.volumes.homes import Volumes
 
 BACKGROUND, FOREGROUND, ORPHAN = "Background", "Foreground", "Orphan"

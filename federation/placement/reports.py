@@ -4,12 +4,12 @@ import logging
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from cluster.backups.kinds import SCHEDULES
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Object
 from cluster.wording import printable
+from federation.api.records.reported import restore_report, schedule_status
+from federation.api.records.state import RestoreReport
 from federation.api.refs import Ref
-from federation.failover.records.reported import restore_report, schedule_status
-from federation.failover.records.state import RestoreReport
 from federation.placement.kind_rules import NO_RULE, KindRule, RuleError, is_healthy
 from federation.placement.plans import Assignment
 from federation.placement.status.conditions import conditions_in, is_true

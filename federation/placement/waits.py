@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from cluster.fencing.timers import SHORT, STANDARD, Timers
+from cluster.data.leases.timers import SHORT, STANDARD, Timers
 from cluster.machinery.objects import Object
 
 FROM_OBJECTIVE = "FromObjective"

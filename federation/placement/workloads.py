@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Any
 
-from cluster.backups.kinds import SCHEDULES
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
 from federation.api.node_fit import constraints_of

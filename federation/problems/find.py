@@ -11,16 +11,16 @@ from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem, Severity, most_urgent_first
 from federation.api.kinds import GROUP
+from federation.api.records.current_copies import with_current_copy
+from federation.api.records.reasons import Reason
+from federation.api.records.state import DataState
+from federation.applications.decisions.findings import id_in
+from federation.applications.operations.deletions.record import Deletion
+from federation.applications.status.preparedness import describe_drill, describe_objective
+from federation.applications.status.summary import AT_RISK, BLOCKED, RECOVERING, data_summary
+from federation.applications.status.text import describe_hold
 from federation.dns.public_addresses import PUBLIC
 from federation.dns.routes import display_name
-from federation.failover.choice.findings import id_in
-from federation.failover.deletions.record import Deletion
-from federation.failover.records.current_copies import with_current_copy
-from federation.failover.records.reasons import Reason
-from federation.failover.records.state import DataState
-from federation.failover.status.preparedness import describe_drill, describe_objective
-from federation.failover.status.summary import AT_RISK, BLOCKED, RECOVERING, data_summary
-from federation.failover.status.text import describe_hold
 from federation.membership.cluster_status import credential_problem
 from federation.membership.health import LEAVING, PENDING, READY, UNREACHABLE
 from federation.membership.isolation.holds import failover_holds

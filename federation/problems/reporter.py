@@ -18,12 +18,12 @@ from cluster.problems import Findings
 from cluster.process.supervision import restart_on_error
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import DNS_RECORD_SETS
+from federation.applications.operations.deletions.record import deletions_in
+from federation.applications.state.data import ApplicationData
+from federation.applications.status.groups import data_summaries
+from federation.applications.status.summary import PROTECTED
 from federation.controllers.member_sync.sources import Sources
 from federation.dns.cluster_problems import FIELD as DNS_PROBLEMS
-from federation.failover.applications.data import ApplicationData
-from federation.failover.deletions.record import deletions_in
-from federation.failover.status.groups import data_summaries
-from federation.failover.status.summary import PROTECTED
 from federation.problems.find import CERTIFICATES, Observed, find_problems
 
 METRICS_SECONDS = 30.0

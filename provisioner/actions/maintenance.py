@@ -6,7 +6,7 @@ import logging
 from collections.abc import AsyncIterator
 
 from cluster.client.rest import ApiClient
-from cluster.fencing import maintenance
+from cluster.data.leases import maintenance
 from cluster.machinery.status_errors import ApiError
 from provisioner.actions.admin_client import admin_client
 from provisioner.run import Run

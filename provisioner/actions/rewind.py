@@ -4,7 +4,7 @@ import datetime as dt
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster.bucket_versions.rewinding import HIDE, LOCK_REFRESH, Rewind, Version, last_lock, plan_rewind
+from cluster.data.buckets.versions.rewinding import HIDE, LOCK_REFRESH, Rewind, Version, last_lock, plan_rewind
 from cluster.wording import pluralize
 from provisioner.errors import ProvisionError
 from provisioner.snapshots.versions import VersionedRepository

@@ -34,7 +34,7 @@ LAUNCHERS = {
     "etcd-guard": "cluster.snapshots.guard",
     "lease-guard": "cluster.kubelet.lease_guard",
     "host-maintenance": "cluster.host_maintenance",
-    "try-bucket": "cluster.fencing.trial",
+    "try-bucket": "cluster.data.leases.trial",
     "api-address": "cluster.kube_proxy.hold_address",
     "renew-certificates": "cluster.pki.renew_on_host",
     "federation-apiserver": "federation.apiserver",

@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 
 from cluster.api.addon_objects import PRUNE_ANNOTATION, AddonKey, is_protected, key_of
-from cluster.backups.kinds import MANIFEST
+from cluster.data.kinds import MANIFEST
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.manifests import MODE_LABEL, RECONCILE, ManifestError, read_manifests
 from cluster.machinery.objects import Object

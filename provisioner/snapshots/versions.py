@@ -9,9 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from cluster.backups.repository import REGION, Bucket
-from cluster.bucket_versions.rewinding import Version
-from cluster.bucket_versions.settings import why_unversioned
+from cluster.data.buckets.versions.rewinding import Version
+from cluster.data.buckets.versions.settings import why_unversioned
+from cluster.data.repositories.repository import REGION, Bucket
 from cluster.snapshots.s3 import S3Access
 from cluster.wording import printable
 from provisioner.errors import ProvisionError

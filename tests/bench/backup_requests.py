@@ -5,8 +5,8 @@ import tempfile
 from pathlib import Path
 from unittest import mock
 
-from cluster.backups.kinds import SCHEDULES
-from cluster.backups.restic_cache import ResticCache
+from cluster.data.copies.restic.cache import ResticCache
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.memo import all_memos
 from tests.bench.figures import Figures
 from tests.fakes import virtual_time

@@ -11,10 +11,10 @@ import msgspec
 
 from cluster.api.storage.local_volumes import Backing
 from cluster.api.storage.volume_problems import VolumeProblem
-from cluster.backups.instant import copies
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.volumes.local_volumes import NodeDisks
+from cluster.data.copies.instant import copies
 from cluster.kubelet.resources.cgroups import CgroupTree
 from cluster.kubelet.volumes.btrfs.freezer import thaw
 from cluster.kubelet.volumes.btrfs.pool import Pool

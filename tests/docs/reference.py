@@ -45,6 +45,7 @@ METRIC_SOURCES = {
     "federation/problems": "Federation controller manager",
     "federation/controllers": "Federation controller manager",
     "federation/caches": "Federation controller manager",
+    "federation/member_copies": "Federation controller manager",
     "federation/dns": "Federation controller manager",
     "federation/dns_server": "Federation DNS server",
 }

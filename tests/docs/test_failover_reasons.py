@@ -5,11 +5,11 @@ import re
 from collections import defaultdict
 
 from cluster.problems import Problem
-from federation.failover.choice.places import ADVISORY, safeguard_against
-from federation.failover.records.reasons import BRIEF, Reason
+from federation.api.records.reasons import BRIEF, Reason
+from federation.applications.decisions.places import ADVISORY, safeguard_against
 from tests.docs.pages import ROOT
 
-FAILOVER = ROOT / "federation/failover"
+FAILOVER = ROOT / "federation/applications"
 NO_CLUSTER, UNUSABLE, WAITS = (
     "The application has no cluster",
     "A standby or its data is unusable",
@@ -50,7 +50,7 @@ def test_each_reason_is_listed_once() -> None:
 
 
 def test_no_operation_decides_by_a_reason_that_is_said_not_to_block() -> None:
-    deciding = functions_naming("operations/*.py", "choice/places.py", "controller/*.py")
+    deciding = functions_naming("operations/*.py", "decisions/places.py", "controller/*.py")
 
     # The way back only adds advice to the message of ApplicationDown.
     assert listed_in(AT_RISK, WARNINGS) & deciding.keys() == {Reason.APPLICATION_DOWN}
@@ -65,7 +65,7 @@ def test_the_warnings_are_the_reasons_that_never_become_a_hold() -> None:
 
 
 def test_the_reasons_without_a_cluster_are_those_of_the_first_start() -> None:
-    named = functions_naming("choice/troubles.py").items()
+    named = functions_naming("decisions/troubles.py").items()
 
     assert listed_in(NO_CLUSTER) == {reason for reason, functions in named if "_why_nowhere" in functions}
 

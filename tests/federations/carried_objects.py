@@ -3,8 +3,8 @@
 import yaml
 
 from cluster.api.resources import by_kind
-from cluster.backups.kinds import title_of
 from cluster.client.rest import ApiClient
+from cluster.data.kinds import title_of
 from cluster.machinery.objects import Object, copy_object, name_of
 
 OBJECTS: list[Object] = yaml.safe_load("""

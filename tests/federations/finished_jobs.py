@@ -1,9 +1,9 @@
 """Jobs that end in each way, and a check of their copies that any member must pass."""
 
 from cluster.api.resources import PODS
-from cluster.backups.creation import create_objects
-from cluster.backups.finished_jobs import JOBS, is_finished_job
-from cluster.backups.selection import list_all, read_application
+from cluster.data.applications.changes.creation import create_objects
+from cluster.data.applications.finished_jobs import JOBS, is_finished_job
+from cluster.data.applications.selection import list_all, read_application
 from tests.waiting import until
 
 

@@ -18,23 +18,23 @@ _GROUPS = {
     "cluster/acme/": "federation federated-features tutorial-services",
     "cluster/api/": _API,
     "cluster/apiserver/": f"{_API} api-histories fair-shares streams scale memory software applications",
-    "cluster/backups/": (
-        f"{_COPIES} buckets backup-requests data-histories data-safeguards rebuild-with-data going-back"
-    ),
-    "cluster/backups/drills/": "simulated-protection drills-and-replicas drill-names",
-    "cluster/bucket_versions/": "buckets versioned-buckets emptied-bucket",
+    "cluster/data/": "data-histories data-safeguards",
+    "cluster/data/backups/": "buckets backup-requests rebuild-with-data going-back",
+    "cluster/data/copies/": _COPIES,
+    "cluster/data/drills/": "simulated-protection drills-and-replicas drill-names",
+    "cluster/data/buckets/": "buckets versioned-buckets emptied-bucket",
     "cluster/cli_support/": "quick-provisioner quick-federation",
     "cluster/client/": "quick-apiserver apiserver controller-interruptions streams memory",
     "cluster/controller_manager/": (
         "quick-histories properties node-comparison services controller-interruptions host-faults postgresql memory"
     ),
     "cluster/controller_manager/backups/": "backup-requests simulated-points data-histories rebuild-with-data",
-    "cluster/controller_manager/replicas/": (
+    "cluster/data/replicas/": (
         "replicated-histories replicated-commands replicated-volumes replicated-member replicated-window "
         "upgrade-to-replicas power-cuts-of-replicas"
     ),
     "cluster/dns/": f"{_NODE} fuzzing fair-shares",
-    "cluster/fencing/": f"{_LEASES} versioned-buckets maintenance-turns replicated-histories",
+    "cluster/data/leases/": f"{_LEASES} versioned-buckets maintenance-turns replicated-histories",
     "cluster/host_maintenance/": _WINDOWS,
     "cluster/ingress/": "node-services load shop",
     "cluster/kube_proxy/": f"{_NODE} repair-in-namespaces host-repair wireguard",
@@ -65,28 +65,32 @@ _GROUPS = {
     ),
     "federation/dns/": f"{_FEDERATION} federation-dns federated-features masters",
     "federation/dns_server/": "federation federation-dns federated-features",
-    "federation/failover/": (
+    "federation/applications/": (
         "simulated-specs simulated-data simulated-changes simulated-takeovers simulated-limits simulated-node-losses "
         "simulated-lost-sites simulated-groups simulated-upgrades simulated-points data-operations adopting-operators "
         "maintenance-turns small-worlds data-histories data-safeguards "
         "site-loss site-loss-without-workers data-mishaps several-workers quorum namespace-groups going-back "
         "drills-and-replicas sites-lose-link sites-lose-power upstream-data upgrade-with-data"
     ),
-    "federation/failover/deletions/": "simulated-points deletions",
-    "federation/failover/dry_runs/": "simulated-refusals",
-    "federation/failover/fencing/": _LEASES,
-    "federation/failover/moves/": "simulated-moves simulated-volume-moves federated-features postgresql-move",
+    "federation/applications/operations/deletions/": "simulated-points deletions",
+    "federation/applications/dry_runs/": "simulated-refusals",
+    "federation/applications/fencing/": _LEASES,
+    "federation/applications/operations/moves/": (
+        "simulated-moves simulated-volume-moves federated-features postgresql-move"
+    ),
     "federation/host/": (
         "quick-federation federation buckets simulated-move-to-hosts fleet-upgrade-histories federation-hosts "
         "federation-take-over federation-rebuild federation-released move-to-hosts"
     ),
-    "federation/host/protection/": (
+    "federation/applications/command/": (
         "simulated-protection simulated-keys data-histories bucket-keys key-replacement upgrade-of-protection"
     ),
     "federation/membership/": (
         f"{_FEDERATION} simulated-rotations federated-members stolen-member upstream-member member-upkeep"
     ),
-    "federation/migration/": "quick-federation simulated-moves federation-rebuild",
+    "federation/member_copies/": f"{_FEDERATION} federation-chaos",
+    "federation/migration/": "quick-federation simulated-moves",
+    "federation/recovery/": "quick-federation federation-rebuild",
     "federation/multicluster/": "quick-histories federation federated-features",
     "federation/placement/": "quick-histories properties placement-histories federation-histories rollouts",
     "federation/problems/": "quick-histories quick-federation",

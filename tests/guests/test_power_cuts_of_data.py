@@ -10,10 +10,10 @@ import json
 
 import pytest
 
-from cluster.backups.errors import BackupError
-from cluster.backups.instant.copies import InstantCopies, common_base
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
+from cluster.data.copies.instant.copies import InstantCopies, common_base
+from cluster.data.errors import BackupError
 from cluster.machinery.status_errors import ApiError
 from tests.copies.sites import transfer
 from tests.guests.power_cuts import PowerCuts

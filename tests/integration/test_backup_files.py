@@ -7,14 +7,15 @@ import subprocess
 
 import pytest
 
-from cluster.backups import catalog, scans
-from cluster.backups.claim_groups import ClaimGroup
-from cluster.backups.copy_pods import REPOSITORY, SCRATCH, Substitutes
-from cluster.backups.errors import BackupError, Reason
-from cluster.backups.pod_start import UPSTREAM_IMAGE
-from cluster.backups.repository import ClaimDirectory, Repository
-from cluster.backups.restic import Restic, Result, _text_of
-from cluster.backups.volumes import Volumes
+from cluster.data.applications.claim_groups import ClaimGroup
+from cluster.data.backups import catalog
+from cluster.data.copies.pods.manifests import REPOSITORY, SCRATCH, Substitutes
+from cluster.data.copies.pods.start import UPSTREAM_IMAGE
+from cluster.data.copies.restic import scans
+from cluster.data.copies.restic.process import Restic, Result, _text_of
+from cluster.data.copies.restic.volumes import Volumes
+from cluster.data.errors import BackupError, Reason
+from cluster.data.repositories.repository import ClaimDirectory, Repository
 from provisioner.bundle.debian.versions import upstream_version
 from provisioner.bundle.versions import minor_of
 from tests.released_restic import LOCKED, released_restic

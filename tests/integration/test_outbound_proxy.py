@@ -21,7 +21,7 @@ import pytest
 from cluster.acme.protocol import Account
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
-from cluster.fencing import bucket as fencing
+from cluster.data.repositories import bucket as fencing
 from cluster.log_shipper.outputs.http import HttpOutput
 from cluster.log_shipper.record import Record, Source
 from cluster.machinery.log_receiver import read_receiver

@@ -10,14 +10,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.backups.repository import parse_location
-from cluster.backups.restic import Restic, Result
 from cluster.clock import monotonic, utc_now
-from cluster.fencing import bucket, trial
-from cluster.fencing.fences import Fence
-from cluster.fencing.lease import Lease
-from cluster.fencing.renewal import Renewal
-from cluster.fencing.witness import LEASE, REVOCATION, TermObjects
+from cluster.data.copies.restic.process import Restic, Result
+from cluster.data.leases import trial
+from cluster.data.leases.fences import Fence
+from cluster.data.leases.lease import Lease
+from cluster.data.leases.renewal import Renewal
+from cluster.data.leases.witness import LEASE, REVOCATION, TermObjects
+from cluster.data.repositories import bucket
+from cluster.data.repositories.repository import parse_location
 from cluster.snapshots.s3 import new_client
 from provisioner.actions.cluster import verify_bucket
 from provisioner.transports.base import CommandResult
@@ -29,7 +30,7 @@ from tests.strict_bucket import ALL_RULES, PROVIDERS, Rejection, strict_bucket
 # The servers need micromamba, which `make test` does not install.
 pytestmark = [long_run, pytest.mark.timeout(400)]
 KEYS = {name: value for name, value in ENVIRONMENT.items() if name != "AWS_DEFAULT_REGION"}
-ON_LOOPBACK = "from cluster.fencing import bucket, trial; bucket.is_permitted = lambda _: True; trial.main()"
+ON_LOOPBACK = "from cluster.data.leases import bucket, trial; bucket.is_permitted = lambda _: True; trial.main()"
 
 
 @pytest.fixture(scope="module", params=["MinIO", "SeaweedFS"])

@@ -5,8 +5,8 @@ import uuid
 import pytest
 
 from cluster.api import resources
-from cluster.backups.kinds import SESSION
 from cluster.client.rest import ApiClient
+from cluster.data.kinds import SESSION
 from cluster.machinery.status_errors import ApiError
 from cluster.testing import control_plane
 from provisioner.actions.upgrade.warnings import object_warnings

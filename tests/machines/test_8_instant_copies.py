@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from cluster.backups import backup
-from cluster.backups.errors import BackupError, Reason
-from cluster.backups.instant.availability import Availability
-from cluster.backups.instant.copies import InstantCopies
-from cluster.backups.repository import Directory, Repository
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
-from federation.host.protection.keys.choice import bucket_at
-from federation.host.protection.keys.minio import issue
+from cluster.data.backups import backup
+from cluster.data.copies.instant.availability import Availability
+from cluster.data.copies.instant.copies import InstantCopies
+from cluster.data.errors import BackupError, Reason
+from cluster.data.repositories.repository import Directory, Repository
+from federation.applications.command.keys.choice import bucket_at
+from federation.applications.command.keys.minio import issue
 from tests.copies.sites import transfer
 from tests.machines.backed_up import ENVIRONMENT, Database
 from tests.machines.conftest import NAME, WEB, machine_address, on_host, run

@@ -8,10 +8,10 @@ import re
 import sys
 from unittest import mock
 
-from cluster.backups import restic
-from cluster.backups.instant import streams
-from cluster.backups.instant.copies import InstantCopies
-from cluster.fencing import bucket
+from cluster.data.copies.instant import streams
+from cluster.data.copies.instant.copies import InstantCopies
+from cluster.data.copies.restic import process as restic
+from cluster.data.repositories import bucket
 from tests.docs.guides import ROOT
 from tests.federations.simulated.stack import Stack, background
 from tests.packages import call

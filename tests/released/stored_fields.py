@@ -27,15 +27,15 @@ import yaml
 
 from cluster import stored_formats
 from cluster.api.storage.replicas import Record as ReplicaRecord
-from cluster.backups import catalog
-from cluster.backups.standby.record import StandbyCopy
+from cluster.data.backups import catalog
+from cluster.data.standbys.record import StandbyCopy
 from cluster.kubelet.images.pull_records import PullRecords
 from cluster.kubelet.images.verification import PulledImage
 from cluster.kubelet.runtime.interface import Image
 from cluster.log_shipper.positions import Positions, write_positions
 from cluster.snapshots import seal
 from cluster.stored_formats import Content, Format
-from federation.failover.moves.record import MoveRecord
+from federation.applications.operations.moves.record import MoveRecord
 from federation.host.home import FederationConfig, Home
 from playbooks.library import hanse_files
 from provisioner import operation_record, releases

@@ -8,12 +8,12 @@ from collections.abc import Awaitable, Callable, Iterable
 from cluster.api.resources import CONFIG_MAPS, NODES, PODS
 from cluster.api.storage import replicas
 from cluster.api.storage.replicas import GIVE_UP_NODE, Reason, survival_of
-from cluster.backups.claims import VOLUMES
-from cluster.backups.kinds import CLAIMS
 from cluster.clock import monotonic, unix_time
-from cluster.controller_manager.garbage_collection.pod_garbage_collector import OUT_OF_SERVICE
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.kinds import CLAIMS
 from cluster.kubelet.node.fencing import HANDOVER_SECONDS
 from cluster.machinery.objects import Object, annotations_of
+from cluster.machinery.tolerations import OUT_OF_SERVICE
 from cluster.waiting import Wait
 from tests.federations.simulated.data_sites import workload_of
 from tests.federations.simulated.data_workloads import OWNERS

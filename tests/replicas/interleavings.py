@@ -17,15 +17,15 @@ from msgspec.structs import replace
 
 from cluster.api.storage.local_volumes import Role
 from cluster.api.storage.replicas import RENEWAL, Record, Term
-from cluster.backups.standby.replica_records import _places
-from cluster.controller_manager.replicas import decision, takeover
-from cluster.controller_manager.replicas.decision import Action
-from cluster.controller_manager.replicas.facts import LEASE_WAIT, Facts, NodeFacts
-from cluster.controller_manager.replicas.groups import Group, Member
-from cluster.fencing.fences import fence_for
-from cluster.fencing.lease import Lease
-from cluster.fencing.promises import Promises
-from cluster.fencing.timers import SHORT_MARK
+from cluster.data.leases.fences import fence_for
+from cluster.data.leases.lease import Lease
+from cluster.data.leases.promises import Promises
+from cluster.data.leases.timers import SHORT_MARK
+from cluster.data.replicas import decision, takeover
+from cluster.data.replicas.decision import Action
+from cluster.data.replicas.facts import LEASE_WAIT, Facts, NodeFacts
+from cluster.data.replicas.groups import Group, Member
+from cluster.data.replicas.records import _places
 from cluster.machinery.status_errors import ApiError
 from tests.replicas.disks import Copy, Directory, Disk
 

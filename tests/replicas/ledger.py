@@ -9,10 +9,10 @@ from cluster.api.resources import CONFIG_MAPS, NODES
 from cluster.api.storage import replicas
 from cluster.api.storage.local_volumes import Role
 from cluster.api.storage.replicas import Reason, Record, survival_of
-from cluster.backups.claims import VOLUMES
-from cluster.backups.history.contents import is_retained
-from cluster.backups.kinds import CLAIMS
 from cluster.clock import monotonic, unix_time
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.applications.contents import is_retained
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import Key, annotations_of, name_of
 from cluster.machinery.timestamps import parse_time
 from tests.fakes.member.store import Change

@@ -10,11 +10,11 @@ import msgspec
 
 from cluster.api.storage.local_volumes import Role
 from cluster.client.rest import ApiClient
-from cluster.fencing import node_leases
-from cluster.fencing.lease import Lease
-from cluster.fencing.lease_guard import LeaseGuard
-from cluster.fencing.node import NodeFences
-from cluster.fencing.node_leases import Saved
+from cluster.data.leases import node_leases
+from cluster.data.leases.lease import Lease
+from cluster.data.leases.lease_guard import LeaseGuard
+from cluster.data.leases.node import NodeFences
+from cluster.data.leases.node_leases import Saved
 from cluster.machinery.objects import Object
 from tests.fakes.fake_member import FakeMember
 from tests.federations.simulated.data_machines import Machine, Process

@@ -7,7 +7,7 @@ from unittest import mock
 
 from msgspec.structs import replace
 
-from cluster.controller_manager.replicas import decision, promotion, takeover
+from cluster.data.replicas import decision, promotion, takeover
 from tests.replicas import interleavings
 from tests.replicas.interleavings import Bounds, Renewal, Search, _promises
 

@@ -12,13 +12,13 @@ from unittest import mock
 import msgspec
 
 from cluster.api.resources import NODES, Resource
-from cluster.backups.errors import BackupError, Reason
-from cluster.backups.instant import streams
-from cluster.backups.instant.batches import Batch, Reply
-from cluster.backups.instant.copies import Unreachable
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient, WatchEvent
-from cluster.fencing import promises
+from cluster.data.copies.instant import streams
+from cluster.data.copies.instant.batches import Batch, Reply
+from cluster.data.copies.instant.copies import Unreachable
+from cluster.data.errors import BackupError, Reason
+from cluster.data.leases import promises
 from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import ApiError, Gone, NotFound, ServiceUnavailable

@@ -10,12 +10,12 @@ from pathlib import Path
 from cluster.api.resources import CONFIG_MAPS, LEASES, NODES, Resource
 from cluster.api.storage import replicas
 from cluster.api.storage.local_volumes import host_of_volume
-from cluster.backups.claims import VOLUMES
-from cluster.backups.history.contents import is_retained
-from cluster.backups.kinds import CLAIMS
 from cluster.clock import monotonic
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
 from cluster.controller_manager.replicas.controller import ReplicaController
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.applications.contents import is_retained
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import Key, Object, is_being_deleted, key_of, name_of
 from cluster.settings import CONTROL_PLANE_LABEL, ZONE_LABEL
 from tests.fakes.fake_member import FakeMember

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from cluster.api.resources import DEPLOYMENTS, Resource
 from cluster.api.storage.local_volumes import HOSTNAME
-from cluster.backups.kinds import CLAIMS
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import Object
 from tests.federations.simulated.data_workloads import STATEFUL_SETS
 

@@ -6,11 +6,11 @@ import subprocess
 from unittest import mock
 
 from cluster.api.resources import SECRETS
-from cluster.backups.kinds import DEFINITIONS, SCHEDULES, definitions
-from cluster.fencing import bucket
+from cluster.data.kinds import DEFINITIONS, SCHEDULES, definitions
+from cluster.data.repositories import bucket
 from cluster.testing import control_plane
-from federation.host.protection.keys import handover
-from federation.host.protection.keys.holders import DEFAULT, values_of
+from federation.applications.command.keys import handover
+from federation.applications.command.keys.holders import DEFAULT, values_of
 from tests.integration.federation.operated import Api, operated
 from tests.released_restic import released_restic
 from tests.waiting import eventually

@@ -1,7 +1,7 @@
 """Reads the state of an application's data with kubectl, from a federation of this release or an earlier one."""
 
-from federation.failover.records.application import states_of
-from federation.failover.records.current_copies import with_current_copy
+from federation.api.records.application import states_of
+from federation.api.records.current_copies import with_current_copy
 
 
 def data_states(federation, *scope):

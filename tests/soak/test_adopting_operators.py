@@ -6,8 +6,8 @@ import shutil
 
 import pytest
 
-from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.clock import utc_now
+from cluster.data.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import labels_of, name_of
 from cluster.machinery.timestamps import format_time
 from federation.api.resources import KIND_RULES

@@ -6,10 +6,10 @@ import mmap
 
 import pytest
 
-from cluster.backups.kinds import SCHEDULES
 from cluster.clock import utc_now
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.timestamps import parse_time
-from federation.failover.records.current_copies import current_copies
+from federation.api.records.current_copies import current_copies
 from tests.fakes import virtual_time
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_scenarios import protected_scenario

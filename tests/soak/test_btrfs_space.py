@@ -15,8 +15,8 @@ import pytest
 
 from cluster.api.storage.local_volumes import Backing
 from cluster.api.storage.volume_problems import Reason
-from cluster.backups import scans
-from cluster.backups.errors import BackupError
+from cluster.data.copies.restic import scans
+from cluster.data.errors import BackupError
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.kubelet import Kubelet
 from cluster.kubelet.volumes import local_watch

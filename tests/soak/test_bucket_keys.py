@@ -10,16 +10,17 @@ import pytest
 from botocore.exceptions import ClientError
 
 from cluster.api.resources import SECRETS
-from cluster.backups.kinds import SCHEDULES
-from cluster.backups.repository import KEY_ID, PASSWORD, SECRET_KEY
-from cluster.bucket_versions.protection import check_protection
 from cluster.clock import utc_now
-from cluster.fencing import bucket, trial
-from cluster.fencing.witness import TermObjects
+from cluster.data.buckets.versions.protection import check_protection
+from cluster.data.kinds import SCHEDULES
+from cluster.data.leases import trial
+from cluster.data.leases.witness import TermObjects
+from cluster.data.repositories import bucket
+from cluster.data.repositories.repository import KEY_ID, PASSWORD, SECRET_KEY
 from cluster.snapshots.s3 import S3Access, new_client
-from federation.host.protection.keys.choice import bucket_at
-from federation.host.protection.keys.holders import DEFAULT, encoded
-from federation.host.protection.keys.minio import can_issue
+from federation.applications.command.keys.choice import bucket_at
+from federation.applications.command.keys.holders import DEFAULT, encoded
+from federation.applications.command.keys.minio import can_issue
 from tests.s3_server import ACCESS, BUCKET, ENVIRONMENT, add_user, minio, minio_client, protect_bucket
 from tests.soak.bucket_commands import Commands, federation_of
 from tests.waiting import eventually

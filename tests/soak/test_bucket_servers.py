@@ -11,16 +11,16 @@ from botocore.exceptions import ClientError
 from click.testing import CliRunner
 
 from cluster.api.resources import SECRETS
-from cluster.backups.backup import BackupRequest
-from cluster.backups.errors import BackupError
-from cluster.backups.repository import KEY_ID, PASSWORD, SECRET_KEY, Repository
-from cluster.backups.restic import NO_REPOSITORY
 from cluster.clock import utc_now
-from cluster.fencing import trial
-from cluster.fencing.bucket import BucketError
-from cluster.fencing.witness import REVOCATION, TermObjects
+from cluster.data.backups.backup import BackupRequest
+from cluster.data.copies.restic.process import NO_REPOSITORY
+from cluster.data.errors import BackupError
+from cluster.data.leases import trial
+from cluster.data.leases.witness import REVOCATION, TermObjects
+from cluster.data.repositories.bucket import BucketError
+from cluster.data.repositories.repository import KEY_ID, PASSWORD, SECRET_KEY, Repository
 from cluster.snapshots.s3 import S3Access, new_client
-from federation.host.protection.keys.choice import bucket_at
+from federation.applications.command.keys.choice import bucket_at
 from inventory.model import OffsiteSettings
 from provisioner.cli.backup.commands import backup
 from provisioner.cli.backup.schedule_objects import apply_schedule

@@ -8,9 +8,9 @@ from unittest import mock
 
 import pytest
 
-from cluster.backups.errors import BackupError
-from cluster.backups.instant.exchanges import Exchanges
-from cluster.backups.instant.relay import Relay
+from cluster.data.copies.instant.exchanges import Exchanges
+from cluster.data.copies.instant.relay import Relay
+from cluster.data.errors import BackupError
 from cluster.machinery.status_errors import BadRequest
 from tests.copies.sites import MIB, Claims, running_site, sh, transfer
 from tests.waiting import until

@@ -9,7 +9,7 @@ import struct
 
 import pytest
 
-from cluster.backups.errors import BackupError
+from cluster.data.errors import BackupError
 from tests.copies import streams
 from tests.copies.kills import KEY
 from tests.copies.sites import MIB, running_site, sh, transfer

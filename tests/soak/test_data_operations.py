@@ -8,21 +8,21 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import PODS, SECRETS
-from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORES, RESTORING, SCHEDULES
+from cluster.data.kinds import CLAIMS, DEFINITIONS, RESTORES, RESTORING, SCHEDULES
 from cluster.machinery.objects import copy_object, name_of
 from cluster.machinery.status_errors import Forbidden
 from cluster.machinery.timestamps import parse_time
+from federation.api.records.requests import DATA_IN, RESTORE_IN
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLICIES
+from federation.applications.fencing import answers
 from federation.errors import FederateError, WrongInputError
-from federation.failover.fencing import answers
-from federation.failover.records.requests import DATA_IN, RESTORE_IN
 from federation.host.retained import choose, choose_all, delete_retained
 from federation.membership.join import join
 from federation.membership.leave import HasDataError, expel, leave
 from federation.membership.ownership.claim import Claim
 from federation.membership.turns import TURN
-from federation.migration.recovery.run import overwrite
-from federation.migration.recovery.survey import survey
+from federation.recovery.run import overwrite
+from federation.recovery.survey import survey
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_history import MOVED, POLICY
 from tests.federations.simulated.data_nodes import POOL

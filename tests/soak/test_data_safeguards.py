@@ -9,13 +9,13 @@ from unittest import mock
 import pytest
 from msgspec.structs import replace
 
-from cluster.fencing.lease import Lease
-from federation.failover.choice.gate import Replacement
-from federation.failover.choice.situation import Inspection
-from federation.failover.fencing.application import fence_for
-from federation.failover.members.volumes import Rebound
-from federation.failover.operations.losses import loss_of
-from federation.failover.records.placed_data import PlacedData
+from cluster.data.leases.lease import Lease
+from federation.api.records.placed_data import PlacedData
+from federation.applications.decisions.gate import Replacement
+from federation.applications.decisions.situation import Inspection
+from federation.applications.fencing.application import fence_for
+from federation.applications.members.volumes import Rebound
+from federation.applications.operations.losses import loss_of
 from tests.federations.simulated.data_sites import current_place
 from tests.federations.simulated.generator.histories import History
 from tests.federations.simulated.generator.run import run_history
@@ -27,9 +27,11 @@ REPLICATED = Shape(replicated_claims="all", copy_seconds=10)
 PARTITION = ["partition east 70 no", "wait 70", "repair"]
 QUORUM = {"is_quorum": True, "replicas": 3, "nodes": 3}
 _record_renewal = Lease.record_bucket_renewal
-NO_MAJORITY_RULE = {"federation.failover.inventory.dead_nodes._has_enough": lambda *_: False}
+NO_MAJORITY_RULE = {"federation.applications.inventory.dead_nodes._has_enough": lambda *_: False}
 NO_REVIVAL = {
-    "cluster.fencing.lease.Lease.record_bucket_renewal": lambda *arguments, is_sealed=False: _record_renewal(*arguments)
+    "cluster.data.leases.lease.Lease.record_bucket_renewal": lambda *arguments, is_sealed=False: _record_renewal(
+        *arguments
+    )
 }
 
 
@@ -40,7 +42,7 @@ def with_twin(*lines, **fields):
 SAFEGUARDS = {
     # The ledger.
     "retention keeps the last good backup": (
-        {"cluster.backups.catalog.kept": lambda _backups, current, _retention: {current.name}},
+        {"cluster.data.backups.catalog.kept": lambda _backups, current, _retention: {current.name}},
         "no copy has the writes",
         History(["federation_outage 40 stops", "lose_volume", "wait 35", "repair"], PROBED),
     ),
@@ -50,22 +52,22 @@ SAFEGUARDS = {
         History(PARTITION, PROBED),
     ),
     "unmerged writes are reported": (
-        {"federation.failover.choice.transitions._with_unmerged": lambda state, *_: state},
+        {"federation.applications.decisions.transitions._with_unmerged": lambda state, *_: state},
         "does not cover",
         History(PARTITION, PROBED),
     ),
     "a lease ends": (
-        {"cluster.fencing.lease.Lease.is_valid": lambda *_: True},
+        {"cluster.data.leases.lease.Lease.is_valid": lambda *_: True},
         "despite fencing",
         History(PARTITION, with_fields(PROBED, fencing=True)),
     ),
     "an application that answers stays": (
-        {"federation.failover.operations.decider.Decider.gate": lambda *_, **__: None},
+        {"federation.applications.operations.decider.Decider.gate": lambda *_, **__: None},
         "while the application answered",
         History(["api_outage east 40", "wait 40", "repair"], PROBED),
     ),
     "maintenance holds a failover": (
-        {"federation.failover.fencing.lease_state.why_data_stays": lambda *_: ""},
+        {"federation.applications.fencing.lease_state.why_data_stays": lambda *_: ""},
         "during announced maintenance",
         History(["announced_reboot 50", "wait 50", "repair"], PROBED),
     ),
@@ -75,22 +77,22 @@ SAFEGUARDS = {
         History(["leave east force 60", "wait 40", "repair"], SMALL),
     ),
     "a first start reads the repository": (
-        {"federation.failover.upkeep.source.inspect_repository": mock.AsyncMock(return_value=Inspection())},
+        {"federation.applications.upkeep.source.inspect_repository": mock.AsyncMock(return_value=Inspection())},
         "the application is empty",
         History(["lose_federation site", "wait 20", "repair"], PROBED),
     ),
     "the federation notices that a claim has left its node": (
-        {"cluster.backups.inventory.replicas": SimpleNamespace(is_replicated=lambda _: False)},
+        {"cluster.data.applications.inventory.replicas": SimpleNamespace(is_replicated=lambda _: False)},
         "both the replicas in east and a copy are promoted",
         History(["lose_node db"], REPLICATED),
     ),
     "a member promotes its replica": (
-        {"cluster.controller_manager.replicas.promotion._doubt": lambda *_: "It waits"},
+        {"cluster.data.replicas.promotion._doubt": lambda *_: "It waits"},
         "whose replicas could take over",
         History(["lose_node db"], REPLICATED),
     ),
     "the lease of a replicated volume ends": (
-        {"cluster.fencing.lease.Lease.is_valid": lambda *_: True},
+        {"cluster.data.leases.lease.Lease.is_valid": lambda *_: True},
         "writes to data-db-0, which has left it",
         History(["isolate_claim_node db 60", "wait 60", "repair"], REPLICATED),
     ),
@@ -101,7 +103,7 @@ SAFEGUARDS = {
     ),
     # The predictions.
     "a promotion states its loss": (
-        {"cluster.controller_manager.replicas.takeover.format_time": lambda _: "2100-01-01T00:00:00Z"},
+        {"cluster.data.replicas.takeover.format_time": lambda _: "2100-01-01T00:00:00Z"},
         "the replica of data-db-0 lacks",
         History(["isolate_claim_node db 60", "wait 60", "repair"], REPLICATED),
     ),
@@ -115,48 +117,48 @@ SAFEGUARDS = {
         History(["scale", "lose_site"], Shape(schedule=DAILY)),
     ),
     "a lost node is a reason to fail over": (
-        {"federation.failover.choice.availability.has_lost_node": lambda *_: False},
+        {"federation.applications.decisions.availability.has_lost_node": lambda *_: False},
         "has not become ready",
         History(["wait 30", "lose_node db"], Shape(copy_seconds=30)),
     ),
     "a standby needs nodes for all Pods": (
-        {"federation.failover.standby.fitness.why_cannot_start": mock.AsyncMock(return_value="")},
+        {"federation.applications.standby.fitness.why_cannot_start": mock.AsyncMock(return_value="")},
         "has not become ready",
         History(["cordon west-1 lasting", "lose_site"], Shape(cache="apart", schedule=DAILY)),
     ),
     "a standby's pool must be able to grow enough": (
-        {"federation.failover.standby.room.lack_of_room": lambda *_: None},
+        {"federation.applications.standby.room.lack_of_room": lambda *_: None},
         "has not become ready",
         History(["leave west no lasting", "wait 30", "lose_site"], Shape(cache="apart", has_north=True)),
     ),
     "a standby needs CPUs for all Pods": (
-        {"federation.failover.standby.fitness.why_cannot_start": mock.AsyncMock(return_value="")},
+        {"federation.applications.standby.fitness.why_cannot_start": mock.AsyncMock(return_value="")},
         "has not become ready",
         History(["crowd_standby 3", "lose_site"], Shape(cache="anywhere", cpus=2, nodes=1, schedule=DAILY)),
     ),
     "a standby must accept the objects": (
-        {"federation.failover.standby.admission.ask": mock.AsyncMock(side_effect=lambda *_: [])},
+        {"federation.applications.standby.admission.ask": mock.AsyncMock(side_effect=lambda *_: [])},
         "has not become ready",
         History(["take_name", "lose_site"], Shape(schedule=DAILY)),
     ),
     "an application that is down is not Protected": (
-        {"federation.failover.choice.availability._outage": lambda *_: None},
+        {"federation.applications.decisions.availability._outage": lambda *_: None},
         "the application does not run",
         History(["drain db lasting", "wait 140", "lose_site"], Shape(schedule=DAILY)),
     ),
     "a failover waits for the newer copy": (
-        {"federation.failover.operations.decider.fallback_wait": lambda *_: (dt.timedelta(), None)},
+        {"federation.applications.operations.decider.fallback_wait": lambda *_: (dt.timedelta(), None)},
         "lacks earlier writes",
         History(["wait 60", "cordon copy 60", "lose_site"], Shape(copy_seconds=10, schedule=DAILY)),
     ),
     "a replica that has lost its claim is not promoted": (
-        {"federation.failover.choice.situation.ReplicaReading.damage": lambda *_: ""},
+        {"federation.applications.decisions.situation.ReplicaReading.damage": lambda *_: ""},
         "data-db-0 lacks",
         History(["wait 70", "replace_claim west", "lose_site"], Shape(is_replicated=True)),
     ),
     "a lost claim is a loss": (
         {
-            "federation.failover.operations.losses.loss_of": lambda *arguments, is_last: replace(
+            "federation.applications.operations.losses.loss_of": lambda *arguments, is_last: replace(
                 loss_of(*arguments, is_last=is_last), lossless=is_last
             )
         },
@@ -167,7 +169,7 @@ SAFEGUARDS = {
     ),
     "an operator's Pods are fenced": (
         {
-            "federation.failover.fencing.member_link.fence_for": lambda grant, schedule, followers, _: replace(
+            "federation.applications.fencing.member_link.fence_for": lambda grant, schedule, followers, _: replace(
                 fence_for(grant, schedule, followers, PlacedData()), owners=()
             )
         },
@@ -176,7 +178,7 @@ SAFEGUARDS = {
     ),
     "a failover that cannot finish stops nothing": (
         {
-            "federation.failover.choice.gate.replacement_by": lambda operation, _: (
+            "federation.applications.decisions.gate.replacement_by": lambda operation, _: (
                 Replacement.AUTOMATIC if operation else Replacement.NONE
             )
         },
@@ -184,7 +186,11 @@ SAFEGUARDS = {
         History(["wait 70", "isolate_site no"], Shape(fencing=True, has_probes=True, schedule=DAILY, max_age=60)),
     ),
     "an undone deletion gets its volumes back": (
-        {"federation.failover.deletions.restoring.rebind": mock.AsyncMock(return_value=Rebound(is_bound=True))},
+        {
+            "federation.applications.operations.deletions.restoring.rebind": mock.AsyncMock(
+                return_value=Rebound(is_bound=True)
+            )
+        },
         "data-db-0 (has lost|lacks)",
         History(["undo_deletion namespace 20", "lose_site"], Shape(schedule=DAILY)),
     ),
@@ -216,14 +222,14 @@ SAFEGUARDS = {
         with_twin("lose_member east-1 lasting", **QUORUM),
     ),
     "a read replica is not needed": (
-        {"federation.failover.inventory.patterns.Declared.replicas_needed": lambda *_: None},
+        {"federation.placement.volumes.patterns.Declared.replicas_needed": lambda *_: None},
         "the twin has never been down",
         with_twin("reboot cache lasting", copy_seconds=5, cache="apart", is_cache_optional=True),
     ),
     "silence proves nothing without a guard": (
         {
             "tests.federations.simulated.data_machines.Machine.has_guard": False,
-            "cluster.fencing.node.NodeFences._has_other_run": lambda *_: True,
+            "cluster.data.leases.node.NodeFences._has_other_run": lambda *_: True,
         },
         "without an outage that explains it, data-db-0 lacks",
         with_twin("stop_kubelet db 90", copy_seconds=5),
@@ -239,12 +245,12 @@ SAFEGUARDS = {
         with_twin("federation_outage 70 stops", "absent_bucket 40", copy_seconds=5, nodes=1),
     ),
     "reads of a slow member overlap": (
-        {"cluster.fencing.node_leases.NodeLeases._are_counters_due": lambda _: False},
+        {"cluster.data.leases.node_leases.NodeLeases._are_counters_due": lambda _: False},
         "the twin has never been down",
         with_twin("slow_member_without_bucket 70 4.5", copy_seconds=5, nodes=1),
     ),
     "a deletion is no loss": (
-        {"federation.failover.choice.transitions.with_deleted_claims": lambda state, _: state},
+        {"federation.applications.decisions.transitions.with_deleted_claims": lambda state, _: state},
         "has the deleted writes",
         with_twin("reinstall delete 10", nodes=1, web="anywhere", files="1Gi"),
     ),

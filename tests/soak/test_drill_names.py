@@ -14,8 +14,8 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
-from cluster.backups.drills.isolation import namespace_name
-from cluster.backups.drills.resolver import corefile
+from cluster.data.backups.isolation.objects import namespace_name
+from cluster.data.backups.isolation.resolver import corefile
 from cluster.settings import WEB_DEMO_IMAGE
 from tests.fakes.oci_images import layer_archive
 from tests.integration.network.drill_views import DNS, NAMESPACES, RECORDS, Lab, lab as lab

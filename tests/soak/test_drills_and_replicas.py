@@ -18,8 +18,8 @@ import pytest
 import yaml
 
 from cluster.api.drill_dns import SERVICE
-from cluster.backups.drills.isolation import namespace_name
 from cluster.clock import utc_now
+from cluster.data.backups.isolation.objects import namespace_name
 from cluster.machinery.timestamps import format_time
 from cluster.snapshots.s3 import new_client
 from tests.docs.guides import ROOT, Terminal

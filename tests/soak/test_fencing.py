@@ -14,8 +14,8 @@ from unittest import mock
 
 import pytest
 
-from cluster.fencing.fences import fences_in
-from cluster.fencing.timers import STANDARD
+from cluster.data.leases.fences import fences_in
+from cluster.data.leases.timers import STANDARD
 from cluster.machinery.timestamps import parse_time
 from tests.machines.conftest import Operator, operator as operator
 from tests.soak.guestbook import (

@@ -6,10 +6,10 @@ import contextlib
 import pytest
 
 from cluster.api.resources import PODS
-from cluster.backups.kinds import SCHEDULES
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import annotations_of, copy_object, labels_of
+from federation.api.records.requests import RESTORE_IN
 from federation.api.resources import KIND_RULES
-from federation.failover.records.requests import RESTORE_IN
 from federation.migration.promote import Refused
 from tests.federations.simulated.data_applications import database, protected, stateful_set
 from tests.federations.simulated.data_scenarios import scenario

@@ -16,9 +16,9 @@ import sys
 import pytest
 
 from cluster.api.storage.local_volumes import Backing
-from cluster.backups.errors import BackupError, Reason
-from cluster.backups.instant.copies import common_base
-from cluster.backups.instant.relay import Relay
+from cluster.data.copies.instant.copies import common_base
+from cluster.data.copies.instant.relay import Relay
+from cluster.data.errors import BackupError, Reason
 from cluster.kubelet.volumes.btrfs import checkpoints, frames, subvolumes, transfers, trees
 from cluster.kubelet.volumes.btrfs.store import MAX_COPIES
 from cluster.kubelet.volumes.local_directories import LocalDirectories

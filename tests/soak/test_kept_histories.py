@@ -5,10 +5,10 @@ from unittest import mock
 
 import pytest
 
-from cluster.backups import placing
+from cluster.data.applications.scheduling import placing
 from cluster.machinery.objects import name_of
-from federation.failover.fencing.lease_state import LeaseState
-from federation.failover.fencing.member_link import MemberLink
+from federation.applications.fencing.lease_state import LeaseState
+from federation.applications.fencing.member_link import MemberLink
 from tests.federations.simulated.data_sites import CLAIM
 from tests.federations.simulated.generator.histories import History
 from tests.federations.simulated.generator.run import run_history

@@ -8,8 +8,8 @@ from unittest import mock
 
 import pytest
 
-from cluster.backups.repository import KEY_ID
-from federation.host.protection.keys.holders import encoded, values_of
+from cluster.data.repositories.repository import KEY_ID
+from federation.applications.command.keys.holders import encoded, values_of
 from provisioner.runbooks.library import runbook
 from tests.machines.conftest import Operator, operator as operator
 from tests.s3_server import POLICY, add_user, minio_client

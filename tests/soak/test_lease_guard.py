@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from cluster.fencing.timers import SHORT
+from cluster.data.leases.timers import SHORT
 from tests.bench.recovery.applications import Applications
 from tests.bench.recovery.sites import NAME, note, running_sites
 from tests.machines.conftest import address_of

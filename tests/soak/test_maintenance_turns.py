@@ -8,15 +8,15 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import SECRETS
-from cluster.backups.kinds import SCHEDULES
 from cluster.client.rest import ApiClient
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import name_of
 from cluster.notifications import receivers
 from cluster.process.environment import collect_garbage_rarely
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTER_REMEDIES
-from federation.failover.moves import steps
-from federation.host.protection.options import Options
+from federation.applications.command.options import Options
+from federation.applications.operations.moves import steps
 from federation.membership.leave import leave
 from federation.membership.remedies import is_announced, is_drained
 from federation.membership.turns import Phase, turn_of

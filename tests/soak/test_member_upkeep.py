@@ -18,11 +18,11 @@ import dns.query
 import pytest
 
 from cluster.clock import utc_now
-from cluster.fencing.federation_trust import NAMESPACE, trust_in
+from cluster.data.leases.federation_trust import NAMESPACE, trust_in
 from cluster.machinery.timestamps import format_time
 from cluster.pki.pinning import pins_of
 from cluster.pki.service_account_key import key_ids
-from federation.failover.records.reasons import Reason
+from federation.api.records.reasons import Reason
 from federation.host.home import Home
 from federation.membership.trust import bundle_in
 from tests.bench.recovery.applications import Applications

@@ -4,9 +4,9 @@ from unittest import mock
 
 import pytest
 
-from cluster.controller_manager.replicas import directories, takeover
-from cluster.fencing.enforcement import Enforcer
-from cluster.fencing.promises import Promises
+from cluster.data.leases.enforcement import Enforcer
+from cluster.data.leases.promises import Promises
+from cluster.data.replicas import directories, takeover
 from tests.replicas import ledger
 from tests.replicas.histories import draw, run_history
 from tests.replicas.interleavings import Search

@@ -3,9 +3,9 @@
 import pytest
 
 from cluster.api.storage.local_volumes import Role
-from cluster.backups.errors import BackupError, Reason
-from cluster.backups.instant.node_copies import NodeCopies
-from cluster.backups.instant.relay import Relay
+from cluster.data.copies.instant.node_copies import NodeCopies
+from cluster.data.copies.instant.relay import Relay
+from cluster.data.errors import BackupError, Reason
 from cluster.kubelet.volumes.volume import VolumeError
 from tests.copies.sites import MIB, running_site
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from cluster.api.resources import NAMESPACES, SECRETS
-from cluster.backups.drills.isolation import namespace_name
-from cluster.backups.kinds import DRILLS, SCHEDULES
+from cluster.data.backups.isolation.objects import namespace_name
+from cluster.data.kinds import DRILLS, SCHEDULES
 from cluster.machinery.objects import copy_object
 from federation.api.resources import OVERRIDE_POLICIES, PROPAGATION_POLICIES
 from tests.fakes.member.controllers import STATEFUL_SETS

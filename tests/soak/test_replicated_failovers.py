@@ -7,17 +7,18 @@ from unittest import mock
 from cluster.api.resources import PODS, SECRETS
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.api.storage.replicas import MISSING_WRITES, Reason, survival_of, wants_replica
-from cluster.backups.copying.instant import STANDBY_PREFIX
-from cluster.backups.kinds import SCHEDULES
-from cluster.backups.standby.record import decode_copy, standby_name
 from cluster.client.rest import ApiClient
 from cluster.clock import unix_time
-from cluster.controller_manager.replicas import objects, promotion, takeover
+from cluster.controller_manager.replicas import objects
+from cluster.data.copies.copiers.instant import STANDBY_PREFIX
+from cluster.data.kinds import SCHEDULES
+from cluster.data.replicas import promotion, takeover
+from cluster.data.standbys.record import decode_copy, standby_name
 from cluster.machinery.objects import annotations_of
 from cluster.machinery.status_errors import InternalError
 from cluster.machinery.timestamps import parse_time
-from federation.failover.fencing.lease_state import LeaseState
-from federation.failover.operations.decisions import Decisions
+from federation.applications.fencing.lease_state import LeaseState
+from federation.applications.operations.decisions import Decisions
 from tests.federations.simulated.data_applications import deployment, quorum, stateful_set, with_replicas
 from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE, workload_of

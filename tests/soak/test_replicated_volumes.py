@@ -7,8 +7,8 @@ import time
 import pytest
 
 from cluster.api.storage import replicas
-from cluster.backups.history.contents import is_retained
-from cluster.controller_manager.replicas.facts import LEASE_WAIT
+from cluster.data.applications.contents import is_retained
+from cluster.data.replicas.facts import LEASE_WAIT
 from cluster.machinery.objects import name_of
 from cluster.settings import LOCAL_VOLUMES_DIR
 from tests.bench.recovery import database

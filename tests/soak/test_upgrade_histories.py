@@ -6,8 +6,8 @@ from unittest import mock
 
 import pytest
 
-from cluster.backups.kinds import DEFINITIONS
 from cluster.client.rest import ApiClient
+from cluster.data.kinds import DEFINITIONS
 from cluster.testing import control_plane
 from federation.api.kinds import definitions
 from federation.api.resources import CLUSTER_REMEDIES

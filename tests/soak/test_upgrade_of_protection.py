@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from cluster.fencing import bucket
-from cluster.fencing.fences import NAME, NAMESPACE, fences_in
-from cluster.fencing.witness import seal_of
+from cluster.data.leases.fences import NAME, NAMESPACE, fences_in
+from cluster.data.leases.witness import seal_of
+from cluster.data.repositories import bucket
 from tests.machines.conftest import Operator, operator as operator
 from tests.soak.guestbook import PAGE, Site, wait_until, writing
 from tests.soak.upgraded_guestbook import Upgrade, created_by

@@ -17,8 +17,8 @@ from collections.abc import Callable, Iterator
 import pytest
 import yaml
 
-from cluster.backups.kinds import GROUP, SCHEDULES, SESSION, definitions
-from cluster.backups.pod_start import UPSTREAM_IMAGE
+from cluster.data.copies.pods.start import UPSTREAM_IMAGE
+from cluster.data.kinds import GROUP, SCHEDULES, SESSION, definitions
 from cluster.settings import RESTIC_IMAGE
 from federation.membership.abilities import abilities_of
 from provisioner.state import ClusterHome

@@ -14,8 +14,8 @@ import subprocess
 import pytest
 
 from cluster.api.resources import NAMESPACES
-from cluster.backups.finished_jobs import JOBS
 from cluster.client.rest import ApiClient
+from cluster.data.applications.finished_jobs import JOBS
 from cluster.single_process.hollow_nodes import HollowNodes
 from cluster.testing import control_plane
 from federation.api.kinds import SYSTEM_NAMESPACE

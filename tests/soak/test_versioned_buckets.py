@@ -13,11 +13,12 @@ from unittest import mock
 import pytest
 from click.testing import CliRunner
 
-from cluster.backups.repository import parse_location
-from cluster.bucket_versions.protection import check_protection
 from cluster.clock import utc_now
-from cluster.fencing import bucket, trial
-from cluster.fencing.witness import LEASE, REVOCATION, TermObjects
+from cluster.data.buckets.versions.protection import check_protection
+from cluster.data.leases import trial
+from cluster.data.leases.witness import LEASE, REVOCATION, TermObjects
+from cluster.data.repositories import bucket
+from cluster.data.repositories.repository import parse_location
 from cluster.snapshots.s3 import new_client
 from provisioner.cli.backup.rewind import rewind
 from provisioner.errors import ProvisionError

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from cluster.backups.copying.copier import watched
+from cluster.data.copies.copiers.copier import watched
 from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.waiting import Wait
 from tests.fakes import virtual_time

@@ -5,9 +5,9 @@ from collections.abc import Iterable
 from cluster.api.resources import LEASES, PODS, Resource, by_kind
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, Attributes, Authorizer, UserInfo, refuse
-from cluster.backups import hooks, kinds
-from cluster.backups.errors import BackupError
-from cluster.backups.permissions import (
+from cluster.data import kinds
+from cluster.data.applications import hooks
+from cluster.data.backups.permissions import (
     EXEC,
     TO_BACK_UP,
     TO_BIND,
@@ -22,6 +22,7 @@ from cluster.backups.permissions import (
     Permission,
     describe,
 )
+from cluster.data.errors import BackupError
 from cluster.machinery.objects import Object, annotations_of, labels_of
 
 

@@ -6,7 +6,7 @@ from cluster.apiserver.admission.policies.kinds import Kinds
 from cluster.apiserver.authentication.service_account_tokens import EXTRA_PREFIX
 from cluster.apiserver.authorization.rbac import SERVICE_ACCOUNT_PREFIX
 from cluster.apiserver.requests import CREATE, AdmissionRequest
-from cluster.fencing import fences
+from cluster.data.leases import fences
 from cluster.machinery.objects import Object
 
 _MAX_OWNERS = 16

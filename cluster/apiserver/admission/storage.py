@@ -5,7 +5,7 @@ from cluster.api.storage.claims import has_chosen_class
 from cluster.api.storage.classes import STORAGE_CLASSES, default_class
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, refuse
-from cluster.backups.instant.conversion import convert_new_claim
+from cluster.data.applications.conversion import convert_new_claim
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity
 

@@ -5,8 +5,8 @@ Source: k8s.io/kubernetes, pkg/registry/{apps,batch,core}/*/strategy.go.
 """
 
 from cluster.apiserver.registry.strategy import Strategy, keep
-from cluster.backups.kinds import CONTENTS
 from cluster.clock import utc_now
+from cluster.data.kinds import CONTENTS
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.timestamps import format_time
 

@@ -11,11 +11,6 @@ from collections.abc import Callable, Coroutine, Hashable
 from functools import partial
 
 from cluster.api.resources import LEASES, NAMESPACES, Resource
-from cluster.backups.drills.isolation import DRILL, is_drill_namespace
-from cluster.backups.errors import BackupError, Reason
-from cluster.backups.kinds import DRILLS, RESTORES, SCHEDULES, SESSION
-from cluster.backups.schedules import is_active, refused_objects
-from cluster.backups.session import EXCLUSIVE, LEASE_SECONDS, end_abandoned
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
@@ -25,7 +20,11 @@ from cluster.controller_manager.backups.drill_run import DrillRun, clean_up, kee
 from cluster.controller_manager.backups.runs import FIRST_RETRY, LAST_RETRY, NOT_STARTED, RestoreRun, Shares
 from cluster.controller_manager.backups.schedule_run import ScheduleRun
 from cluster.controller_manager.context import Context
-from cluster.fencing.stand_in import StandIn
+from cluster.data.applications.changes.session import EXCLUSIVE, LEASE_SECONDS, end_abandoned
+from cluster.data.backups.schedules import is_active, refused_objects
+from cluster.data.errors import BackupError, Reason
+from cluster.data.kinds import DRILL, DRILLS, RESTORES, SCHEDULES, SESSION, is_drill_namespace
+from cluster.data.leases.stand_in import StandIn
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
 from cluster.process.supervision import restart_on_error

@@ -5,21 +5,21 @@ import contextlib
 from collections.abc import Collection, Sequence
 
 from cluster.api.resources import NAMESPACES, Resource
-from cluster.backups.copying.copier import watched
-from cluster.backups.drills.groups import group_of, read_group, require_agreement
-from cluster.backups.drills.isolation import kept_until, namespace_name
-from cluster.backups.drills.namespace import create_namespace, delete_namespace
-from cluster.backups.drills.recovery import Recovery
-from cluster.backups.drills.schedule import FAILED, PASSED, drill_for, due_time, failure_of, is_overdue
-from cluster.backups.errors import BackupError
-from cluster.backups.history.contents import ClaimSet
-from cluster.backups.history.lines import last_reported
-from cluster.backups.kinds import DRILLS, SCHEDULES
 from cluster.client.events import EventRecorder
 from cluster.client.metrics import Gauge
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.controller_manager.backups.runs import MESSAGE_LENGTH, Run, Shares
+from cluster.data.applications.contents import ClaimSet
+from cluster.data.backups.drill_schedule import FAILED, PASSED, drill_for, due_time, failure_of, is_overdue
+from cluster.data.backups.history.lines import last_reported
+from cluster.data.backups.isolation.namespace import create_namespace, delete_namespace
+from cluster.data.backups.isolation.objects import kept_until, namespace_name
+from cluster.data.copies.copiers.copier import watched
+from cluster.data.drills.groups import group_of, read_group, require_agreement
+from cluster.data.drills.recovery import Recovery
+from cluster.data.errors import BackupError
+from cluster.data.kinds import DRILLS, SCHEDULES
 from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time, parse_time

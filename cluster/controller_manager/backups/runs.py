@@ -6,15 +6,16 @@ from collections.abc import AsyncIterator, Awaitable, Iterable, Sequence
 from dataclasses import replace
 
 from cluster.api.resources import SECRETS, Resource
-from cluster.backups.backup import WARNING
-from cluster.backups.errors import BackupError, Reason
-from cluster.backups.history.choice import Choice
-from cluster.backups.history.contents import ClaimSet, contents_of, is_lost
-from cluster.backups.history.lines import Backup, CurrentLine, current_line, restorable
-from cluster.backups.kinds import CLAIMS, RESTORING, RETAINED
-from cluster.backups.repository import Repository, declared_repository
-from cluster.backups.restic_cache import new_archives
-from cluster.backups.restore import (
+from cluster.client.events import EventRecorder
+from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
+from cluster.data.applications.changes.saved_objects import SavedObjects
+from cluster.data.applications.contents import ClaimSet, contents_of, is_lost
+from cluster.data.applications.selection import list_all
+from cluster.data.backups.backup import WARNING
+from cluster.data.backups.history.choice import Choice
+from cluster.data.backups.history.lines import Backup, CurrentLine, current_line, restorable
+from cluster.data.backups.restore import (
     ExistingData,
     Found,
     RestoreRequest,
@@ -25,11 +26,10 @@ from cluster.backups.restore import (
     restore_volumes,
     was_set_aside_by,
 )
-from cluster.backups.saved_objects import SavedObjects
-from cluster.backups.selection import list_all
-from cluster.client.events import EventRecorder
-from cluster.client.rest import ApiClient
-from cluster.clock import utc_now
+from cluster.data.copies.restic.cache import new_archives
+from cluster.data.errors import BackupError, Reason
+from cluster.data.kinds import CLAIMS, RESTORING, RETAINED
+from cluster.data.repositories.repository import Repository, declared_repository
 from cluster.machinery.objects import Object, annotations_of, key_of, name_of
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.shares import limits

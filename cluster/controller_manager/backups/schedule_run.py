@@ -7,33 +7,33 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from cluster.api.resources import NAMESPACES, PODS
-from cluster.backups.backup import BackupRequest, Taken, back_up, objects_to_back_up
-from cluster.backups.catalog import check, prune
-from cluster.backups.distribution import is_upstream
-from cluster.backups.errors import BackupError, Reason
-from cluster.backups.history.contents import ClaimSet, is_retained
-from cluster.backups.history.continuity import Break, describe_breaks, visible_breaks, without_backup
-from cluster.backups.history.inconsistency import reason_of, remedy_for, why_inconsistent
-from cluster.backups.history.lines import Backup, Consistency, last_reported
-from cluster.backups.history.repeats import may_confirm
-from cluster.backups.kinds import (
-    CLAIMS,
-    EXCLUDE,
-    OWN_ORIGIN,
-    RESTORES,
-    RETENTION_SCOPE,
-    SESSION,
-    WHOLE_HISTORY,
-    WORKLOADS,
-    kind_of,
+from cluster.client.metrics import Gauge
+from cluster.clock import utc_now
+from cluster.controller_manager.backups.runs import (
+    FIRST_RETRY,
+    LAST_RETRY,
+    MESSAGE_LENGTH,
+    Run,
+    history_summary,
+    line_summary,
+    summary,
 )
-from cluster.backups.live_volumes import COPIED_UNCHECKED
-from cluster.backups.moving import as_moved
-from cluster.backups.objects import is_generated
-from cluster.backups.repository import Bucket
-from cluster.backups.restic_cache import ResticCache
-from cluster.backups.saved_objects import SavedObjects
-from cluster.backups.schedules import (
+from cluster.controller_manager.conditions import with_condition
+from cluster.controller_manager.pods import condition
+from cluster.data.applications.changes.saved_objects import SavedObjects
+from cluster.data.applications.changes.session import open_session
+from cluster.data.applications.contents import ClaimSet, is_retained
+from cluster.data.applications.moving import as_moved
+from cluster.data.applications.objects import is_generated
+from cluster.data.applications.selection import list_all, selected
+from cluster.data.applications.workloads import is_scaled_away, replica_claims
+from cluster.data.backups.backup import BackupRequest, Taken, back_up, objects_to_back_up
+from cluster.data.backups.catalog import check, prune
+from cluster.data.backups.history.continuity import Break, describe_breaks, visible_breaks, without_backup
+from cluster.data.backups.history.inconsistency import reason_of, remedy_for, why_inconsistent
+from cluster.data.backups.history.lines import Backup, Consistency, last_reported
+from cluster.data.backups.history.repeats import may_confirm
+from cluster.data.backups.schedules import (
     COMPLETE,
     CONSISTENT,
     CONTINUOUS,
@@ -51,24 +51,24 @@ from cluster.backups.schedules import (
     must_wait_for,
     next_time,
 )
-from cluster.backups.selection import list_all, selected
-from cluster.backups.session import open_session
-from cluster.backups.volumes import Volumes
-from cluster.backups.workloads import is_scaled_away, replica_claims
-from cluster.bucket_versions.protection import Protection, Verdict, check_protection
-from cluster.client.metrics import Gauge
-from cluster.clock import utc_now
-from cluster.controller_manager.backups.runs import (
-    FIRST_RETRY,
-    LAST_RETRY,
-    MESSAGE_LENGTH,
-    Run,
-    history_summary,
-    line_summary,
-    summary,
+from cluster.data.buckets.versions.protection import Protection, Verdict, check_protection
+from cluster.data.copies.pods.live_volumes import COPIED_UNCHECKED
+from cluster.data.copies.restic.cache import ResticCache
+from cluster.data.copies.restic.volumes import Volumes
+from cluster.data.distribution import is_upstream
+from cluster.data.errors import BackupError, Reason
+from cluster.data.kinds import (
+    CLAIMS,
+    EXCLUDE,
+    OWN_ORIGIN,
+    RESTORES,
+    RETENTION_SCOPE,
+    SESSION,
+    WHOLE_HISTORY,
+    WORKLOADS,
+    kind_of,
 )
-from cluster.controller_manager.conditions import with_condition
-from cluster.controller_manager.pods import condition
+from cluster.data.repositories.repository import Bucket
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of

@@ -15,12 +15,12 @@ from cluster.controller_manager.pod_disruption import force_delete
 from cluster.controller_manager.pods import is_terminal
 from cluster.machinery.objects import Key, Object, is_ready, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
+from cluster.machinery.tolerations import OUT_OF_SERVICE
 from cluster.process.supervision import restart_on_error
 
 log = logging.getLogger(__name__)
 
 PERIOD = 20.0  # seconds
-OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 QUARANTINE = 40.0  # seconds a Node must be missing before its Pods are deleted
 
 

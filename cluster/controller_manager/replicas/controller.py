@@ -14,30 +14,30 @@ from cluster.api.storage.claims import capacity_bytes, is_bound_to
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.api.storage.local_volumes import host_of_volume, is_local
 from cluster.api.storage.replicas import MISSING_WRITES, Record, is_replicated, survival_of
-from cluster.backups.drills.isolation import is_drill_namespace
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import SESSION, STANDBY
-from cluster.backups.standby.passes import Passes
-from cluster.backups.standby.replica_records import RecordWriter
-from cluster.backups.standby.survival import needs_replica
 from cluster.client.controller import Controller, Requeue
 from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import Context
-from cluster.controller_manager.replicas import directories, objects, promotion, takeover
-from cluster.controller_manager.replicas.condition import COPY, FOLLOW, IMAGES, TIDY
-from cluster.controller_manager.replicas.copying import Copying
-from cluster.controller_manager.replicas.decision import Action, Decision, decide
-from cluster.controller_manager.replicas.facts import Facts, Progress
+from cluster.controller_manager.replicas import objects
 from cluster.controller_manager.replicas.fit import Fit
-from cluster.controller_manager.replicas.groups import Group, Member, groups_of
-from cluster.controller_manager.replicas.jobs import Job, JobKey, Jobs
 from cluster.controller_manager.replicas.lookout import Lookout
-from cluster.controller_manager.replicas.loss_notes import is_stated
-from cluster.controller_manager.replicas.work import Work
 from cluster.controller_manager.volumes.local_volumes import has_kubelet, hostname_of
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from cluster.controller_manager.volumes.replica_records import readable_records, records_informer
-from cluster.fencing.timers import SHORT_MARK
+from cluster.data.copies.passes import Passes
+from cluster.data.errors import BackupError
+from cluster.data.kinds import SESSION, STANDBY, is_drill_namespace
+from cluster.data.leases.timers import SHORT_MARK
+from cluster.data.replicas import directories, promotion, takeover
+from cluster.data.replicas.condition import COPY, FOLLOW, IMAGES, TIDY
+from cluster.data.replicas.copying import Copying
+from cluster.data.replicas.decision import Action, Decision, decide
+from cluster.data.replicas.facts import Facts, Progress
+from cluster.data.replicas.groups import Group, Member, groups_of
+from cluster.data.replicas.jobs import Job, JobKey, Jobs
+from cluster.data.replicas.loss_notes import is_stated
+from cluster.data.replicas.records import RecordWriter
+from cluster.data.replicas.survival import needs_replica
+from cluster.data.replicas.work import Work
 from cluster.machinery.objects import Key, Object, annotations_of, is_ready, labels_of, name_of
 from cluster.machinery.pod_claims import claim_keys
 from cluster.machinery.status_errors import ApiError

@@ -4,18 +4,18 @@ from collections.abc import Hashable
 
 from cluster.api import resources
 from cluster.api.storage.replicas import is_replicated
-from cluster.backups.errors import BackupError
-from cluster.backups.expected_pods import reduced
-from cluster.backups.layout import Site, Storage, possible_nodes
-from cluster.backups.standby.arrangement import arrange, without_drills
-from cluster.backups.workloads import mounted_claims
 from cluster.clock import monotonic
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.pods import phase
-from cluster.controller_manager.replicas.facts import Peers
-from cluster.controller_manager.replicas.groups import Group
 from cluster.controller_manager.replicas.lookout import Lookout
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
+from cluster.data.applications.scheduling.expected_pods import reduced
+from cluster.data.applications.scheduling.layout import Site, Storage, possible_nodes
+from cluster.data.applications.workloads import mounted_claims
+from cluster.data.errors import BackupError
+from cluster.data.replicas.facts import Peers
+from cluster.data.replicas.groups import Group
+from cluster.data.standbys.arrangement import arrange, without_drills
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Key, Object, controller_of, is_being_deleted, is_ready, labels_of, name_of
 

@@ -8,18 +8,18 @@ from dataclasses import dataclass, field, replace
 
 from cluster.api.resources import NODES
 from cluster.api.storage.replicas import RENEWAL, is_shutting_down
-from cluster.backups.errors import BackupError
-from cluster.backups.instant.copies import Unavailable
-from cluster.backups.instant.node_copies import NodeCopies
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
-from cluster.controller_manager.garbage_collection.pod_garbage_collector import OUT_OF_SERVICE
-from cluster.controller_manager.replicas.facts import LEASE_WAIT, SILENT_SECONDS, NodeFacts
 from cluster.controller_manager.volumes.local_volumes import has_kubelet, hostname_of
-from cluster.fencing.fences import enforced_by, is_guarded
+from cluster.data.copies.instant.copies import Unavailable
+from cluster.data.copies.instant.node_copies import NodeCopies
+from cluster.data.errors import BackupError
+from cluster.data.leases.fences import enforced_by, is_guarded
+from cluster.data.replicas.facts import LEASE_WAIT, SILENT_SECONDS, NodeFacts
 from cluster.machinery.objects import Key, Object, annotations_of, is_ready, labels_of, name_of
 from cluster.machinery.status_errors import ApiError
+from cluster.machinery.tolerations import OUT_OF_SERVICE
 from cluster.maintenance.cordons import CORDONED_FOR, LEAVING
 from cluster.net.node_addresses import node_ips
 from cluster.settings import CONTROL_PLANE_LABEL, ZONE_LABEL

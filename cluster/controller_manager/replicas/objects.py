@@ -20,16 +20,16 @@ from cluster.api.storage.replicas import (
     Record,
     survival_of,
 )
-from cluster.backups.claims import VOLUMES
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.standby.images import missing_images, pull_images, pulls_for
 from cluster.controller_manager.pods import condition
-from cluster.controller_manager.replicas.condition import IMAGES
-from cluster.controller_manager.replicas.facts import Facts
-from cluster.controller_manager.replicas.groups import Group
-from cluster.controller_manager.replicas.loss_notes import final_outcomes, next_note
-from cluster.controller_manager.replicas.work import Work
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.copies.pods.images import missing_images, pull_images, pulls_for
+from cluster.data.errors import BackupError
+from cluster.data.kinds import CLAIMS
+from cluster.data.replicas.condition import IMAGES
+from cluster.data.replicas.facts import Facts
+from cluster.data.replicas.groups import Group
+from cluster.data.replicas.loss_notes import final_outcomes, next_note
+from cluster.data.replicas.work import Work
 from cluster.machinery.objects import Key, Object, annotations_of, controller_of, is_being_deleted, key_of, name_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time

@@ -17,13 +17,13 @@ from cluster.api.storage.attachments import attachment_name, name_on_node
 from cluster.client.controller import Controller, Requeue
 from cluster.clock import utc_now
 from cluster.controller_manager.context import Context
-from cluster.controller_manager.garbage_collection.pod_garbage_collector import OUT_OF_SERVICE
 from cluster.controller_manager.volumes import metrics
 from cluster.controller_manager.volumes.attachable import BY_VOLUME, AttachableVolumes, source_of, volume_of
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from cluster.machinery.objects import Key, Object, is_ready, key_of
 from cluster.machinery.status_errors import AlreadyExists, Conflict, NotFound
 from cluster.machinery.timestamps import parse_time
+from cluster.machinery.tolerations import OUT_OF_SERVICE
 
 log = logging.getLogger(__name__)
 

@@ -15,7 +15,6 @@ from cluster.api.storage.expected_volumes import SETTLE_SECONDS
 from cluster.api.storage.local_volumes import HOSTNAME, Backing, host_of_volume, is_local, requested_backing
 from cluster.api.storage.snapshots import CONTENTS
 from cluster.api.storage.volume_problems import problems_of
-from cluster.backups.history.contents import is_marked_lost, is_retained
 from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.volumes.local_expectation import directory_of, expected_on, expected_snapshots
@@ -28,6 +27,7 @@ from cluster.controller_manager.volumes.local_volumes import (
 )
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from cluster.controller_manager.volumes.replica_records import RECORDS_KEY, readable_records, records_informer
+from cluster.data.applications.contents import is_marked_lost, is_retained
 from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, is_ready
 from cluster.machinery.quantity import BINARY_SI, Quantity
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound

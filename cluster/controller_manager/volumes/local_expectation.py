@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable
 from cluster.api.storage.claims import is_bound_to
 from cluster.api.storage.expected_volumes import Expect, ExpectedVolume, ExpectedVolumes
 from cluster.api.storage.local_volumes import host_of_volume
-from cluster.backups.history.contents import is_marked_lost, is_retained
+from cluster.data.applications.contents import is_marked_lost, is_retained
 from cluster.machinery.objects import Key, Object, is_being_deleted, key_of, name_of
 from cluster.settings import LOCAL_VOLUMES_DIR
 

@@ -21,7 +21,6 @@ from cluster.api.storage.claims import (
 from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER, STORAGE_CLASSES
 from cluster.api.storage.local_volumes import Backing, backing_at, host_of_volume, is_local, requested_backing
 from cluster.api.storage.replicas import survival_of
-from cluster.backups.instant.conversion import REPLACED_CLASS
 from cluster.client.controller import Controller, Requeue
 from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
@@ -41,6 +40,7 @@ from cluster.controller_manager.volumes.local_volumes import (
     volume_name,
 )
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
+from cluster.data.applications.conversion import REPLACED_CLASS
 from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, is_ready, key_of
 from cluster.machinery.quantity import BINARY_SI, Quantity
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound

@@ -9,7 +9,7 @@ from pathlib import Path
 from cluster import settings
 from cluster.client.rest import ApiClient
 from cluster.clock import boot_time
-from cluster.fencing.lease_guard import LeaseGuard
+from cluster.data.leases.lease_guard import LeaseGuard
 from cluster.kubelet.resources.cgroups import CgroupTree
 from cluster.kubelet.resources.pod_processes import CgroupProcesses
 from cluster.process.systemd import machine_is_stopping, notify_ready

@@ -1,4 +1,4 @@
-"""Connects cluster.fencing to the Pods and their cgroups, and announces a shutdown of the machine."""
+"""Connects cluster.data.leases to the Pods and their cgroups, and announces a shutdown of the machine."""
 
 import asyncio
 import logging
@@ -10,8 +10,8 @@ from cluster.api.resources import CONFIG_MAPS, NODES
 from cluster.api.storage import replicas
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import boot_time
-from cluster.fencing import maintenance
-from cluster.fencing.node import NodeFences
+from cluster.data.leases import maintenance
+from cluster.data.leases.node import NodeFences
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.pods.worker import PodWorker
 from cluster.kubelet.resources.cgroups import CgroupTree

@@ -11,7 +11,7 @@ from cluster.kubelet.resources.cgroups import CgroupTree
 
 
 class CgroupProcesses:
-    """Implements `cluster.fencing.enforcement.PodProcesses`."""
+    """Implements `cluster.data.leases.enforcement.PodProcesses`."""
 
     def __init__(self, cgroups: CgroupTree) -> None:
         self._cgroups = cgroups

@@ -13,7 +13,7 @@ from pathlib import Path
 import orjson
 from aiohttp import web
 
-from cluster.fencing.promises import PATH as PROMISES_PATH
+from cluster.data.leases.promises import PATH as PROMISES_PATH
 from cluster.kubelet.containers.log_selection import NoLog, logged_run
 from cluster.kubelet.containers.logs import open_log, read_log
 from cluster.kubelet.kubelet import Kubelet

@@ -1,4 +1,4 @@
-"""The kubelet's end of the WebSockets that carry instant copies. See cluster/backups/instant/streams.py."""
+"""The kubelet's end of the WebSockets that carry instant copies. See cluster/data/copies/instant/streams.py."""
 
 import asyncio
 import contextlib
@@ -10,8 +10,8 @@ from typing import NamedTuple
 import msgspec
 from aiohttp import WSMsgType, web
 
-from cluster.backups.instant.streams import READY, NextStream
 from cluster.clock import monotonic
+from cluster.data.copies.instant.streams import READY, NextStream
 from cluster.kubelet.volumes.btrfs import transfers
 from cluster.kubelet.volumes.btrfs.checkpoints import Position
 from cluster.kubelet.volumes.btrfs.store import COPY_NAME

@@ -1,5 +1,5 @@
 """
-The API of the instant copies of Btrfs volumes, below /hanse. Its client is cluster/backups/instant/copies.py.
+The API of the instant copies of Btrfs volumes, below /hanse. Its client is cluster/data/copies/instant/copies.py.
 
     PUT    copies/COPY?volumes=A,B                        take a copy of these volumes at one instant
     GET    survey?copies=A/COPY,B/COPY                    {"present": […], "unchanged": […]}
@@ -13,9 +13,9 @@ The API of the instant copies of Btrfs volumes, below /hanse. Its client is clus
     PUT    volumes/NAME/copies/COPY/demote, …/promote     the same
     DELETE volumes/NAME/copies/COPY
     PUT    volumes/NAME/copies/COPY/interrupt             stop receiving it, and return {"base": …, "position": …}
-    GET    volumes/NAME/copies/COPY/send?base=…&position=…  a WebSocket, see cluster/backups/instant/streams.py
+    GET    volumes/NAME/copies/COPY/send?base=…&position=…  a WebSocket, see cluster/data/copies/instant/streams.py
     GET    volumes/NAME/copies/COPY/receive?base=COPY     the same
-    PUT    batch                                          several requests, see cluster/backups/instant/batches.py
+    PUT    batch                                          several requests, see cluster/data/copies/instant/batches.py
 """
 
 import asyncio
@@ -27,9 +27,9 @@ from http import HTTPStatus
 import msgspec
 from aiohttp import web
 
-from cluster.backups.instant.batches import Batch, Call, Reply
-from cluster.backups.instant.streams import KEEP_OPEN, NextStream
 from cluster.clock import utc_now
+from cluster.data.copies.instant.batches import Batch, Call, Reply
+from cluster.data.copies.instant.streams import KEEP_OPEN, NextStream
 from cluster.kubelet.server import copy_streams
 from cluster.kubelet.server.copy_streams import copy_name, volume_name
 from cluster.kubelet.server.request_options import query_of

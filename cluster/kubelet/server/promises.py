@@ -1,5 +1,5 @@
 """
-The kubelet's routes as the witness of replicated volumes. See cluster/fencing/promises.py.
+The kubelet's routes as the witness of replicated volumes. See cluster/data/leases/promises.py.
 
     POST /promises          from another node, with a list of terms: those that this node confirms
     GET  /hanse/silences    {TERM: seconds since it was last confirmed}
@@ -9,7 +9,7 @@ The kubelet's routes as the witness of replicated volumes. See cluster/fencing/p
 import msgspec
 from aiohttp import web
 
-from cluster.fencing.node import NodeFences
+from cluster.data.leases.node import NodeFences
 from cluster.machinery.status_errors import ApiError
 
 

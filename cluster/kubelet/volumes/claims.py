@@ -10,8 +10,8 @@ from cluster.api import resources
 from cluster.api.node_terms import node_term
 from cluster.api.storage.claims import annotation, is_fully_bound, volume_mode
 from cluster.api.storage.cloud_volumes import as_csi
-from cluster.backups.history.contents import is_marked_lost
-from cluster.backups.kinds import RESTORING, SESSION
+from cluster.data.applications.contents import is_marked_lost
+from cluster.data.kinds import RESTORING, SESSION
 from cluster.kubelet.pods.accessors import all_containers, uid_of
 from cluster.kubelet.pods.api_objects import ApiObjects, Reference
 from cluster.kubelet.volumes.volume import MountError, VolumeError

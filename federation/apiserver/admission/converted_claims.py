@@ -9,7 +9,7 @@ from cluster.api.storage.classes import INSTANT_CLASS
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.registry.workload_strategies import ClaimStrategy
 from cluster.apiserver.requests import UPDATE, AdmissionRequest, refuse
-from cluster.backups.instant.conversion import converted_classes
+from cluster.data.applications.conversion import converted_classes
 from cluster.machinery.objects import Object
 
 _CLASS = "storageClassName"

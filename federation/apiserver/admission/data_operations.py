@@ -10,11 +10,13 @@ from cluster.api.resources import SECRETS
 from cluster.apiserver.admission.backup_authors import missing_permission
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, refuse
-from cluster.backups.kinds import SCHEDULES
-from cluster.backups.permissions import TO_REPLACE_DATA, Permission
+from cluster.data.backups.permissions import TO_REPLACE_DATA, Permission
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.records.operation import Type, operation_of
+from federation.api.records.requests import DATA_IN, MOVING, RESTORE_IN
 from federation.api.resources import (
     CLUSTER_PROPAGATION_POLICIES,
     CLUSTERS,
@@ -23,8 +25,6 @@ from federation.api.resources import (
     PROPAGATION_POLICIES,
 )
 from federation.apiserver.admission.annotations import annotation_of
-from federation.failover.records.operation import Type, operation_of
-from federation.failover.records.requests import DATA_IN, MOVING, RESTORE_IN
 from federation.membership.leave import why_data_stays
 from federation.membership.turns import MEMBER, TURN
 

@@ -12,13 +12,14 @@ from msgspec.structs import replace
 from cluster.api.resources import NAMESPACES, SECRETS
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, refuse
-from cluster.backups.kinds import SCHEDULES
-from cluster.backups.objects import HELM_NAMESPACE
 from cluster.clock import utc_now
+from cluster.data.applications.objects import HELM_NAMESPACE
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists
 from cluster.machinery.timestamps import format_micro_time
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.records.application import state_of
 from federation.api.resources import (
     CLUSTER_PROPAGATION_POLICIES,
     PLACEMENTS,
@@ -26,8 +27,8 @@ from federation.api.resources import (
     PROTECTED_APPLICATIONS,
     placement_name,
 )
-from federation.failover.deletions.objects import destroyed_claims, is_kept, is_shared_part, role_of
-from federation.failover.deletions.record import (
+from federation.applications.operations.deletions.objects import destroyed_claims, is_kept, is_shared_part, role_of
+from federation.applications.operations.deletions.record import (
     DELETED_FROM,
     Application,
     Entry,
@@ -36,7 +37,6 @@ from federation.failover.deletions.record import (
     entry_of,
     entry_secret,
 )
-from federation.failover.records.application import state_of
 from federation.placement.policies import KEEP_DELETED, KEEP_DELETED_SECONDS, policy_for, propagation_policy_of
 
 MAX_ENTRIES, MAX_BYTES = 1000, 64 * 2**20

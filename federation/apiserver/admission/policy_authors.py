@@ -13,8 +13,8 @@ from cluster.api.resources import Resource
 from cluster.apiserver.admission.backup_authors import missing_permission
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, Attributes, refuse
-from cluster.backups.kinds import SCHEDULES
-from cluster.backups.permissions import TO_STOP_AND_BACK_UP
+from cluster.data.backups.permissions import TO_STOP_AND_BACK_UP
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, kind_name
 from federation.api import resources as own

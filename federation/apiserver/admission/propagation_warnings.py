@@ -3,13 +3,13 @@
 from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest
-from cluster.backups.carrying.rules import is_default_account
-from cluster.backups.carrying.table import is_custom
+from cluster.data.applications.carrying.rules import is_default_account
+from cluster.data.applications.carrying.table import LOCAL, is_custom
 from cluster.machinery.objects import Object
 from federation.api.kinds import CLUSTER_VERSION, GROUP, SYSTEM_NAMESPACE
 from federation.api.refs import group_of
 from federation.apiserver.admission.rollout_warnings import rollout_warnings
-from federation.placement.not_propagated import LOCAL, is_propagated, is_propagated_kind
+from federation.placement.not_propagated import is_propagated, is_propagated_kind
 
 _FOR_THE_FEDERATION = frozenset({GROUP, group_of(CLUSTER_VERSION), "coordination.k8s.io", "certificates.k8s.io"})
 """API groups whose objects users create in order to act on the federation itself."""

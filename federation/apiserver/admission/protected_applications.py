@@ -10,11 +10,11 @@ from cluster.api.resources import Resource
 from cluster.apiserver.admission.backup_authors import missing_permission
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, refuse
-from cluster.backups.permissions import TO_DO_ANYTHING, Permission
+from cluster.data.backups.permissions import TO_DO_ANYTHING, Permission
 from cluster.machinery.json_values import json_equal
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PROTECTED_APPLICATIONS
 from federation.apiserver.admission.annotations import annotation_of, set_annotation
-from federation.failover.definition.spec import namespaces_of
+from federation.applications.description.spec import namespaces_of
 from federation.placement.tenancy.author_rights import AUTHORIZED, EVERY_KIND, AuthorRights
 
 _TO_PROTECT = (("patch", Resource("*", "", "*", "", True), ""), *TO_DO_ANYTHING)

@@ -4,9 +4,9 @@ from cluster.api import quota, resources
 from cluster.api.quota_scopes import scopes_match
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, refuse
+from cluster.data.applications.carrying.table import LOCAL
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity
-from federation.placement.not_propagated import LOCAL
 from federation.placement.tenancy.quota_shares import is_federation_wide
 
 QUOTAS = resources.named("resourcequotas")

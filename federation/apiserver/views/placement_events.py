@@ -15,7 +15,7 @@ from cluster.clock import utc_now
 from cluster.machinery.field_selectors import FieldSelector
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import parse_time
-from federation.placement.status.events import EventEntry, as_events
+from federation.controllers.status.events import EventEntry, as_events
 
 EventsOf = Callable[[str, Key], Sequence[Object]]
 """Returns the Events of objects with this kind (in any group), namespace and name."""

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.apiserver.requests import ObjectReader
-from cluster.backups.kinds import SESSION
+from cluster.data.kinds import SESSION
 from cluster.machinery.objects import Object, labels_of
 from cluster.machinery.status_errors import forbidden
 from federation.api import resources as own

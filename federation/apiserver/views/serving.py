@@ -320,9 +320,9 @@ class MemberViews:
         return placement_events_for(call.kind.resource, call.route.namespace, fields, wanted.view, self._events_of)
 
     def _events_of(self, kind: str, key: Key) -> Sequence[Object]:
+        from federation.api.records.application import state_of
         from federation.apiserver.views.placement_events import certificate_events
-        from federation.failover.records.application import state_of
-        from federation.placement.status.events import events
+        from federation.controllers.status.events import events
 
         placements = self._placements(kind, key)
         derived = [event for each in placements for event in events(each, state_of(each, self._application))]

@@ -3,13 +3,13 @@
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from cluster.backups.kinds import SCHEDULES
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Key, Object
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.failover.choice.drills import failed_drills
-from federation.failover.records.move_request import Request, Settings, request_of, spec_of
-from federation.failover.records.operation import Operation, Type
-from federation.failover.records.state import DataState, Kind, Part
+from federation.api.records.move_request import Request, Settings, request_of, spec_of
+from federation.api.records.operation import Operation, Type
+from federation.api.records.state import DataState, Kind, Part
+from federation.applications.decisions.drills import failed_drills
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,16 +16,16 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.maintenance.permission import STOPPED, request_in
+from federation.api.records.move_request import ROLLBACK
+from federation.api.records.operation import Operation, Result, operation_of
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS
+from federation.applications.inventory.source import needed_nodes
+from federation.applications.members.access import FAILURES, READ_TIMEOUT, Members, describe_failure
+from federation.applications.state.data import ApplicationData
 from federation.controller_manager.maintenance.applications import Application
 from federation.controller_manager.maintenance.decisions import Facts, must_cancel, next_step
 from federation.controller_manager.maintenance.old_claims import has_moved_all_writes, replace_old_claims
 from federation.controller_manager.maintenance.windows import answer_window, read_window
-from federation.failover.applications.data import ApplicationData
-from federation.failover.inventory.source import needed_nodes
-from federation.failover.members.access import FAILURES, READ_TIMEOUT, Members, describe_failure
-from federation.failover.records.move_request import ROLLBACK
-from federation.failover.records.operation import Operation, Result, operation_of
 from federation.membership.health import LEAVING, READY
 from federation.membership.ownership.mark import is_released
 from federation.membership.remedies import requested_turns

@@ -7,11 +7,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from cluster.fencing.maintenance import RECOVERY_SECONDS, Announcement
+from cluster.data.leases.maintenance import RECOVERY_SECONDS, Announcement
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import format_time, parse_time
+from federation.api.records.operation import Operation, Result, Stage, Type
 from federation.controller_manager.maintenance.applications import Application
-from federation.failover.records.operation import Operation, Result, Stage, Type
 from federation.membership.health import READY
 from federation.membership.remedies import is_announced
 from federation.membership.turns import WINDOW, Phase, Resident, Turn, turn_of

@@ -5,18 +5,18 @@ import logging
 from collections.abc import Iterator, Sequence
 
 from cluster.api.resources import PODS
-from cluster.backups.history.contents import contents_of
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.selection import list_all
-from cluster.backups.workloads import is_using
 from cluster.client.rest import ApiClient
+from cluster.data.applications.contents import contents_of
+from cluster.data.applications.selection import list_all
+from cluster.data.applications.workloads import is_using
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import Conflict, NotFound
-from federation.failover.inventory.patterns import matches
-from federation.failover.records.operation import Operation, Type
-from federation.failover.records.state import DataState
+from federation.api.records.operation import Operation, Type
+from federation.api.records.state import DataState
 from federation.membership.retention.marks import is_retained
 from federation.membership.retention.unmerged import is_unmerged
+from federation.placement.volumes.patterns import matches
 
 log = logging.getLogger(__name__)
 

@@ -7,14 +7,14 @@ from functools import partial
 from msgspec import structs
 
 from cluster.api.resources import Resource
-from cluster.backups.finished_jobs import final_status, is_finished_job
 from cluster.client.metrics import Counter
 from cluster.clock import monotonic
+from cluster.data.applications.finished_jobs import final_status, is_finished_job
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, group_of
+from federation.applications.members.restores import POLL_SECONDS
 from federation.controllers.member_sync import drift_backoff
 from federation.controllers.member_sync.context import LastSync, SyncContext
-from federation.controllers.member_sync.copies import Copy, first_difference, owners_of
 from federation.controllers.member_sync.decide import (
     Action,
     Adopt,
@@ -32,12 +32,12 @@ from federation.controllers.member_sync.decide import (
 )
 from federation.controllers.member_sync.guards.field_support import FieldSupport
 from federation.controllers.member_sync.guards.write_guard import WriteGuard
-from federation.controllers.member_sync.member_fields import programs_of
 from federation.controllers.member_sync.rendering import render_for_member
 from federation.controllers.member_sync.replacement import Replacing
 from federation.controllers.member_sync.waiting import ForDeletionsAllowed, ForKind, ForObject
 from federation.controllers.member_sync.writes import AdoptionConflict
-from federation.failover.members.restores import POLL_SECONDS
+from federation.member_copies.copies import Copy, first_difference, owners_of
+from federation.member_copies.member_fields import programs_of
 from federation.placement.assignments import CONFLICT, FAILED, PENDING, ClusterAssignment, cluster_assignment
 from federation.placement.dependencies import dependencies_of
 from federation.placement.dropped_fields import allows_dropped_fields, describe_drop, dropped_fields

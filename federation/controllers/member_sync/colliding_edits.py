@@ -8,11 +8,11 @@ from typing import Any
 
 import orjson
 
-from cluster.backups.writers import entries_of, is_federation, manager_of
+from cluster.data.applications.writers import entries_of, is_federation, manager_of
 from cluster.machinery.objects import Object
 from cluster.machinery.shapes import Shape
-from federation.controllers.member_sync.copies import item_of
 from federation.controllers.member_sync.three_way_patch import three_way_patch
+from federation.member_copies.copies import item_of
 
 
 def undo_patch(shape: Shape | None, wanted: Object, live: Object, refused: list[str]) -> Object:

@@ -6,15 +6,15 @@ from typing import Protocol
 
 from cluster.api.resources import Resource
 from cluster.machinery.objects import Key, Object
+from federation.api.records.state import RestoreReport
 from federation.api.refs import Ref
-from federation.controllers.member_sync.copies import Copy
 from federation.controllers.member_sync.decide import Missing, ObservedState, SyncedState
 from federation.controllers.member_sync.reports import MemberStatus, Reporter
 from federation.controllers.member_sync.served_kinds import ServedKinds
 from federation.controllers.member_sync.waiting import ForKind, ForObject, WaitingObjects
 from federation.controllers.member_sync.writes import Writer
 from federation.controllers.priority_queue import PriorityQueue
-from federation.failover.records.state import RestoreReport
+from federation.member_copies.copies import Copy
 from federation.placement.assignments import APPLIED, PENDING, ClusterAssignment
 from federation.placement.members import Member, member_of
 from federation.placement.policies import OverridePolicy

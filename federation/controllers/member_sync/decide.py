@@ -9,9 +9,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum
 
-from cluster.backups.kinds import STOPPED
+from cluster.data.kinds import STOPPED
 from cluster.machinery.objects import Object
-from federation.controllers.member_sync.copies import Copy, first_difference
+from federation.member_copies.copies import Copy, first_difference
 from federation.placement.assignments import ClusterAssignment, PendingDeletion
 from federation.placement.kind_rules import Path
 

@@ -18,10 +18,10 @@ from cluster.client.workqueue import ShutDown
 from cluster.clock import monotonic
 from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref
+from federation.applications.fencing.member_link import MemberLink
 from federation.controllers.member_sync.apply import Applier
 from federation.controllers.member_sync.backups import MemberBackups
 from federation.controllers.member_sync.context import SyncContext
-from federation.controllers.member_sync.copies import Copy
 from federation.controllers.member_sync.deletion_brake import (
     DELETIONS_WAIT,
     HELD,
@@ -31,7 +31,6 @@ from federation.controllers.member_sync.deletion_brake import (
 from federation.controllers.member_sync.failures import Failure, failure_of
 from federation.controllers.member_sync.guards.field_support import FieldSupport
 from federation.controllers.member_sync.guards.write_guard import WriteGuard
-from federation.controllers.member_sync.member_api import MemberApi
 from federation.controllers.member_sync.prune import Pruner
 from federation.controllers.member_sync.reachability import Reachability
 from federation.controllers.member_sync.reports import Condition, Reporter
@@ -40,7 +39,8 @@ from federation.controllers.member_sync.sources import Sources
 from federation.controllers.member_sync.waiting import ForDeletionsAllowed, ForKind, ForObject
 from federation.controllers.member_sync.writes import Writer
 from federation.controllers.priority_queue import PriorityQueue
-from federation.failover.fencing.member_link import MemberLink
+from federation.member_copies.copies import Copy
+from federation.member_copies.member_api import MemberApi
 from federation.membership.health import LEAVING, READY, SUSPECT, UNREACHABLE
 from federation.placement.assignments import DELETING, FAILED, ClusterAssignment, cluster_assignment, tombstones_of
 from federation.placement.record import EVICTED

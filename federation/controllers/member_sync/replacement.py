@@ -8,12 +8,12 @@ restart. A member still has the whole workload after that deletion, so the sync 
 from cluster.api.resources import Resource
 from cluster.api.storage.claims import class_of_claim, requested_bytes
 from cluster.api.storage.classes import STORAGE_CLASSES
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.selection import list_all
 from cluster.client.rest import get_or_none
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import Object, annotations_of, key_of, name_of
-from federation.controllers.member_sync.member_api import MemberApi
-from federation.controllers.member_sync.rendering import ORPHANED, spec_digest
+from federation.member_copies.member_api import MemberApi
+from federation.member_copies.tracking import ORPHANED, spec_digest
 from federation.membership.retention.stateful_sets import DELETE, POLICY_FIELD, RETAIN, has_claims, ordinal_of_claim
 
 

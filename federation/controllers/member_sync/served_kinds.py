@@ -16,8 +16,8 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref
-from federation.controllers.member_sync.copies import Copy, copy_in, copy_of, slim
 from federation.controllers.member_sync.decide import Missing, ObservedState
+from federation.member_copies.copies import Copy, copy_in, copy_of, slim
 from federation.placement.not_propagated import is_propagated_kind
 from federation.placement.rendering.render import MANAGED
 

@@ -13,28 +13,23 @@ from cluster.acme.tls_secrets import supersedes
 from cluster.api.resources import Resource, by_kind
 from cluster.api.storage.classes import INSTANT_CLASS, REPLICATED_CLASS, STORAGE_CLASSES
 from cluster.api.storage.local_volumes import has_btrfs
-from cluster.backups.carrying.table import CLAIM_RECORDS, DATA_SOURCES
-from cluster.backups.kinds import CLAIMS
 from cluster.client.rest import PatchType
+from cluster.data.applications.carrying.table import CLAIM_RECORDS, DATA_SOURCES
+from cluster.data.kinds import CLAIMS
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.shapes import Shape
 from cluster.machinery.status_errors import ApiError, Conflict, Forbidden, Invalid, NotFound
 from federation.api.refs import Ref
+from federation.applications.members.restores import MemberRestores
 from federation.controllers.member_sync.colliding_edits import undo_patch
-from federation.controllers.member_sync.copies import HANDED_OVER, LAST_APPLIED, Copy, copy_of, owns, sole_ownership
 from federation.controllers.member_sync.decide import Adopt, Apply, Create, Rendered
-from federation.controllers.member_sync.member_api import MemberApi
-from federation.controllers.member_sync.member_fields import owned_records, without_program_keys
-from federation.controllers.member_sync.rendering import (
-    ORPHANED,
-    change_between,
-    release_patch,
-    with_tracking_annotations,
-)
 from federation.controllers.member_sync.replacement import is_orphaned, replace_if_different
 from federation.controllers.member_sync.three_way_patch import three_way_patch
-from federation.failover.members.restores import MemberRestores
+from federation.member_copies.copies import HANDED_OVER, LAST_APPLIED, Copy, copy_of, owns, sole_ownership
+from federation.member_copies.member_api import MemberApi
+from federation.member_copies.member_fields import owned_records, without_program_keys
+from federation.member_copies.tracking import ORPHANED, change_between, release_patch, with_tracking_annotations
 from federation.membership.retention.claims import MemberClaims
 from federation.membership.retention.marks import DATA_KINDS, is_retained, reuse_patch
 from federation.membership.retention.protect import protect_data

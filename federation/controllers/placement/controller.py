@@ -25,6 +25,9 @@ from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref, placement_key, ref_of, ref_of_template
+from federation.applications.state.data import ApplicationData
+from federation.applications.state.placing import DataPlacing
+from federation.applications.state.store import ApplicationStore
 from federation.caches.effective_policy import EffectivePolicies
 from federation.caches.fleet import Fleet
 from federation.caches.kind_rule_index import KindRuleIndex
@@ -54,9 +57,6 @@ from federation.controllers.placement.triggers import Triggers
 from federation.controllers.placement.unready_pods import UnreadyPods
 from federation.controllers.placement.volume_finder import VolumeFinder
 from federation.controllers.priority_queue import PriorityQueue
-from federation.failover.applications.data import ApplicationData
-from federation.failover.applications.placing import DataPlacing
-from federation.failover.applications.store import ApplicationStore
 from federation.placement.kind_rules import read_as
 from federation.placement.members import UNREACHABLE
 from federation.placement.plan import uses_capacity

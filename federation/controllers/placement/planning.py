@@ -11,10 +11,13 @@ from functools import partial
 
 from msgspec import structs
 
-from cluster.backups.finished_jobs import is_finished_job
+from cluster.data.applications.finished_jobs import is_finished_job
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
+from federation.api.records.state import Following
 from federation.api.refs import Ref
+from federation.applications.decisions.planning import follower_plan, follower_policy, with_unmerged_tombstones
+from federation.applications.state.placing import DataPlacing, is_data_schedule
 from federation.caches.effective_policy import EffectivePolicies, leaves_data, rebalance_request
 from federation.caches.fleet import LEAVING, Fleet, with_kind
 from federation.caches.placement_store import PlacementStore
@@ -35,9 +38,6 @@ from federation.controllers.placement.roles.secret_users import SecretUsers
 from federation.controllers.placement.rollouts.held_dependencies import clusters_that_need, recovered_template
 from federation.controllers.placement.unready_pods import UnreadyPods
 from federation.controllers.placement.volume_finder import VolumeFinder
-from federation.failover.applications.placing import DataPlacing, is_data_schedule
-from federation.failover.choice.planning import follower_plan, follower_policy, with_unmerged_tombstones
-from federation.failover.records.state import Following
 from federation.placement import finished_jobs
 from federation.placement.dropped_fields import has_dropped_fields, members_dropping_fields
 from federation.placement.members import Member

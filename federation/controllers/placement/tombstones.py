@@ -14,10 +14,11 @@ from enum import Enum
 from msgspec.structs import replace
 
 from cluster.api.resources import SECRETS, Resource
-from cluster.backups.carrying.table import is_custom
-from cluster.backups.writers import KEYED_KINDS, declared_finalizers
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.data.applications.carrying.table import is_custom
+from cluster.data.applications.writers import declared_finalizers
+from cluster.data.kinds import KEYED_KINDS
 from cluster.machinery.objects import Object, key_of, labels_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from cluster.machinery.timestamps import format_time, parse_time

@@ -7,18 +7,18 @@ from msgspec.structs import replace
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, ref_of
+from federation.applications.state.data import with_created_only
 from federation.caches.effective_policy import leaves_data, rebalance_request
 from federation.caches.fleet import Fleet
 from federation.caches.operation_index import OperationIndex
 from federation.caches.placement_store import PlacementStore
 from federation.caches.templates import Templates
 from federation.controllers.placement.related_objects import RelatedObjects
-from federation.failover.applications.data import with_created_only
-from federation.failover.inventory.patterns import as_pattern
 from federation.placement.record import Record, record_of
 from federation.placement.status.conditions import number
 from federation.placement.template_info import TemplateInfo
 from federation.placement.volumes.homes import Home, Volumes, are_by_ordinal, whole, with_idle_ordinals, within
+from federation.placement.volumes.patterns import as_pattern
 from federation.placement.volumes.running import running_homes
 from federation.placement.volumes.staying import VolumeInput
 from federation.placement.volumes.usage import CLAIM, OF_OPERATOR, Usage, usage_of

@@ -25,7 +25,8 @@ from cluster.machinery.status_errors import NotFound
 from federation.api.owners import COLLECTED
 from federation.api.refs import Ref
 from federation.controllers.status.controller import changes
-from federation.controllers.status.shadow_replica_sets import SHADOW, owner_reference, shadow_of, status_for
+from federation.controllers.status.shadow_replica_sets import owner_reference, shadow_of, status_for
+from federation.placement.not_propagated import SHADOW
 from federation.placement.rollout.revisions import REVISION, ROLLING_KINDS, content_of, history_name, revision_name
 
 log = logging.getLogger(__name__)

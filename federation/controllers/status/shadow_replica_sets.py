@@ -12,11 +12,10 @@ import hashlib
 import orjson
 
 from cluster.api.resources import REPLICA_SETS
+from cluster.data.applications.carrying.table import LOCAL
 from cluster.machinery.objects import Object, copy_object
-from federation.placement.not_propagated import LOCAL
+from federation.placement.not_propagated import SHADOW
 
-SHADOW = "federation.hanse.io/shadow"
-"""Label, set to "true" on shadow ReplicaSets and on the federation's ControllerRevisions."""
 HASH = "pod-template-hash"
 _COUNTS = ("replicas", "fullyLabeledReplicas", "readyReplicas", "availableReplicas")
 

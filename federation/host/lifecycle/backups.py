@@ -10,8 +10,8 @@ from federation.errors import UnfitHostError, WrongInputError
 from federation.host.home import FederationConfig, Home
 from federation.host.lifecycle.choose import deployment_of
 from federation.host.lifecycle.sequences import set_sequences
-from federation.host.provisioning import ProgressCallback
 from federation.membership.ownership.mark import RESTORED
+from federation.provisioning import ProgressCallback
 
 
 def backup(home: Home, output: Path | None, report: ProgressCallback, more: Sequence[str] = ()) -> Path:

@@ -6,7 +6,7 @@ from federation.host.home import Home
 from federation.host.lifecycle.deployment import Deployment
 from federation.host.lifecycle.hosted import HostedDeployment
 from federation.host.lifecycle.local import LocalDeployment
-from federation.host.provisioning import ProgressCallback
+from federation.provisioning import ProgressCallback
 
 
 def deployment_of(

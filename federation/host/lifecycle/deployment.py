@@ -10,7 +10,7 @@ from cluster.api import versions
 from cluster.client.kubeconfig import ClientConfig
 from federation.host.home import FederationConfig, Home
 from federation.host.host_problems import ControlPlaneState
-from federation.host.provisioning import ProgressCallback
+from federation.provisioning import ProgressCallback
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -17,9 +17,9 @@ from federation.host.lifecycle import upgrades
 from federation.host.lifecycle.choose import deployment_of
 from federation.host.lifecycle.member_upgrade import MemberRecord, MemberUpgrade, Pace, call, unfinished_members
 from federation.host.lifecycle.upgrades import Upgraded, UpgradeOptions
-from federation.host.provisioning import ProgressCallback, run_provision
 from federation.membership.join import JoinError, member_identity
 from federation.placement.members import READY
+from federation.provisioning import ProgressCallback, run_provision
 
 IDENTITY_SECONDS = 20.0
 

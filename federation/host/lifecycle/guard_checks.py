@@ -10,10 +10,10 @@ from cluster.api.acme.kinds import issuers_in
 from cluster.api.gateway_api.kinds import GATEWAYS
 from cluster.api.resources import Resource
 from cluster.apiserver.authorization.rbac import resource_matches, rules_of
-from cluster.backups.kinds import SCHEDULES, SESSION, WORKLOADS
-from cluster.backups.selection import list_all
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import SCHEDULES, SESSION, WORKLOADS
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound

@@ -16,7 +16,7 @@ from federation.host.lifecycle import boot
 from federation.host.lifecycle.deployment import Deployment, Upgraded, UpgradeOptions
 from federation.host.lifecycle.sequences import hold_writes
 from federation.host.member_kubeconfig import reachable_from_hosts
-from federation.host.provisioning import Event, provision
+from federation.provisioning import Event, provision
 
 
 class HostedDeployment(Deployment):

@@ -22,9 +22,9 @@ from federation.host.host_problems import ControlPlaneState, state_of_services
 from federation.host.lifecycle import archive, backup_key, boot
 from federation.host.lifecycle.deployment import Deployment, Upgraded, UpgradeOptions
 from federation.host.lifecycle.sequences import hold_writes
-from federation.host.provisioning import ProgressCallback
 from federation.host.services import expected, processes
 from federation.host.supervisor import SUPERVISOR
+from federation.provisioning import ProgressCallback
 
 REPLACED = "store.db.replaced"
 """The store that the last restore replaced, in the data directory."""

@@ -28,8 +28,8 @@ from federation.host import control_plane
 from federation.host.home import Home
 from federation.host.lifecycle.member_state import MemberState
 from federation.host.lifecycle.upgrades import UpgradeOptions
-from federation.host.provisioning import Event, ProgressCallback, run_provision
 from federation.membership.remedies import DOWNTIME, DRAIN, SUSPEND
+from federation.provisioning import Event, ProgressCallback, run_provision
 
 ResultT = TypeVar("ResultT")
 RECORD = "federation.hanse.io/upgrade"

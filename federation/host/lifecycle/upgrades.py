@@ -7,7 +7,7 @@ from federation.host.lifecycle.backups import backup
 from federation.host.lifecycle.choose import deployment_of
 from federation.host.lifecycle.deployment import Upgraded as Upgraded, UpgradeOptions as UpgradeOptions
 from federation.host.lifecycle.new_defaults.adopt import record_before_restart
-from federation.host.provisioning import ProgressCallback
+from federation.provisioning import ProgressCallback
 
 
 def needs_upgrade(home: Home, options: UpgradeOptions, report: ProgressCallback) -> bool:

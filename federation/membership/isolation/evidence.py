@@ -10,11 +10,11 @@ import os
 import socket
 from collections.abc import Callable, Iterable
 
-from cluster.backups.history.lines import last_reported
-from cluster.backups.kinds import SCHEDULES
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
-from cluster.fencing import bucket
+from cluster.data.backups.history.lines import last_reported
+from cluster.data.kinds import SCHEDULES
+from cluster.data.repositories import bucket
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.net.destinations import may_contact

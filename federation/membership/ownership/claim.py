@@ -8,7 +8,7 @@ from datetime import timedelta
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.fencing import fences, maintenance
+from cluster.data.leases import fences, maintenance
 from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.machinery.timestamps import format_time
 from cluster.maintenance import permission

@@ -10,7 +10,7 @@ from datetime import datetime
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
-from cluster.fencing import federation_trust
+from cluster.data.leases import federation_trust
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden, NotFound
 from cluster.machinery.timestamps import parse_time

@@ -4,9 +4,9 @@ import contextlib
 from collections.abc import Collection
 
 from cluster.api import resources
-from cluster.backups.selection import list_all
 from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
+from cluster.data.applications.selection import list_all
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from federation.membership.retention.kept_volumes import Keeper

@@ -4,11 +4,10 @@ import asyncio
 from collections.abc import Callable
 
 from cluster.api.resources import Resource
-from cluster.backups.carrying.table import IN_EVERY_NAMESPACE
-from cluster.backups.kinds import SESSION
-from cluster.backups.standby.record import STANDBY
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
+from cluster.data.applications.carrying.table import IN_EVERY_NAMESPACE
+from cluster.data.kinds import SESSION, STANDBY
 from cluster.machinery.objects import Object, labels_of
 from cluster.machinery.status_errors import ApiError, Forbidden
 from federation.membership.retention.marks import DATA_KINDS, is_managed, is_retained

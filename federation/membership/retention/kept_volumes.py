@@ -10,12 +10,11 @@ from collections.abc import Collection
 
 from cluster.api.resources import SECRETS, SERVICE_ACCOUNTS
 from cluster.api.storage.claims import is_bound_to
-from cluster.backups.carrying.rules import is_changed_account
-from cluster.backups.claims import VOLUMES, volume_of
-from cluster.backups.kinds import CLAIMS, SESSION
-from cluster.backups.selection import list_all
-from cluster.backups.standby.record import STANDBY
 from cluster.client.rest import ApiClient
+from cluster.data.applications.carrying.rules import is_changed_account
+from cluster.data.applications.changes.claims import VOLUMES, volume_of
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import CLAIMS, SESSION, STANDBY
 from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE

@@ -4,8 +4,8 @@ The label and annotations of an object that the federation retains in a member i
 A retained object is no longer managed. It is reused if its template is placed in the member again.
 """
 
-from cluster.backups.operated_claims import owner_annotation
 from cluster.clock import utc_now
+from cluster.data.applications.operated_claims import owner_annotation
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 

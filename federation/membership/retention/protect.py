@@ -3,9 +3,9 @@
 import contextlib
 
 from cluster.api.resources import NAMESPACES, Resource, by_kind
-from cluster.backups.saved_objects import unmanaged_keys
-from cluster.backups.writers import KEYED_KINDS
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.data.applications.changes.saved_objects import unmanaged_keys
+from cluster.data.kinds import KEYED_KINDS
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound

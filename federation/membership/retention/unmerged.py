@@ -4,12 +4,12 @@ import contextlib
 import re
 
 from cluster.api.storage.replicas import LACKED_BY_REPLICA
-from cluster.backups.history.contents import ClaimSet, is_retained
-from cluster.backups.history.lines import last_reported
-from cluster.backups.kinds import CLAIMS, RETAINED_REASON, SCHEDULES
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
+from cluster.data.applications.contents import ClaimSet, is_retained
+from cluster.data.applications.selection import list_all
+from cluster.data.backups.history.lines import last_reported
+from cluster.data.kinds import CLAIMS, RETAINED_REASON, SCHEDULES
 from cluster.machinery.objects import Object, annotations_of, key_of, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time

@@ -1,7 +1,7 @@
 """Removes the fields of a template that each member sets for itself, as the table for carrying objects says. Pure."""
 
-from cluster.backups.carrying.rules import drop_fields
-from cluster.backups.carrying.table import NODE_PORT, Way
+from cluster.data.applications.carrying.rules import drop_fields
+from cluster.data.applications.carrying.table import NODE_PORT, Way
 from cluster.machinery.objects import Object
 from federation.placement.rendering.node_ports import SHARED, mode_of
 

@@ -12,10 +12,10 @@ from typing import Any
 
 import orjson
 
+from cluster.data.applications.carrying.table import LOCAL
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 from federation.placement.kind_rules import NO_PATHS, KindPaths, Path
-from federation.placement.not_propagated import LOCAL
 from federation.placement.workloads import STATEFUL_SET, group_kind
 
 DEPLOYMENT, DAEMON_SET = ("apps", "Deployment"), ("apps", "DaemonSet")

@@ -7,8 +7,8 @@ from msgspec import field
 from msgspec.structs import asdict, replace
 
 from cluster.earlier_releases import for_releases_until
+from federation.api.stored import Stored
 from federation.placement.rollout.phases import Phase, State, Trigger, next_phase
-from federation.placement.stored import Stored
 
 MAX_MESSAGE = 2048
 

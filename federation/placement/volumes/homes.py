@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from cluster.problems import Problem
-from federation.placement.stored import Stored
+from federation.api.stored import Stored
 
 UNREACHABLE, CANNOT_MOVE, DIVIDED_DATA = "DataUnreachable", "DataCannotMove", "DataDivided"
 """The reasons of a wait."""

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cluster.backups.carrying.table import is_custom
+from cluster.data.applications.carrying.table import is_custom
 from cluster.machinery.objects import Object, name_of
 from federation.placement.workloads import STATEFUL_SET, group_kind
 

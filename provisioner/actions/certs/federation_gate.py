@@ -4,7 +4,7 @@ from pathlib import Path
 
 from cluster.api.resources import LEASES, NAMESPACES, Resource
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.fencing.federation_trust import FEDERATION_ID, NAMESPACE, Trust, trust_in
+from cluster.data.leases.federation_trust import FEDERATION_ID, NAMESPACE, Trust, trust_in
 from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.pinning import pins_of

@@ -17,17 +17,18 @@ from urllib.parse import urlsplit
 import msgspec
 
 from cluster import settings
-from cluster.backups.catalog import open_repository
-from cluster.backups.errors import BackupError
-from cluster.backups.presigning import presigned
-from cluster.backups.repository import Bucket, Repository
-from cluster.backups.repository_trial import try_repository
-from cluster.bucket_trials import reject_bucket_in_host
-from cluster.bucket_versions.protection import check_protection
 from cluster.clock import utc_now
-from cluster.fencing import bucket as requests, trial
-from cluster.fencing.bucket import BucketError
-from cluster.fencing.witness import LEASE, TRIAL, TermObjects
+from cluster.data.backups.catalog import open_repository
+from cluster.data.buckets.trials import reject_bucket_in_host
+from cluster.data.buckets.versions.protection import check_protection
+from cluster.data.copies.restic.trial import try_repository
+from cluster.data.errors import BackupError
+from cluster.data.leases import trial
+from cluster.data.leases.witness import LEASE, TRIAL, TermObjects
+from cluster.data.repositories import bucket as requests
+from cluster.data.repositories.bucket import BucketError
+from cluster.data.repositories.presigning import presigned
+from cluster.data.repositories.repository import Bucket, Repository
 from cluster.machinery.status_errors import ApiError
 from cluster.snapshots.s3 import SCHEME, S3Access
 from cluster.wording import printable

@@ -10,10 +10,10 @@ from cluster.api import resources
 from cluster.api.storage import snapshots
 from cluster.api.storage.claims import annotation
 from cluster.api.storage.replicas import is_replicated
-from cluster.backups.history.contents import is_marked_lost, is_retained, lost_patch
-from cluster.backups.kinds import CLAIMS, LOST
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
+from cluster.data.applications.contents import is_marked_lost, is_retained, lost_patch
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import CLAIMS, LOST
 from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.maintenance.replica_rules import ReplicatedClaim

@@ -5,9 +5,9 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
-from cluster.backups.history.lines import last_reported
-from cluster.backups.kinds import EXCLUDE, GROUP, LOST, MANAGED, RESTORES
-from cluster.backups.workloads import is_replica_claim
+from cluster.data.applications.workloads import is_replica_claim
+from cluster.data.backups.history.lines import last_reported
+from cluster.data.kinds import EXCLUDE, GROUP, LOST, MANAGED, RESTORES
 from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
 
 LABEL = f"{GROUP}/restores-lost-claims"

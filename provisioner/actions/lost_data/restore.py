@@ -6,11 +6,11 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
 from cluster.api.resources import NODES, Resource
-from cluster.backups.errors import Reason
-from cluster.backups.kinds import RESTORES, SCHEDULES
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic
+from cluster.data.applications.selection import list_all
+from cluster.data.errors import Reason
+from cluster.data.kinds import RESTORES, SCHEDULES
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, is_ready, key_of
 from cluster.machinery.status_errors import ApiError, BadRequest, NotFound

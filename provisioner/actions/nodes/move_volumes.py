@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from cluster.api.storage.local_volumes import Backing, backing_at, is_local
-from cluster.backups.claims import VOLUMES
-from cluster.backups.errors import BackupError
-from cluster.backups.instant.copies import InstantCopies
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.copies.instant.copies import InstantCopies
+from cluster.data.errors import BackupError
 from cluster.machinery.status_errors import ApiError
 from cluster.maintenance.replicas import read_replicated_claims
 from cluster.node_autoscaler.local_data import CLAIMS, DataHolder

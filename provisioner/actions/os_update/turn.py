@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from cluster.api.resources import CONFIG_MAPS, NAMESPACES
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.fencing import federation_trust
+from cluster.data.leases import federation_trust
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.maintenance.handshake import NOTICE_SECONDS, Handshake, store_request

@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 from cluster.api.pod_security import PRIVILEGED, label_command
 from cluster.api.storage.replicas import GIVE_UP_NODE, MISSING_WRITES
 from cluster.api.storage.volume_problems import Reason
-from cluster.backups.standby.survival import NOT_CHECKED, describe_command
-from cluster.fencing import fences
+from cluster.data.leases import fences
+from cluster.data.replicas.survival import NOT_CHECKED, describe_command
 from cluster.machinery.objects import Key
 from cluster.maintenance.cordons import UNDO_CORDON
 from cluster.snapshots.guard.layout import WAITING

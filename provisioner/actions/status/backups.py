@@ -2,11 +2,12 @@
 
 from dataclasses import dataclass, field
 
-from cluster.backups.drills.schedule import describe_drill
-from cluster.backups.history.inconsistency import ANY_CLUSTER
-from cluster.backups.holds.holding import held_copies
-from cluster.backups.kinds import DRILLS, REPLACED, SCHEDULES
-from cluster.backups.schedules import (
+from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
+from cluster.data.backups.drill_schedule import describe_drill
+from cluster.data.backups.history.inconsistency import ANY_CLUSTER
+from cluster.data.backups.holds.holding import held_copies
+from cluster.data.backups.schedules import (
     COMPLETE,
     CONSISTENT,
     HOOKS_RUN,
@@ -19,8 +20,7 @@ from cluster.backups.schedules import (
     warnings_of,
     why_destructible,
 )
-from cluster.client.rest import ApiClient
-from cluster.clock import utc_now
+from cluster.data.kinds import DRILLS, REPLACED, SCHEDULES
 from cluster.machinery.objects import annotations_of, key_of
 from cluster.wording import printable
 from provisioner.actions.lost_data.restore import list_if_served

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from cluster.api import resources
 from cluster.api.storage import replicas
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.fencing import fences
+from cluster.data.leases import fences
 from cluster.machinery.objects import Object, key_of, name_of
 from cluster.wording import printable
 from provisioner.actions.status.model import FencedPod

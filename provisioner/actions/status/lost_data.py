@@ -2,8 +2,8 @@
 
 from collections.abc import Collection, Iterable
 
-from cluster.backups.kinds import SCHEDULES
 from cluster.client.rest import ApiClient
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Object, key_of, labels_of, name_of
 from cluster.node_autoscaler.snapshot import is_ready
 from cluster.pki import vouching

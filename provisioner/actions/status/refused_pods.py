@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from cluster.api.pod_security import REFUSAL, level_of
 from cluster.api.resources import EVENTS, NAMESPACES, Resource
 from cluster.api.validation.pods.security_standards import violations
-from cluster.backups.kinds import WORKLOADS
-from cluster.backups.workloads import pod_of
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.data.applications.workloads import pod_of
+from cluster.data.kinds import WORKLOADS
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
 from provisioner.actions.status.model import RefusedWorkload

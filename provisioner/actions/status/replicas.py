@@ -7,11 +7,11 @@ from cluster.api import resources
 from cluster.api.storage.classes import REPLICATED_CLASS
 from cluster.api.storage.local_volumes import host_of_volume
 from cluster.api.storage.replicas import is_replicated
-from cluster.backups.claims import VOLUMES
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.selection import list_all
-from cluster.backups.standby.survival import NOT_CHECKED, local_claims, verdicts
 from cluster.client.rest import ApiClient
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import CLAIMS
+from cluster.data.replicas.survival import NOT_CHECKED, local_claims, verdicts
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.timestamps import format_time
 from cluster.wording import pluralize, printable

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from cluster.backups.errors import BackupError
+from cluster.data.errors import BackupError
 from cluster.machinery.status_errors import ApiError
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.status.unfinished import Unfinished

@@ -10,8 +10,8 @@ from cluster.api.ingress_classes import is_managed_ingress
 from cluster.api.ingress_names import reservation_key, reserved_for
 from cluster.api.pod_security import level_of
 from cluster.api.validation.pods.security_standards import violations
-from cluster.backups.kinds import SESSION
-from cluster.backups.workloads import pod_of
+from cluster.data.applications.workloads import pod_of
+from cluster.data.kinds import SESSION
 from cluster.machinery.objects import Object, key_of, labels_of, name_of
 from inventory import kept
 from inventory.hardening.policy import POD_PIDS_LIMIT, policy_of

@@ -5,8 +5,8 @@ import ipaddress
 from collections.abc import Iterator, Sequence
 
 from cluster.api import resources
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
+from cluster.data.applications.selection import list_all
 from cluster.machinery.objects import Object, name_of
 from inventory.hardening.policy import policy_of
 from inventory.model import ClusterSpec, HostSpec, PodNetwork, Role

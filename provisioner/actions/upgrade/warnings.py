@@ -6,10 +6,10 @@ from cluster.acme.requests import certificates_over_limits
 from cluster.api import resources
 from cluster.api.gateway_api.kinds import GATEWAYS
 from cluster.api.resources import Resource
-from cluster.backups.kinds import RESTORES, SCHEDULES, SESSION
-from cluster.backups.schedules import backups_over_limits
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
+from cluster.data.applications.selection import list_all
+from cluster.data.backups.schedules import backups_over_limits
+from cluster.data.kinds import RESTORES, SCHEDULES, SESSION
 from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.wording import printable

@@ -6,16 +6,16 @@ import click
 import msgspec
 from rich.filesize import decimal
 
-from cluster.backups.backup import BackupRequest, back_up, why_not_instant
-from cluster.backups.catalog import delete_backup, list_backups
-from cluster.backups.creation import Author
-from cluster.backups.errors import BackupError
-from cluster.backups.history.inconsistency import ANY_CLUSTER, remedy_for, why_inconsistent
-from cluster.backups.history.lines import Backup, Consistency
-from cluster.backups.history.retention import PERIODS
-from cluster.backups.schedules import describe_reading_in_place
 from cluster.cli_support import options
 from cluster.client.rest import ApiClient
+from cluster.data.applications.changes.creation import Author
+from cluster.data.backups.backup import BackupRequest, back_up, why_not_instant
+from cluster.data.backups.catalog import delete_backup, list_backups
+from cluster.data.backups.history.inconsistency import ANY_CLUSTER, remedy_for, why_inconsistent
+from cluster.data.backups.history.lines import Backup, Consistency
+from cluster.data.backups.history.retention import PERIODS
+from cluster.data.backups.schedules import describe_reading_in_place
+from cluster.data.errors import BackupError
 from cluster.machinery.labels import Selector
 from cluster.machinery.status_errors import ApiError
 from cluster.wording import pluralize, printable

@@ -4,7 +4,7 @@ from typing import Any
 
 import click
 
-from cluster.backups.holds import holding
+from cluster.data.backups.holds import holding
 from provisioner.cli.backup.target import NAMESPACE, connecting
 
 

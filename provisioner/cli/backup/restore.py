@@ -9,22 +9,22 @@ from typing import Any
 import click
 import msgspec
 
-from cluster.backups.backup import WARNING
-from cluster.backups.drills.isolation import preview_name
-from cluster.backups.drills.preview import Preview, check_duration, end_preview, start_preview
-from cluster.backups.errors import BackupError
-from cluster.backups.going_back import find_workloads, plan_restore
-from cluster.backups.history.choice import Choice
-from cluster.backups.history.contents import ClaimSet
-from cluster.backups.history.lines import Backup
-from cluster.backups.holds.holding import Hold
-from cluster.backups.holds.parts import release_words
-from cluster.backups.kinds import SCHEDULES
-from cluster.backups.restore import ExistingData, RestoreRequest, restore_application
-from cluster.backups.selection import list_all
-from cluster.backups.times import parse_age, parse_time
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.data.applications.contents import ClaimSet
+from cluster.data.applications.selection import list_all
+from cluster.data.backups.backup import WARNING
+from cluster.data.backups.going_back import find_workloads, plan_restore
+from cluster.data.backups.history.choice import Choice
+from cluster.data.backups.history.lines import Backup
+from cluster.data.backups.holds.holding import Hold
+from cluster.data.backups.holds.parts import release_words
+from cluster.data.backups.isolation.objects import preview_name
+from cluster.data.backups.restore import ExistingData, RestoreRequest, restore_application
+from cluster.data.backups.times import parse_age, parse_time
+from cluster.data.drills.preview import Preview, check_duration, end_preview, start_preview
+from cluster.data.errors import BackupError
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound

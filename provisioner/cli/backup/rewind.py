@@ -8,10 +8,10 @@ from time import sleep
 
 import click
 
-from cluster.backups.errors import BackupError
-from cluster.backups.repository import CA, Bucket, Repository, parse_location
-from cluster.backups.times import parse_time
-from cluster.bucket_versions.rewinding import HIDE, RESTORE, Loss, Rewind, losses, plan_rewind
+from cluster.data.backups.times import parse_time
+from cluster.data.buckets.versions.rewinding import HIDE, RESTORE, Loss, Rewind, losses, plan_rewind
+from cluster.data.errors import BackupError
+from cluster.data.repositories.repository import CA, Bucket, Repository, parse_location
 from cluster.machinery.timestamps import format_time
 from cluster.wording import pluralize
 from provisioner.actions.rewind import prepare_rewind, require_no_client, rewind_repository

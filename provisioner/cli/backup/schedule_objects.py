@@ -4,16 +4,16 @@ import base64
 import contextlib
 
 from cluster.api.resources import SECRETS
-from cluster.backups.backup import BackupRequest
-from cluster.backups.catalog import open_repository
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
-from cluster.backups.repository import CA, Bucket, Directory, declared_password
-from cluster.backups.repository_trial import try_repository
-from cluster.backups.schedules import next_time
-from cluster.bucket_trials import BucketInHost, reject_bucket_in_host
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.data.backups.backup import BackupRequest
+from cluster.data.backups.catalog import open_repository
+from cluster.data.backups.schedules import next_time
+from cluster.data.buckets.trials import BucketInHost, reject_bucket_in_host
+from cluster.data.copies.restic.trial import try_repository
+from cluster.data.errors import BackupError
+from cluster.data.kinds import RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
+from cluster.data.repositories.repository import CA, Bucket, Directory, declared_password
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.status_errors import NotFound

@@ -5,14 +5,14 @@ from dataclasses import replace
 
 import click
 
-from cluster.backups.backup import WARNING, BackupRequest
-from cluster.backups.errors import BackupError
-from cluster.backups.repository import KEY_ID, PASSWORD, SECRET_KEY, Bucket
-from cluster.bucket_trials import NO_NAMESPACE, has_repository, reaches_other
 from cluster.client.rest import ApiClient
-from cluster.fencing.bucket import BucketError
+from cluster.data.backups.backup import WARNING, BackupRequest
+from cluster.data.buckets.shared_keys import buckets_of, find_sharing, risk_of_lending, scheduled_repositories
+from cluster.data.buckets.trials import NO_NAMESPACE, has_repository, reaches_other
+from cluster.data.errors import BackupError
+from cluster.data.repositories.bucket import BucketError
+from cluster.data.repositories.repository import KEY_ID, PASSWORD, SECRET_KEY, Bucket
 from cluster.net.buckets import provider_of
-from cluster.shared_keys import buckets_of, find_sharing, risk_of_lending, scheduled_repositories
 from cluster.snapshots.s3 import bucket_and_prefix
 from inventory.model import OffsiteSettings
 

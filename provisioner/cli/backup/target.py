@@ -10,11 +10,11 @@ from typing import Any, TypeVar
 
 import click
 
-from cluster.backups.errors import BackupError, Reason
-from cluster.backups.repository import CA, PASSWORD, Repository, parse_location
 from cluster.cli_support import options
 from cluster.client.kubeconfig import ClientConfig, KubeconfigError, load_kubeconfig
 from cluster.client.rest import ApiClient
+from cluster.data.errors import BackupError, Reason
+from cluster.data.repositories.repository import CA, PASSWORD, Repository, parse_location
 from cluster.machinery.names import dns_label
 from cluster.machinery.status_errors import ApiError
 from cluster.wording import printable

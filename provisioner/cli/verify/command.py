@@ -8,8 +8,8 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from cluster.backups.errors import BackupError
-from cluster.backups.repository import CA, Bucket, parse_location
+from cluster.data.errors import BackupError
+from cluster.data.repositories.repository import CA, Bucket, parse_location
 from provisioner.actions.cluster.verify import verify_cluster
 from provisioner.actions.cluster.verify_bucket import verify_bucket
 from provisioner.actions.describe import ClusterOptions

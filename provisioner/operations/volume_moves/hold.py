@@ -12,14 +12,14 @@ from collections.abc import Awaitable, Callable, Sequence
 from cluster.api import resources
 from cluster.api.quota import is_terminal
 from cluster.api.storage.claims import class_of_claim
-from cluster.backups.dead_nodes import dead_nodes
-from cluster.backups.errors import BackupError
-from cluster.backups.inventory import why_not_ready
-from cluster.backups.kinds import CLAIMS, SESSION
-from cluster.backups.selection import list_all
-from cluster.backups.stopping import pods_using
-from cluster.backups.workloads import mounted_claims
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.data.applications.changes.stopping import pods_using
+from cluster.data.applications.dead_nodes import dead_nodes
+from cluster.data.applications.inventory import why_not_ready
+from cluster.data.applications.selection import list_all
+from cluster.data.applications.workloads import mounted_claims
+from cluster.data.errors import BackupError
+from cluster.data.kinds import CLAIMS, SESSION
 from cluster.machinery.objects import Object, is_being_deleted, is_ready, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, Forbidden, Invalid, NotFound
 from cluster.maintenance.drain import evict

@@ -11,20 +11,20 @@ from msgspec.structs import replace
 from cluster.api.resources import LEASES, NAMESPACES
 from cluster.api.storage.annotations import PROVISIONED_BY
 from cluster.api.storage.claims import is_bound_to
-from cluster.backups.claims import VOLUMES, set_aside, volume_of
-from cluster.backups.copying.choice import choose_copier, clean_up
-from cluster.backups.copying.copier import Copier, watched
-from cluster.backups.copying.ends import End
-from cluster.backups.copying.staging import delete_temporary_repository, has_room, temporary_repository
-from cluster.backups.errors import BackupError, Reason
-from cluster.backups.history.contents import is_lost
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.pod_start import is_exclusive
-from cluster.backups.repository import Repository
-from cluster.backups.session import EXCLUSIVE, Session, open_session
-from cluster.backups.stopping import pods_using
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic, utc_now
+from cluster.data.applications.changes.claims import VOLUMES, set_aside, volume_of
+from cluster.data.applications.changes.session import EXCLUSIVE, Session, open_session
+from cluster.data.applications.changes.stopping import pods_using
+from cluster.data.applications.contents import is_lost
+from cluster.data.copies.copiers.choice import choose_copier, clean_up
+from cluster.data.copies.copiers.copier import Copier, watched
+from cluster.data.copies.copiers.ends import End
+from cluster.data.copies.copiers.staging import delete_temporary_repository, has_room, temporary_repository
+from cluster.data.copies.pods.start import is_exclusive
+from cluster.data.errors import BackupError, Reason
+from cluster.data.kinds import CLAIMS
+from cluster.data.repositories.repository import Repository
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.waiting import Wait

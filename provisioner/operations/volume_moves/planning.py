@@ -9,16 +9,16 @@ from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.api.storage.cloud_volumes import as_csi
 from cluster.api.storage.local_volumes import HOSTNAME
 from cluster.api.storage.matching import volume_reaches_node
-from cluster.backups.claim_groups import claim_groups
-from cluster.backups.errors import BackupError
-from cluster.backups.history.contents import is_lost
-from cluster.backups.kinds import CLAIMS, RESTORING, SESSION, WORKLOADS
-from cluster.backups.layout import Site, Storage, find_layout, possible_nodes
-from cluster.backups.objects import is_generated
-from cluster.backups.placing import read_site, read_storage
-from cluster.backups.selection import list_all
-from cluster.backups.workloads import mounted_claims, pod_of, replica_claims
 from cluster.client.rest import ApiClient
+from cluster.data.applications.claim_groups import claim_groups
+from cluster.data.applications.contents import is_lost
+from cluster.data.applications.objects import is_generated
+from cluster.data.applications.scheduling.layout import Site, Storage, find_layout, possible_nodes
+from cluster.data.applications.scheduling.placing import read_site, read_storage
+from cluster.data.applications.selection import list_all
+from cluster.data.applications.workloads import mounted_claims, pod_of, replica_claims
+from cluster.data.errors import BackupError
+from cluster.data.kinds import CLAIMS, RESTORING, SESSION, WORKLOADS
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, annotations_of, is_ready, key_of, labels_of, name_of
 from cluster.node_autoscaler.local_data import CLOUD_DISK_ZONES

@@ -7,11 +7,11 @@ import msgspec
 
 from cluster import stored_formats
 from cluster.api.resources import CONFIG_MAPS
-from cluster.backups.claim_groups import ClaimGroup
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import VOLUME_MOVE
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.data.applications.claim_groups import ClaimGroup
+from cluster.data.applications.selection import list_all
+from cluster.data.errors import BackupError
+from cluster.data.kinds import VOLUME_MOVE
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.snapshots.store_file import BUMP

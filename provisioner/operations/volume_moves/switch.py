@@ -10,21 +10,15 @@ import msgspec
 
 from cluster.api.storage.claims import class_of_claim
 from cluster.api.storage.classes import INSTANT_CLASS
-from cluster.backups.claims import (
-    VOLUMES,
-    delete_claim,
-    record_copy,
-    retain_volume,
-)
-from cluster.backups.errors import BackupError
-from cluster.backups.instant.conversion import REPLACED_CLASS
-from cluster.backups.kinds import CLAIMS, CONTENTS
-from cluster.backups.moving import REPLACES
-from cluster.backups.rebinding import rebind
-from cluster.backups.standby.record import STANDBY
-from cluster.backups.standby.storage import StandbyStorage
-from cluster.backups.waiting import wait_until
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.data.applications.changes.claims import VOLUMES, delete_claim, record_copy, retain_volume
+from cluster.data.applications.changes.rebinding import rebind
+from cluster.data.applications.conversion import REPLACED_CLASS
+from cluster.data.applications.moving import REPLACES
+from cluster.data.errors import BackupError
+from cluster.data.kinds import CLAIMS, CONTENTS, STANDBY
+from cluster.data.standbys.storage import StandbyStorage
+from cluster.data.waiting import wait_until
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import Forbidden, NotFound
 from provisioner.operations.volume_moves.record import MovedClaim, VolumeMove

@@ -7,12 +7,12 @@ from cluster.api.storage.annotations import SELECTED_NODE
 from cluster.api.storage.claims import requested_bytes
 from cluster.api.storage.classes import NO_PROVISIONER, STORAGE_CLASSES, binds_late
 from cluster.api.storage.matching import find_matching_volume
-from cluster.backups.claims import VOLUMES
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import CLAIMS, EXCLUDE
-from cluster.backups.selection import list_all
-from cluster.backups.waiting import wait_until
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.applications.selection import list_all
+from cluster.data.errors import BackupError
+from cluster.data.kinds import CLAIMS, EXCLUDE
+from cluster.data.waiting import wait_until
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import NotFound
 from provisioner.operations.volume_moves.record import MOVE, MovedClaim, VolumeMove

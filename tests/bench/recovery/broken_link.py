@@ -6,7 +6,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from cluster.backups.instant.relay import Relay
+from cluster.data.copies.instant.relay import Relay
 from tests.bench.figures import Figures
 from tests.bench.local_cluster import HOME
 from tests.copies.links import linked

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from cluster.kubelet.volumes.btrfs.pool import Pool
 from cluster.machinery.timestamps import parse_time
-from federation.failover.definition.settings import COPY_SECONDS
+from federation.applications.description.settings import COPY_SECONDS
 from tests.bench.cpu_profile import cpu_profile
 from tests.bench.figures import Figures
 from tests.bench.local_cluster import HOME

@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator, Sequence
 
 from cluster.clock import utc_now
-from federation.failover.status.groups import data_summaries
+from federation.applications.status.groups import data_summaries
 from tests.bench.cpu_profile import cpu_profile
 from tests.bench.figures import Figures
 from tests.bench.recovery.applications import SETTLE_SECONDS, Applications

@@ -20,8 +20,8 @@ from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.apiserver import rules
 from cluster.apiserver.registry.deletion import check_preconditions, finalizers_for
 from cluster.apiserver.registry.workload_strategies import ClaimStrategy
-from cluster.backups.instant.conversion import convert_new_claim
 from cluster.clock import utc_now
+from cluster.data.applications.conversion import convert_new_claim
 from cluster.machinery.objects import Key, Object, copy_object
 from cluster.machinery.server_side_apply import managed_fields
 from cluster.machinery.status_errors import (

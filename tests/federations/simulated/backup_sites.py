@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from cluster.api.resources import NAMESPACES, PODS, SECRETS, Resource, named
-from cluster.backups.kinds import CLAIMS, RESTORES, SCHEDULES
-from cluster.backups.repository import Repository, declared_repository
 from cluster.client.rest import ApiClient
+from cluster.data.kinds import CLAIMS, RESTORES, SCHEDULES
+from cluster.data.repositories.repository import Repository, declared_repository
 from cluster.machinery.objects import Object
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.controllers import STATEFUL_SETS

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from cluster.api.resources import DAEMON_SETS, DEPLOYMENTS, ENDPOINTS, PODS, SECRETS, SERVICES, Resource
 from cluster.api.storage.local_volumes import HOSTNAME
-from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.data.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import Object, copy_object, name_of
 from federation.api.resources import KIND_RULES, OVERRIDE_POLICIES, PROPAGATION_POLICIES
 from tests.fakes.member.controllers import JOBS, STATEFUL_SETS

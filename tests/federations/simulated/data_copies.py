@@ -17,13 +17,13 @@ import msgspec
 from cluster.api.resources import NODES
 from cluster.api.storage import annotations
 from cluster.api.storage.classes import LOCAL_PROVISIONER
-from cluster.backups.errors import BackupError, Reason
-from cluster.backups.history.contents import Files
-from cluster.backups.instant import streams
-from cluster.backups.instant.batches import Batch, Reply
-from cluster.backups.instant.copies import Absent, InstantCopies, Unavailable
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.data.applications.contents import Files
+from cluster.data.copies.instant import streams
+from cluster.data.copies.instant.batches import Batch, Reply
+from cluster.data.copies.instant.copies import Absent, InstantCopies, Unavailable
+from cluster.data.errors import BackupError, Reason
 from cluster.kubelet.volumes.btrfs.store import MAX_COPIES
 from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.machinery.timestamps import format_micro_time, parse_time

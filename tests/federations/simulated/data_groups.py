@@ -3,14 +3,14 @@
 import asyncio
 
 from cluster.api.resources import NAMESPACES
-from cluster.backups.kinds import CLAIMS, SESSION
-from cluster.backups.selection import list_all
 from cluster.clock import utc_now
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import CLAIMS, SESSION
 from cluster.machinery.objects import Object, copy_object, labels_of
 from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
-from federation.failover.applications.reading import read_states
-from federation.failover.status.groups import data_summaries
-from federation.failover.status.text import status_lines
+from federation.applications.state.reading import read_states
+from federation.applications.status.groups import data_summaries
+from federation.applications.status.text import status_lines
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_applications import Manifest
 from tests.federations.simulated.data_history import DataHistory

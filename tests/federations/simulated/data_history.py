@@ -17,24 +17,24 @@ import msgspec
 
 from cluster.api.resources import DEPLOYMENTS, LEASES, NAMESPACES, SECRETS, Resource, named
 from cluster.api.storage.classes import STORAGE_CLASSES
-from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORES, SCHEDULES
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.data.kinds import CLAIMS, DEFINITIONS, RESTORES, SCHEDULES
 from cluster.machinery.objects import Key, Object, copy_object
+from federation.api.records.application import states_of
+from federation.api.records.current_copies import with_current_copy
+from federation.api.records.requests import DATA_IN
+from federation.api.records.state import DataState
 from federation.api.refs import Ref, placement_key
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES, PROTECTED_APPLICATIONS, placement_name
+from federation.applications.status.liveness import LEASE_NAME, silent_controller
+from federation.applications.status.summary import data_summary
 from federation.dns.probes.targets import NETWORKS
-from federation.failover.records.application import states_of
-from federation.failover.records.current_copies import with_current_copy
-from federation.failover.records.requests import DATA_IN
-from federation.failover.records.state import DataState
-from federation.failover.status.liveness import LEASE_NAME, silent_controller
-from federation.failover.status.summary import data_summary
 from federation.membership.join import join
 from federation.membership.retention.marks import is_retained
-from federation.migration.recovery.run import adopt, overwrite
-from federation.migration.recovery.survey import survey
+from federation.recovery.run import adopt, overwrite
+from federation.recovery.survey import survey
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_copies import CLASS, DEFAULT_CLASS, Kubelets, simulated_kubelets
 from tests.federations.simulated.data_network import ADDRESSES, ZONE, simulated_network

@@ -7,11 +7,11 @@ from pathlib import Path
 from cluster.api.quota import is_terminal
 from cluster.api.resources import PODS
 from cluster.api.storage.local_volumes import MOUNT_COPY, Role
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.workloads import mounted_claims
 from cluster.client.rest import ApiClient
-from cluster.fencing.lease_guard import LeaseGuard
-from cluster.fencing.node import NodeFences
+from cluster.data.applications.workloads import mounted_claims
+from cluster.data.kinds import CLAIMS
+from cluster.data.leases.lease_guard import LeaseGuard
+from cluster.data.leases.node import NodeFences
 from cluster.machinery.objects import Object, annotations_of, key_of
 from tests.fakes.fake_member import FakeMember
 from tests.federations.simulated.data_objects import StoreUser, conditions_with, is_deleted

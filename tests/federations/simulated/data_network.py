@@ -8,9 +8,9 @@ from unittest import mock
 
 from yarl import URL
 
-from cluster.fencing import bucket
+from cluster.data.repositories import bucket
+from federation.applications.fencing import answers
 from federation.dns.probes.targets import Probe
-from federation.failover.fencing import answers
 from tests.federations.simulated.data_restic import Storage, is_among
 from tests.federations.simulated.data_sites import Site, current_place
 

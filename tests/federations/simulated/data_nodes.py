@@ -23,12 +23,12 @@ from cluster.api.storage.annotations import BIND_COMPLETED, PROVISIONED_BY, SELE
 from cluster.api.storage.classes import LOCAL_PROVISIONER, LOCAL_SUBVOLUME
 from cluster.api.storage.local_volumes import HOSTNAME, Role, host_of_volume
 from cluster.api.storage.replicas import REPLICATED
-from cluster.backups.claims import VOLUMES
-from cluster.backups.drills import probe
-from cluster.backups.kinds import CLAIMS, DRILLS, SCHEDULES
-from cluster.backups.workloads import mounted_claims
 from cluster.clock import unix_time
 from cluster.controller_manager.context import ManagerSettings
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.applications.workloads import mounted_claims
+from cluster.data.backups.isolation import probe
+from cluster.data.kinds import CLAIMS, DRILLS, SCHEDULES
 from cluster.machinery.objects import Key, Object, annotations_of, key_of, labels_of, name_of
 from cluster.scheduler.cycle import Unschedulable
 from tests.fakes.fake_member import FakeMember

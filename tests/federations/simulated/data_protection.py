@@ -4,15 +4,15 @@ import asyncio
 from dataclasses import replace
 
 from cluster.api.resources import PODS
-from cluster.backups.helm_records import write_release
-from cluster.backups.selection import list_all
+from cluster.data.applications.helm_records import write_release
+from cluster.data.applications.selection import list_all
 from cluster.machinery import yaml_document
 from cluster.machinery.objects import Object, name_of
 from federation.api.resources import CLUSTERS
-from federation.host.protection.command import Protector
-from federation.host.protection.keys.choice import bucket_at
-from federation.host.protection.options import Options
-from federation.host.protection.plan import Federation
+from federation.applications.command.command import Protector
+from federation.applications.command.keys.choice import bucket_at
+from federation.applications.command.options import Options
+from federation.applications.command.plan import Federation
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_applications import Manifest
 from tests.federations.simulated.data_history import CREDENTIALS, SCHEDULE, DataHistory

@@ -14,8 +14,8 @@ from cluster.api.resources import NAMESPACES, NODES
 from cluster.api.storage import replicas
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.api.storage.local_volumes import Role
-from cluster.backups.errors import BackupError, Reason
-from cluster.fencing.promises import Witnesses
+from cluster.data.errors import BackupError, Reason
+from cluster.data.leases.promises import Witnesses
 from cluster.kubelet.volumes.btrfs import roles
 from cluster.kubelet.volumes.btrfs.store import HasFiles, Store
 from cluster.kubelet.volumes.volume import InUse, VolumeError

@@ -24,15 +24,16 @@ from yarl import URL
 
 from cluster.api.resources import PODS
 from cluster.api.storage.local_volumes import MOUNT_COPY, Role
-from cluster.backups import hooks, restic, scans
-from cluster.backups.copy_pods import SCRATCH
-from cluster.backups.drills import probe
-from cluster.backups.kinds import CLAIMS
-from cluster.bucket_versions import protection
 from cluster.client.pod_exec import STDERR
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
-from cluster.fencing.bucket import Response
+from cluster.data.applications import hooks
+from cluster.data.backups.isolation import probe
+from cluster.data.buckets.versions import protection
+from cluster.data.copies.pods.manifests import SCRATCH
+from cluster.data.copies.restic import process as restic, scans
+from cluster.data.kinds import CLAIMS
+from cluster.data.repositories.bucket import Response
 from cluster.machinery.objects import Key, Object, annotations_of, name_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from tests.federations.simulated.drill_probes import Network
@@ -424,7 +425,7 @@ class _PodProcess(Process):
 
 
 class _Command:
-    """What `pod_command` yields, with the framing of cluster/backups/restic.py."""
+    """What `pod_command` yields, with the framing of cluster/data/copies/restic/process.py."""
 
     def __init__(self, process: Process, argv: Sequence[str], directory: str) -> None:
         self._process, self._argv, self._directory, self._input, self.status = process, argv, directory, b"", b""

@@ -6,12 +6,12 @@ import functools
 from types import SimpleNamespace
 from unittest import mock
 
-from cluster.backups.kinds import SCHEDULES
 from cluster.clock import utc_now
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import NotFound
 from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
-from federation.failover.applications.reading import read_data_state, read_states
+from federation.applications.state.reading import read_data_state, read_states
 from federation.host.data import operate
 from federation.host.fleet import Fleet
 from federation.host.retained import list_retained

@@ -7,8 +7,8 @@ from functools import cache
 from cluster.api.quota import is_terminal
 from cluster.api.resources import NAMESPACES, NODES, PODS, Resource
 from cluster.api.storage.classes import LOCAL_PROVISIONER
-from cluster.backups.claims import VOLUMES
-from cluster.backups.kinds import CLAIMS, SESSION
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.kinds import CLAIMS, SESSION
 from cluster.machinery.objects import Key, Object, labels_of, name_of
 from cluster.scheduler.cluster_state import ClusterState
 from cluster.scheduler.cycle import Cycle

@@ -19,14 +19,14 @@ from urllib.parse import unquote
 from cluster.api.resources import CONFIG_MAPS, PODS, SECRETS
 from cluster.api.storage import replicas
 from cluster.api.storage.local_volumes import host_of_volume
-from cluster.backups.claims import VOLUMES
-from cluster.backups.kinds import CLAIMS, DEFINITIONS, SESSION, definitions
-from cluster.backups.standby.record import decode_copy, standby_name
-from cluster.backups.workloads import mounted_claims
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.backups.controller import BackupController
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
 from cluster.controller_manager.replicas.controller import ReplicaController
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.applications.workloads import mounted_claims
+from cluster.data.kinds import CLAIMS, DEFINITIONS, SESSION, definitions
+from cluster.data.standbys.record import decode_copy, standby_name
 from cluster.machinery.objects import Key, Object, labels_of, name_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from federation.dns.probes.attempt import Rejection

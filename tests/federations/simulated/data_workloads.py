@@ -7,9 +7,9 @@ import orjson
 
 from cluster.api.quota import is_terminal
 from cluster.api.resources import DEPLOYMENTS, PODS, REPLICA_SETS, Resource, named
-from cluster.backups.kinds import CLAIMS
 from cluster.clock import unix_time, utc_now
 from cluster.controller_manager.policy.disruption import BUDGETS, budget_status, needs_scale
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, annotations_of, copy_object, key_of, labels_of, name_of
 from cluster.machinery.timestamps import parse_time

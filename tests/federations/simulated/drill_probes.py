@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator, Callable, Sequence
 
 from cluster.api.drill_dns import SERVICE
 from cluster.api.resources import PODS, SERVICES
-from cluster.backups.drills.probe import GREETING
-from cluster.backups.holds import parts
-from cluster.backups.kinds import NETWORK_POLICIES
-from cluster.backups.selection import list_all
 from cluster.client.pod_exec import STDOUT
 from cluster.client.rest import ApiClient
+from cluster.data.applications.selection import list_all
+from cluster.data.backups.holds import parts
+from cluster.data.backups.isolation.probe import GREETING
+from cluster.data.kinds import NETWORK_POLICIES
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Key, Object, labels_of, name_of
 from cluster.settings import CLUSTER_DNS_ADDRESS

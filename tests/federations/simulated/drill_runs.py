@@ -3,10 +3,10 @@
 import asyncio
 import datetime as dt
 
-from cluster.backups.backup import BackupRequest, back_up
-from cluster.backups.drills.isolation import namespace_name, preview_name
-from cluster.backups.drills.preview import start_preview
-from cluster.backups.kinds import DRILLS
+from cluster.data.backups.backup import BackupRequest, back_up
+from cluster.data.backups.isolation.objects import namespace_name, preview_name
+from cluster.data.drills.preview import start_preview
+from cluster.data.kinds import DRILLS
 from tests.federations.simulated.backup_sites import DECLARED, REPOSITORY
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 

@@ -16,18 +16,18 @@ from unittest import mock
 import yaml
 
 from cluster.api.resources import NAMESPACES, PODS, named
-from cluster.backups.kinds import CLAIMS, DEFINITIONS, definitions
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.data.kinds import CLAIMS, DEFINITIONS, definitions
 from cluster.machinery.objects import Key
+from federation.api.records.move_request import Request, Settings
 from federation.api.resources import CLUSTERS
+from federation.applications.members.site import Site
+from federation.applications.operations.context import Superseded
+from federation.applications.operations.moves import steps
+from federation.applications.operations.moves.command import Command
+from federation.applications.operations.moves.state import MoveState
 from federation.controllers.member_sync import deletion_brake
-from federation.failover.members.site import Site
-from federation.failover.moves import steps
-from federation.failover.moves.command import Command
-from federation.failover.moves.state import MoveState
-from federation.failover.operations.context import Superseded
-from federation.failover.records.move_request import Request, Settings
 from federation.migration.promote import Promoter
 from tests.federations.simulated.data_restic import simulated_restic
 from tests.federations.simulated.stack import background, own_task

@@ -20,6 +20,7 @@ from cluster.api import resources
 from cluster.api.resources import DEPLOYMENTS, Resource
 from cluster.cli_support.notification_test import request_test
 from cluster.client.rest import ApiClient
+from cluster.data.applications.carrying.table import LOCAL
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden
 from cluster.notifications.receivers import NAME as RECEIVERS
@@ -28,11 +29,10 @@ from federation.api.resources import CLUSTERS, OVERRIDE_POLICIES, PLACEMENTS, PR
 from federation.errors import FederateError
 from federation.membership.join import join
 from federation.membership.leave import leave
-from federation.migration.recovery.run import adopt, overwrite
-from federation.migration.recovery.survey import survey
-from federation.placement.not_propagated import LOCAL
 from federation.placement.tenancy.allowed_clusters import NAMES as ALLOWED_CLUSTERS
 from federation.placement.workloads import is_finished
+from federation.recovery.run import adopt, overwrite
+from federation.recovery.survey import survey
 from tests.fakes import virtual_time
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.notification_receiver import serving

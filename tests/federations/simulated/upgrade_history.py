@@ -24,8 +24,8 @@ from federation.errors import FederateError
 from federation.host import control_plane
 from federation.host.home import FederationConfig, Home
 from federation.host.lifecycle import fleet_upgrade, member_upgrade, upgrades
-from federation.host.provisioning import Event
 from federation.membership.join import join
+from federation.provisioning import Event
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities
 from tests.fakes.virtual_time import VirtualTimeLoop

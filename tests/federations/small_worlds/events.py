@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from federation.failover.operations.table import DONE, TABLE, Event, Outcome, advanced
-from federation.failover.records.move_request import ROLLBACK_LEAVING_DATA
-from federation.failover.records.operation import Safeguard, Stage, Type
+from federation.api.records.move_request import ROLLBACK_LEAVING_DATA
+from federation.api.records.operation import Safeguard, Stage, Type
+from federation.applications.operations.table import DONE, TABLE, Event, Outcome, advanced
 from tests.federations.small_worlds.clock import text_of
 from tests.federations.small_worlds.federation import Federation
 from tests.federations.small_worlds.moves import Moving
@@ -142,7 +142,7 @@ def _requests(federation: Federation) -> Iterator[Happening]:
 
 
 def run_operations(federation: Federation) -> None:
-    """Let each operation take the step of its stage once, as federation/failover/operations/controller.py does."""
+    """Let each operation take the step of its stage once, as federation/applications/operations/controller.py does."""
     for uid in [each.uid for each in federation.operations]:
         operation = next(each for each in federation.operations if each.uid == uid)
         kind, now = operation.spec.type, text_of(federation.now)

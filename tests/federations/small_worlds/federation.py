@@ -8,25 +8,25 @@ from dataclasses import dataclass, field
 import msgspec
 from msgspec.structs import replace
 
-from cluster.backups.standby.record import StandbyCopy
+from cluster.data.standbys.record import StandbyCopy
 from cluster.machinery.objects import Key
+from federation.api.records.move_request import ROLLBACK
+from federation.api.records.operation import Operation, Spec, Status
+from federation.api.records.orders import EVERYWHERE
+from federation.api.records.state import DataState, Group, Part, ReportedBackup, Standby
+from federation.applications.controller.decision import decide
+from federation.applications.decisions import gate
+from federation.applications.decisions.groups import joined
+from federation.applications.decisions.heartbeats import Silence
+from federation.applications.decisions.places import Findings
+from federation.applications.decisions.situation import Checks, Kept, Known, Readiness, Situation
+from federation.applications.inventory.source import Source, has_no_claims
 from federation.controller_manager.maintenance import decisions as maintenance
 from federation.controller_manager.maintenance.applications import Application
-from federation.failover.choice import gate
-from federation.failover.choice.groups import joined
-from federation.failover.choice.heartbeats import Silence
-from federation.failover.choice.places import Findings
-from federation.failover.choice.situation import Checks, Kept, Known, Readiness, Situation
-from federation.failover.controller.decision import decide
-from federation.failover.inventory.patterns import application_claims
-from federation.failover.inventory.source import Source, has_no_claims
-from federation.failover.records.move_request import ROLLBACK
-from federation.failover.records.operation import Operation, Spec, Status
-from federation.failover.records.orders import EVERYWHERE
-from federation.failover.records.state import DataState, Group, Part, ReportedBackup, Standby
 from federation.membership.health import READY, UNREACHABLE
 from federation.membership.turns import REMEDY, Phase, Turn
 from federation.placement.policies import Failover, Objectives, WarmStandby
+from federation.placement.volumes.patterns import application_claims
 from tests.federations.small_worlds.clock import text_of, time_of
 from tests.federations.small_worlds.guards import Guard
 from tests.federations.small_worlds.sites import Site

@@ -1,6 +1,6 @@
 """What tells two states of a small world apart. The search visits only one of those that have the same fingerprint."""
 
-from federation.failover.records.operation import Operation, Result
+from federation.api.records.operation import Operation, Result
 from tests.federations.small_worlds.clock import TICK, text_of
 from tests.federations.small_worlds.federation import ACCEPTED_LOSS, Federation, Namespace
 from tests.federations.small_worlds.worlds import (

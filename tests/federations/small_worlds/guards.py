@@ -3,13 +3,13 @@
 import copy
 from dataclasses import dataclass
 
-from cluster.fencing.timers import STANDARD
-from federation.failover.choice.evidence import Evidence
-from federation.failover.choice.gate import Replacement
-from federation.failover.fencing import withdrawal as rules
-from federation.failover.fencing.answers import SILENCE_SECONDS
-from federation.failover.fencing.withdrawal import Withdrawal
-from federation.failover.records.state import DataState
+from cluster.data.leases.timers import STANDARD
+from federation.api.records.state import DataState
+from federation.applications.decisions.evidence import Evidence
+from federation.applications.decisions.gate import Replacement
+from federation.applications.fencing import withdrawal as rules
+from federation.applications.fencing.answers import SILENCE_SECONDS
+from federation.applications.fencing.withdrawal import Withdrawal
 from tests.federations.small_worlds.clock import text_of, time_of
 from tests.federations.small_worlds.sites import Site
 from tests.federations.small_worlds.worlds import Published

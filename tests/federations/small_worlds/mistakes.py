@@ -5,16 +5,16 @@ from collections.abc import Callable
 from typing import NamedTuple
 from unittest import mock
 
+from federation.api.records.operation import Type
+from federation.api.records.state import Proof
+from federation.applications.controller import prediction
+from federation.applications.decisions import gate
+from federation.applications.fencing import withdrawal
+from federation.applications.operations import handover
+from federation.applications.operations.decider import Decider
+from federation.applications.standby import room
 from federation.controller_manager.maintenance import decisions as maintenance
 from federation.controller_manager.maintenance.applications import Application
-from federation.failover.choice import gate
-from federation.failover.controller import prediction
-from federation.failover.fencing import withdrawal
-from federation.failover.operations import handover
-from federation.failover.operations.decider import Decider
-from federation.failover.records.operation import Type
-from federation.failover.records.state import Proof
-from federation.failover.standby import room
 from tests.federations.small_worlds import search
 from tests.federations.small_worlds.worlds import worlds
 

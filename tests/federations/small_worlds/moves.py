@@ -1,11 +1,11 @@
-"""The stages of a move that stop, start or switch the application, after federation/failover/moves/steps.py."""
+"""The stages of a move that stop, start or switch the application, after the product's operations/moves/steps.py."""
 
-from federation.failover.choice import gate
-from federation.failover.operations.table import DONE, Event, Outcome
-from federation.failover.records.move_request import ROLLBACK_LEAVING_DATA
-from federation.failover.records.operation import Stage
-from federation.failover.records.orders import EVERYWHERE, Stop, Switch
-from federation.failover.records.state import Proof
+from federation.api.records.move_request import ROLLBACK_LEAVING_DATA
+from federation.api.records.operation import Stage
+from federation.api.records.orders import EVERYWHERE, Stop, Switch
+from federation.api.records.state import Proof
+from federation.applications.decisions import gate
+from federation.applications.operations.table import DONE, Event, Outcome
 from federation.placement.waits import SLOW_MEMBER_SECONDS
 from tests.federations.small_worlds.operations import Progress
 from tests.federations.small_worlds.sites import Site

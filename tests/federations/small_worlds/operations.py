@@ -1,7 +1,7 @@
 """
 The steps of a failover, a restore and a declaration, without their requests and their loops.
 
-Each follows its namesake in federation/failover/operations/, and takes every decision from the same pure function.
+Each follows its namesake in federation/applications/operations/, and takes every decision from the same pure function.
 """
 
 import dataclasses
@@ -11,21 +11,21 @@ from msgspec.structs import replace
 
 from cluster.machinery.timestamps import parse_time
 from cluster.problems import Problem
-from federation.failover.choice.availability import needs_failover, why_not_started
-from federation.failover.choice.places import Findings
-from federation.failover.choice.situation import Inspection
-from federation.failover.operations import handover
-from federation.failover.operations.attempts import FAILED, after_failure, next_attempt
-from federation.failover.operations.decider import Decider
-from federation.failover.operations.from_standby import restored_from
-from federation.failover.operations.joint_choice import STAYS, as_group, decide_together, has_better_target
-from federation.failover.operations.losses import restored_from_backup, without_claims
-from federation.failover.operations.steps import START_TIME
-from federation.failover.operations.table import DONE, Event, Outcome
-from federation.failover.records.operation import Operation, Safeguard, Stage
-from federation.failover.records.orders import Switch
-from federation.failover.records.reasons import Reason
-from federation.failover.records.state import Kind, Line, Place, Restore, Restored, RestoreReport
+from federation.api.records.operation import Operation, Safeguard, Stage
+from federation.api.records.orders import Switch
+from federation.api.records.reasons import Reason
+from federation.api.records.state import Kind, Line, Place, Restore, Restored, RestoreReport
+from federation.applications.decisions.availability import needs_failover, why_not_started
+from federation.applications.decisions.places import Findings
+from federation.applications.decisions.situation import Inspection
+from federation.applications.operations import handover
+from federation.applications.operations.attempts import FAILED, after_failure, next_attempt
+from federation.applications.operations.decider import Decider
+from federation.applications.operations.from_standby import restored_from
+from federation.applications.operations.joint_choice import STAYS, as_group, decide_together, has_better_target
+from federation.applications.operations.losses import restored_from_backup, without_claims
+from federation.applications.operations.steps import START_TIME
+from federation.applications.operations.table import DONE, Event, Outcome
 from tests.federations.small_worlds.clock import text_of, time_of
 from tests.federations.small_worlds.federation import Federation
 

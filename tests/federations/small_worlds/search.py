@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import NamedTuple
 
-from federation.failover.records.reasons import Reason
+from federation.api.records.reasons import Reason
 from tests.federations.small_worlds.events import TURN, Cause, Happening, has_faults, run_command
 from tests.federations.small_worlds.federation import Federation
 from tests.federations.small_worlds.states import State

@@ -3,7 +3,7 @@
 import math
 from dataclasses import dataclass, field
 
-from cluster.fencing.timers import STANDARD
+from cluster.data.leases.timers import STANDARD
 from tests.federations.small_worlds.worlds import (
     MASTER,
     NODES,

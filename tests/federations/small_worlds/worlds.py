@@ -7,14 +7,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
-from cluster.backups.inventory import Claim, Inventory, Workload
-from cluster.backups.layout import Site as Nodes
+from cluster.data.applications.inventory import Claim, Inventory, Workload
+from cluster.data.applications.scheduling.layout import Site as Nodes
 from cluster.machinery.objects import Key
 from cluster.problems import Problem
-from federation.failover.inventory.patterns import Declared, declared_by, owner_of
-from federation.failover.inventory.source import Source, assess, with_only_master
-from federation.failover.records.state import DataState
-from federation.failover.standby import room
+from federation.api.records.state import DataState
+from federation.applications.inventory.source import Source, assess, with_only_master
+from federation.applications.standby import room
+from federation.placement.volumes.patterns import Declared, declared_by, owner_of
 
 EAST, WEST = "east", "west"
 MASTER, WORKER = NODES = ("first", "second")

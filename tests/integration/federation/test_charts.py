@@ -12,16 +12,16 @@ from pathlib import Path
 
 import pytest
 
-from cluster.backups.kinds import MANIFEST
-from cluster.backups.saved_objects import SavedObjects, restore_objects
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
+from cluster.data.applications.changes.saved_objects import SavedObjects, restore_objects
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import MANIFEST
 from cluster.machinery.objects import name_of
 from cluster.testing import control_plane
 from federation.api.resources import CLUSTERS
-from federation.host.protection.command import Protector
-from federation.host.protection.options import Options
-from federation.host.protection.plan import Federation
+from federation.applications.command.command import Protector
+from federation.applications.command.options import Options
+from federation.applications.command.plan import Federation
 from provisioner.operations.volume_moves.mover import Mover
 from provisioner.operations.volume_moves.planning import Request, plan_moves, read_namespace
 from tests.federations.simulated.data_protection import BUCKET, NoConversion

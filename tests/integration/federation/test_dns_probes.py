@@ -7,10 +7,10 @@ import pytest
 
 from cluster.api import resources
 from cluster.clock import utc_now
+from federation.api.records.requests import STOPPED_IN
 from federation.api.resources import CLUSTERS, DNS_RECORD_SETS, PLACEMENTS
 from federation.controllers.dns.member_view import INGRESSES
 from federation.dns.probes.targets import NETWORKS
-from federation.failover.records.requests import STOPPED_IN
 from federation.problems.find import Observed, find_problems
 from tests.federations.names import ZONE, named_world
 from tests.federations.simulated.published_site import ingress_spec

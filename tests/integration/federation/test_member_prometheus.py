@@ -15,8 +15,8 @@ from yarl import URL
 
 from cluster.cli_support.grafana.login import make_token
 from cluster.client.rest import ApiClient
+from cluster.data.applications.carrying.table import LOCAL
 from cluster.pki.service_account_key import make_service_account_key
-from federation.placement.not_propagated import LOCAL
 from tests.federations.proxy import PASS, REFUSE, Proxy
 from tests.federations.world import register
 from tests.integration.conftest import release_program

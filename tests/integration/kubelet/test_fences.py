@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.clock import boot_time
-from cluster.fencing import enforcement, node as fenced_node, timers
-from cluster.fencing.fences import Fence, config_map_with, enforced_by
-from cluster.fencing.lease_guard import LeaseGuard
+from cluster.data.leases import enforcement, node as fenced_node, timers
+from cluster.data.leases.fences import Fence, config_map_with, enforced_by
+from cluster.data.leases.lease_guard import LeaseGuard
 from cluster.kubelet.resources.pod_processes import CgroupProcesses
 from cluster.kubelet.runtime.cri import CriRuntime
 from cluster.kubelet.runtime.interface import ContainerState

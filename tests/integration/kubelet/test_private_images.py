@@ -8,9 +8,9 @@ import uuid
 import pytest
 
 from cluster.api import resources
-from cluster.backups.standby.images import Pull, pull_images
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
+from cluster.data.copies.pods.images import Pull, pull_images
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.images.manager import ImageError, ImagePuller
 from cluster.kubelet.images.pull_secrets import Login

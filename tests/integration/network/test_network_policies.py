@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from cluster.backups.drills.policies import isolating_policy
-from cluster.backups.kinds import SESSION
+from cluster.data.backups.isolation.policies import isolating_policy
+from cluster.data.kinds import SESSION
 from cluster.kube_proxy.network_policy.rules import PolicyRules
 from cluster.kube_proxy.nftables import ChildNftables
 from cluster.kube_proxy.rules import ProxySettings, compile_service, proxy_table

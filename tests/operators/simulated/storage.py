@@ -17,12 +17,12 @@ from cluster.api.storage.classes import LOCAL_PROVISIONER, LOCAL_SUBVOLUME
 from cluster.api.storage.local_volumes import HOSTNAME, affinity_for, host_of_volume
 from cluster.api.storage.replicas import Reason, Record
 from cluster.clock import utc_now
-from cluster.controller_manager.garbage_collection.pod_garbage_collector import OUT_OF_SERVICE
-from cluster.controller_manager.replicas.decision import handed_over
 from cluster.controller_manager.replicas.objects import next_condition
+from cluster.data.replicas.decision import handed_over
 from cluster.machinery.objects import Object, annotations_of, is_ready, name_of
 from cluster.machinery.patches import merge_patch
 from cluster.machinery.timestamps import format_time
+from cluster.machinery.tolerations import OUT_OF_SERVICE
 from cluster.maintenance.cordons import LEAVING
 from tests.operators.simulated.world import NODES, Etcd, Host, Volume, World
 

@@ -3,10 +3,10 @@
 import shutil
 import subprocess
 
-from cluster.backups.claim_groups import ClaimGroup
-from cluster.backups.copy_pods import Substitutes
-from cluster.backups.history.contents import was_emptied
-from cluster.backups.volumes import Volumes
+from cluster.data.applications.claim_groups import ClaimGroup
+from cluster.data.applications.contents import was_emptied
+from cluster.data.copies.pods.manifests import Substitutes
+from cluster.data.copies.restic.volumes import Volumes
 
 CLAIM = {"metadata": {"name": "data"}}
 

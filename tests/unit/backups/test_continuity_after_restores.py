@@ -3,10 +3,10 @@
 import msgspec
 import pytest
 
-from cluster.backups.history.contents import WHOLE, Contents, contents_of
-from cluster.backups.history.continuity import Break, breaks_with
-from cluster.backups.history.lines import Backup, Consistency, Earlier
 from cluster.clock import utc_now
+from cluster.data.applications.contents import WHOLE, Contents, contents_of
+from cluster.data.backups.history.continuity import Break, breaks_with
+from cluster.data.backups.history.lines import Backup, Consistency, Earlier
 
 CLAIMS = {name: {"metadata": {"name": name, "uid": name}, "spec": {"volumeName": name}} for name in "ab"}
 

@@ -4,8 +4,8 @@ import pytest
 
 from cluster.api.storage import annotations
 from cluster.api.storage.classes import local_class
-from cluster.backups.instant.conversion import CONVERTED_CLASSES, REPLACED_CLASS, convert_new_claim
-from cluster.backups.kinds import EXCLUDE
+from cluster.data.applications.conversion import CONVERTED_CLASSES, REPLACED_CLASS, convert_new_claim
+from cluster.data.kinds import EXCLUDE
 from cluster.machinery.objects import annotations_of, copy_object
 
 NAMESPACE = {"metadata": {"name": "shop", "annotations": {CONVERTED_CLASSES: "local, nfs"}}}

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from cluster.backups.instant.copies import InstantCopies, LocatedVolume, Taken
 from cluster.clock import utc_now
+from cluster.data.copies.instant.copies import InstantCopies, LocatedVolume, Taken
 
 
 class RecordedCopies(InstantCopies):

@@ -5,12 +5,12 @@ import base64
 import pytest
 
 from cluster.api.resources import PODS
-from cluster.backups import pod_start
-from cluster.backups.claim_groups import ClaimGroup
-from cluster.backups.copy_pods import CopyPod
-from cluster.backups.repository import PASSWORD, declared_repository
-from cluster.backups.restic import Restic, Result
-from cluster.backups.session import Session
+from cluster.data.applications.changes.session import Session
+from cluster.data.applications.claim_groups import ClaimGroup
+from cluster.data.copies.pods import start as pod_start
+from cluster.data.copies.pods.manifests import CopyPod
+from cluster.data.copies.restic.process import Restic, Result
+from cluster.data.repositories.repository import PASSWORD, declared_repository
 from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import Forbidden
 

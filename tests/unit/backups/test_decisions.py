@@ -5,19 +5,19 @@ import datetime as dt
 import pytest
 import yaml
 
-from cluster.backups.catalog import Catalog, Snapshot
-from cluster.backups.claim_groups import WORKLOAD, claim_groups
-from cluster.backups.copy_pods import CopyPod
-from cluster.backups.errors import BackupError
-from cluster.backups.history.choice import Choice
-from cluster.backups.history.contents import ClaimSet, Contents
-from cluster.backups.history.lines import Backup, Consistency, in_order
-from cluster.backups.history.retention import earlier_origins, expired_earlier
-from cluster.backups.hooks import annotation, pods_with_hooks, require_same_processes
-from cluster.backups.privileges import reaches_beyond_namespace
-from cluster.backups.repository import ClaimDirectory, Repository, declared_repository, parse_location
-from cluster.backups.schedules import must_wait_for, problem_of
-from cluster.bucket_versions.rewinding import Version, plan_rewind
+from cluster.data.applications.changes.privileges import reaches_beyond_namespace
+from cluster.data.applications.claim_groups import WORKLOAD, claim_groups
+from cluster.data.applications.contents import ClaimSet, Contents
+from cluster.data.applications.hooks import annotation, pods_with_hooks, require_same_processes
+from cluster.data.backups.catalog import Catalog, Snapshot
+from cluster.data.backups.history.choice import Choice
+from cluster.data.backups.history.lines import Backup, Consistency, in_order
+from cluster.data.backups.history.retention import earlier_origins, expired_earlier
+from cluster.data.backups.schedules import must_wait_for, problem_of
+from cluster.data.buckets.versions.rewinding import Version, plan_rewind
+from cluster.data.copies.pods.manifests import CopyPod
+from cluster.data.errors import BackupError
+from cluster.data.repositories.repository import ClaimDirectory, Repository, declared_repository, parse_location
 from cluster.machinery.labels import Selector
 
 REPOSITORY = Repository(ClaimDirectory("store"), "password")

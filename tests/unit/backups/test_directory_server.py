@@ -5,7 +5,7 @@ import contextlib
 import paramiko
 import pytest
 
-from cluster.backups.sftp import DirectoryServer
+from cluster.data.copies.restic.sftp import DirectoryServer
 
 
 class Stream:

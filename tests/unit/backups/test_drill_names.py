@@ -6,11 +6,11 @@ import pytest
 
 from cluster.api.drill_dns import requested_view, view_service
 from cluster.api.resources import NAMESPACES, PODS, SERVICES
-from cluster.backups.drills.names import SOURCE, Names, ResolvConf, service_aliases, with_production_names
-from cluster.backups.drills.policies import dns_policy, isolating_policy
-from cluster.backups.drills.resolver import find_cluster_dns, resolver_objects
-from cluster.backups.privileges import violates_baseline
 from cluster.client.rest import ApiClient
+from cluster.data.applications.changes.privileges import violates_baseline
+from cluster.data.backups.isolation.names import SOURCE, Names, ResolvConf, service_aliases, with_production_names
+from cluster.data.backups.isolation.policies import dns_policy, isolating_policy
+from cluster.data.backups.isolation.resolver import find_cluster_dns, resolver_objects
 from cluster.kubelet.network.name_resolution import hosts_file
 from cluster.machinery.objects import copy_object
 from tests.fakes.fake_member import FakeMember

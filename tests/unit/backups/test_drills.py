@@ -4,10 +4,10 @@ import datetime as dt
 
 import pytest
 
-from cluster.backups.drills.isolation import chosen, isolated, missing_reference, namespace_name
-from cluster.backups.drills.schedule import describe_drill, due_time, is_overdue, unpack_objects
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import SESSION
+from cluster.data.backups.drill_schedule import describe_drill, due_time, is_overdue, unpack_objects
+from cluster.data.backups.isolation.objects import chosen, isolated, missing_reference, namespace_name
+from cluster.data.errors import BackupError
+from cluster.data.kinds import SESSION
 from cluster.machinery.names import dns_label
 
 NOW = dt.datetime(2027, 1, 15, 8, tzinfo=dt.UTC)

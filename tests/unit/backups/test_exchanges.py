@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from cluster.backups.errors import BackupError
-from cluster.backups.instant.exchanges import Exchanges
+from cluster.data.copies.instant.exchanges import Exchanges
+from cluster.data.errors import BackupError
 
 
 @pytest.mark.parametrize("canceled", [0, 1])

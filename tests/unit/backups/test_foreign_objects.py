@@ -4,11 +4,11 @@ import datetime as dt
 
 import pytest
 
-from cluster.backups.claim_groups import ClaimGroup
-from cluster.backups.copy_pods import CopyPod
-from cluster.backups.privileges import violates_baseline
-from cluster.backups.provided_volumes import Storage, provided_claim
-from cluster.backups.validation import fault_in_objects, fault_in_summary
+from cluster.data.applications.changes.privileges import violates_baseline
+from cluster.data.applications.changes.provided_volumes import Storage, provided_claim
+from cluster.data.applications.claim_groups import ClaimGroup
+from cluster.data.backups.validation import fault_in_objects, fault_in_summary
+from cluster.data.copies.pods.manifests import CopyPod
 
 DEFAULT = {"storageclass.kubernetes.io/is-default-class": "true"}
 CLASSES = [

@@ -6,10 +6,8 @@ import itertools
 import msgspec
 import pytest
 
-from cluster.backups.backup import BackupRequest
-from cluster.backups.errors import BackupError
-from cluster.backups.history.choice import Choice, choose
-from cluster.backups.history.contents import (
+from cluster.controller_manager.backups.runs import history_summary
+from cluster.data.applications.contents import (
     Contents,
     Files,
     contents_of,
@@ -19,12 +17,14 @@ from cluster.backups.history.contents import (
     lost_patch,
     was_emptied,
 )
-from cluster.backups.history.continuity import breaks_with
-from cluster.backups.history.lines import Backup, Consistency, current_line, in_order, numbered, restorable
-from cluster.backups.history.retention import kept
-from cluster.backups.kinds import MAY_BE_EMPTIED
-from cluster.backups.repository import Repository, parse_location
-from cluster.controller_manager.backups.runs import history_summary
+from cluster.data.backups.backup import BackupRequest
+from cluster.data.backups.history.choice import Choice, choose
+from cluster.data.backups.history.continuity import breaks_with
+from cluster.data.backups.history.lines import Backup, Consistency, current_line, in_order, numbered, restorable
+from cluster.data.backups.history.retention import kept
+from cluster.data.errors import BackupError
+from cluster.data.kinds import MAY_BE_EMPTIED
+from cluster.data.repositories.repository import Repository, parse_location
 from cluster.machinery.patches import merge_patch
 from provisioner.cli.backup.schedule_objects import apply_schedule
 

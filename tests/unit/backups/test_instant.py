@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.backups.instant.availability import availability_of
+from cluster.data.copies.instant.availability import availability_of
 from cluster.machinery.status_errors import Forbidden, NotFound
 
 CSI = {"csi": {"driver": "disks"}}

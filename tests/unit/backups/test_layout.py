@@ -5,9 +5,9 @@ import random
 
 import pytest
 
-from cluster.backups.claim_groups import WORKLOAD, claim_groups, without_layout
-from cluster.backups.crowding import pods_in_the_way
-from cluster.backups.layout import Site, Storage, find_layout, possible_nodes
+from cluster.data.applications.claim_groups import WORKLOAD, claim_groups, without_layout
+from cluster.data.applications.scheduling.crowding import pods_in_the_way
+from cluster.data.applications.scheduling.layout import Site, Storage, find_layout, possible_nodes
 from cluster.machinery.objects import name_of
 
 HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"

@@ -6,15 +6,15 @@ import orjson
 import pytest
 
 from cluster.api.resources import NAMESPACES, PODS
-from cluster.backups.claim_groups import claim_groups
-from cluster.backups.claims import VOLUMES
-from cluster.backups.copy_pods import NO_SUBSTITUTES, Substitutes
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.live_volumes import MAY_BE_RELABELED
-from cluster.backups.pod_start import start_pods
-from cluster.backups.repository import Bucket, Repository
-from cluster.backups.session import Session
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.applications.changes.session import Session
+from cluster.data.applications.claim_groups import claim_groups
+from cluster.data.copies.pods.live_volumes import MAY_BE_RELABELED
+from cluster.data.copies.pods.manifests import NO_SUBSTITUTES, Substitutes
+from cluster.data.copies.pods.start import start_pods
+from cluster.data.errors import BackupError
+from cluster.data.kinds import CLAIMS
+from cluster.data.repositories.repository import Bucket, Repository
 from cluster.machinery.status_errors import Forbidden, NotFound
 
 CONFINED = "system_u:system_r:container_t:s0:c12,c345\0"

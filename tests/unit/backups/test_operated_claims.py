@@ -2,13 +2,13 @@
 
 import pytest
 
-from cluster.backups.claims import former_name, retained_copy
-from cluster.backups.history.contents import ClaimSet
-from cluster.backups.inventory import is_ordinary
-from cluster.backups.kinds import EXCLUDE, MANAGED, RETAINED
-from cluster.backups.objects import cleaned
-from cluster.backups.operated_claims import OWNER, custom_owner, recorded_owner, stale_claims
-from cluster.backups.session import Session
+from cluster.data.applications.changes.claims import former_name, retained_copy
+from cluster.data.applications.changes.session import Session
+from cluster.data.applications.contents import ClaimSet
+from cluster.data.applications.inventory import is_ordinary
+from cluster.data.applications.objects import cleaned
+from cluster.data.applications.operated_claims import OWNER, custom_owner, recorded_owner, stale_claims
+from cluster.data.kinds import EXCLUDE, MANAGED, RETAINED
 from cluster.machinery.objects import name_of
 from cluster.machinery.patches import merge_patch
 from federation.membership.retention.marks import detach_patch

@@ -8,13 +8,13 @@ from zoneinfo import ZoneInfo
 import pytest
 from msgspec.structs import replace
 
-from cluster.backups.errors import BackupError
-from cluster.backups.history.contents import Contents, Files, contents_patch, copy_of
-from cluster.backups.kinds import RETAINED_REASON, SET_ASIDE_BY
-from cluster.backups.restore import was_set_aside_by
-from cluster.backups.standby.record import StandbyCopy, Suspicion, decode_copy, decode_series, encode_series
-from cluster.backups.standby.series import MAX_POINTS, with_point
-from cluster.backups.times import parse_time
+from cluster.data.applications.contents import Contents, Files, contents_patch, copy_of
+from cluster.data.backups.restore import was_set_aside_by
+from cluster.data.backups.times import parse_time
+from cluster.data.errors import BackupError
+from cluster.data.kinds import RETAINED_REASON, SET_ASIDE_BY
+from cluster.data.standbys.record import StandbyCopy, Suspicion, decode_copy, decode_series, encode_series
+from cluster.data.standbys.series import MAX_POINTS, with_point
 from cluster.machinery.patches import merge_patch
 
 

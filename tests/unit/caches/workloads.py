@@ -44,8 +44,6 @@ from cluster.apiserver.webhooks.client import WebhookClient
 from cluster.apiserver.webhooks.metrics import WebhookMetrics
 from cluster.apiserver.webhooks.service_resolver import ServiceResolver
 from cluster.apiserver.worker_processes.metrics_sum import MetricsSum
-from cluster.backups.repository import Bucket, Repository
-from cluster.backups.restic_cache import ResticCache, new_archives
 from cluster.client import metrics
 from cluster.client.caching.reads import CachedReads
 from cluster.client.delegated_auth import Access, Caller, DelegatedAuth, caller_of_certificate
@@ -53,12 +51,14 @@ from cluster.client.events import Correlator
 from cluster.client.kubeconfig import ClientConfig
 from cluster.controller_manager.garbage_collection.garbage_collector import GarbageCollector
 from cluster.controller_manager.garbage_collection.owner_graph import OwnerRef
+from cluster.data.copies.restic.cache import ResticCache, new_archives
+from cluster.data.repositories import bucket
+from cluster.data.repositories.repository import Bucket, Repository
 from cluster.dns import access, forwarding
 from cluster.dns.names import encode_name
 from cluster.dns.records import service_records
 from cluster.dns.wire import Type
 from cluster.dns.zone import Zone
-from cluster.fencing import bucket
 from cluster.ingress.certificates import names_in
 from cluster.ingress.haproxy import access as haproxy_access
 from cluster.ingress.options import BasicAuth

@@ -8,11 +8,11 @@ import pytest
 
 from cluster.api.resources import PODS, SECRETS
 from cluster.apiserver import router
-from cluster.backups.instant.copies import InstantCopies, LocatedVolume
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.autoscaling.replicas import MetricError
 from cluster.controller_manager.autoscaling.sources import MetricSources
+from cluster.data.copies.instant.copies import InstantCopies, LocatedVolume
 from cluster.machinery.status_errors import BadRequest
 from federation.apiserver.views import streams
 from tests.fakes.notification_receiver import serving

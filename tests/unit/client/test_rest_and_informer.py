@@ -12,13 +12,13 @@ import pytest
 from aiohttp import web
 
 from cluster.api import resources
-from cluster.backups.kinds import SCHEDULES
 from cluster.client import informer as informers
 from cluster.client.caching.reads import CachedReads
 from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.client.served_kinds import ServedKinds
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import Conflict, NotFound, ServiceUnavailable
 from tests.waiting import cancel_and_wait, until

@@ -10,12 +10,12 @@ from aiohttp import web
 from cluster.api.resources import CONFIG_MAPS
 from cluster.api.storage import replicas
 from cluster.apiserver.registry.bootstrap_objects import TABLES
-from cluster.backups.placing import can_add_nodes
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.controller_manager import credentials
 from cluster.controller_manager.catalogue import CONTROLLERS
 from cluster.controller_manager.credentials import AS_MANAGER, account_of, controller_credentials
+from cluster.data.applications.scheduling.placing import can_add_nodes
 from cluster.machinery.status_errors import ApiError
 from cluster.maintenance.replicas import read_replicated_claims
 from tests.fakes.memory_api import MemoryApi, MemoryClient

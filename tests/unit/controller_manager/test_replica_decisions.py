@@ -5,12 +5,12 @@ import datetime as dt
 import pytest
 
 from cluster.api.storage.replicas import GIVE_UP_NODE, MISSING_WRITES, Outcome, Reason, Record, Term
-from cluster.controller_manager.replicas.condition import COPY, FILES, IMAGES
-from cluster.controller_manager.replicas.decision import Action, Decision, decide
-from cluster.controller_manager.replicas.facts import Facts, NodeFacts, Peers
-from cluster.controller_manager.replicas.groups import Group, Member
-from cluster.controller_manager.replicas.loss_notes import is_stated, loss_of, next_note
 from cluster.controller_manager.replicas.objects import corrections_for, next_condition
+from cluster.data.replicas.condition import COPY, FILES, IMAGES
+from cluster.data.replicas.decision import Action, Decision, decide
+from cluster.data.replicas.facts import Facts, NodeFacts, Peers
+from cluster.data.replicas.groups import Group, Member
+from cluster.data.replicas.loss_notes import is_stated, loss_of, next_note
 from cluster.maintenance.replica_rules import ReplicatedClaim
 from cluster.node_autoscaler.local_data import replicated_loss
 from provisioner.operations.node_replicas import changes_on

@@ -8,9 +8,9 @@ import pytest
 from cluster.api.resources import DEPLOYMENTS
 from cluster.api.storage.annotations import SELECTED_NODE
 from cluster.api.storage.replicas import MISSING_WRITES
-from cluster.backups.history.contents import is_retained
-from cluster.backups.instant.node_copies import NodeCopies
-from cluster.backups.kinds import CLAIMS
+from cluster.data.applications.contents import is_retained
+from cluster.data.copies.instant.node_copies import NodeCopies
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.status_errors import ServiceUnavailable
 from tests.fakes import virtual_time

@@ -7,10 +7,11 @@ import pytest
 from cluster.api.resources import NODES, PODS
 from cluster.api.storage.local_volumes import Role
 from cluster.api.storage.replicas import CAN_SWITCH, GIVE_UP_NODE, Reason
-from cluster.backups.claims import VOLUMES
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.standby import images
-from cluster.controller_manager.replicas import decision, objects, placement
+from cluster.controller_manager.replicas import objects
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.copies.pods import images
+from cluster.data.kinds import CLAIMS
+from cluster.data.replicas import decision, placement
 from cluster.machinery.objects import annotations_of, is_ready
 from tests.federations.simulated.data_workloads import STATEFUL_SETS
 from tests.replicas.stories import run

@@ -4,10 +4,10 @@ import pytest
 
 from cluster.api.resources import DEPLOYMENTS, NODES, PODS
 from cluster.api.storage.replicas import Reason, survival_of
-from cluster.backups.kinds import CLAIMS
 from cluster.clock import monotonic
-from cluster.controller_manager.garbage_collection.pod_garbage_collector import OUT_OF_SERVICE
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import is_ready, labels_of
+from cluster.machinery.tolerations import OUT_OF_SERVICE
 from tests.replicas import simulation
 from tests.replicas.stories import Cluster, run
 from tests.replicas.worlds import NAMESPACE, Shape, World, application, workload

@@ -6,16 +6,16 @@ from msgspec.structs import replace
 from cluster.api import resources
 from cluster.api.resources import NODES, PODS
 from cluster.api.storage.local_volumes import HOSTNAME
-from cluster.backups.history.contents import contents_of
-from cluster.backups.inventory import InventoryReader
-from cluster.backups.kinds import CLAIMS, EXCLUDE
 from cluster.client.rest import ApiClient
-from federation.failover.fencing.application import fence_for
-from federation.failover.fencing.grants import Grant
-from federation.failover.inventory.expected import essential_objects, uses_application
-from federation.failover.inventory.patterns import application_claims, declared_by
-from federation.failover.inventory.source import assess, is_named
-from federation.failover.records.state import DataState, ReportedBackup, Standby
+from cluster.data.applications.contents import contents_of
+from cluster.data.applications.inventory import InventoryReader
+from cluster.data.kinds import CLAIMS, EXCLUDE
+from federation.api.records.state import DataState, ReportedBackup, Standby
+from federation.applications.fencing.application import fence_for
+from federation.applications.fencing.grants import Grant
+from federation.applications.inventory.expected import essential_objects, uses_application
+from federation.applications.inventory.source import assess, is_named
+from federation.placement.volumes.patterns import application_claims, declared_by
 from tests.fakes.fake_member import FakeMember
 from tests.federations.templates import stateful_set
 

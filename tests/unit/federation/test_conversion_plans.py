@@ -7,9 +7,9 @@ import pytest
 
 from cluster.api.storage.classes import INSTANT_CLASS, STORAGE_CLASSES, local_class
 from cluster.api.storage.local_volumes import Backing
+from federation.applications.command import conversion
+from federation.applications.command.claims import ClaimPlan, with_conversions
 from federation.errors import FederateError, WrongInputError
-from federation.host.protection import conversion
-from federation.host.protection.claims import ClaimPlan, with_conversions
 from tests.fakes.memory_api import MemoryApi, MemoryClient
 
 NAMES = ("data", "log")

@@ -3,9 +3,9 @@
 import pytest
 
 from cluster.machinery.timestamps import parse_time
-from federation.failover.choice.objectives import measured_loss
-from federation.failover.records.current_copies import with_current_copy
-from federation.failover.records.state import DataState, Measurements, Standby
+from federation.api.records.current_copies import with_current_copy
+from federation.api.records.state import DataState, Measurements, Standby
+from federation.applications.decisions.objectives import measured_loss
 
 
 @pytest.mark.parametrize(("confirmed", "seconds"), [({}, 900), ({"first": "2026-01-01T00:00:55Z"}, 5)])

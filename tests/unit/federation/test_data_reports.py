@@ -5,11 +5,11 @@ import copy
 import msgspec
 import pytest
 
-from cluster.backups.drills.schedule import overdue_time
-from cluster.backups.kinds import SCHEDULES
+from cluster.data.backups.drill_schedule import overdue_time
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.timestamps import parse_time
-from federation.failover.records.reported import drill_report
-from federation.failover.records.state import Line, ReportedBackup
+from federation.api.records.reported import drill_report
+from federation.api.records.state import Line, ReportedBackup
 from federation.placement.reports import pods_refused, reports_of
 
 TIME = "2027-01-15T08:00:00Z"

@@ -6,31 +6,14 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from cluster.backups.history.contents import Contents, Files, contents_of, contents_patch
-from cluster.backups.kinds import LOST
+from cluster.data.applications.contents import Contents, Files, contents_of, contents_patch
+from cluster.data.kinds import LOST
 from cluster.machinery.objects import Key
 from cluster.problems import Problem
-from federation.failover.choice.evidence import Evidence
-from federation.failover.choice.planning import local_secrets, next_following
-from federation.failover.choice.situation import Checks, Inspection, Kept, Known, Readiness, Situation
-from federation.failover.choice.stopping import as_stopped, is_stopped, without_stop
-from federation.failover.choice.transitions import next_state, recovered
-from federation.failover.choice.troubles import with_troubles
-from federation.failover.controller.decision import decide
-from federation.failover.controller.prediction import predict
-from federation.failover.inventory.patterns import application_claims, declared_by, may_have_data, required_claims
-from federation.failover.inventory.source import Pods, Source, has_lost_data
-from federation.failover.operations.attempts import (
-    after_failure,
-    next_attempt,
-)
-from federation.failover.operations.decider import Decider
-from federation.failover.operations.losses import restored_from_backup
-from federation.failover.operations.table import TABLE, Event
-from federation.failover.records.operation import Operation, Result, Safeguard, Spec, Stage, Status, Type
-from federation.failover.records.orders import Order, Switch
-from federation.failover.records.requests import DATA_IN, MOVING, RESTORE_IN, stored_requests
-from federation.failover.records.state import (
+from federation.api.records.operation import Operation, Result, Safeguard, Spec, Stage, Status, Type
+from federation.api.records.orders import Order, Switch
+from federation.api.records.requests import DATA_IN, MOVING, RESTORE_IN, stored_requests
+from federation.api.records.state import (
     DataState,
     Line,
     LockOwner,
@@ -40,12 +23,26 @@ from federation.failover.records.state import (
     RestoreReport,
     Unmerged,
 )
-from federation.failover.status.summary import data_summary
-from federation.failover.status.text import detailed_status
-from federation.migration.recovery.content import comparable
+from federation.applications.controller.decision import decide
+from federation.applications.controller.prediction import predict
+from federation.applications.decisions.evidence import Evidence
+from federation.applications.decisions.planning import local_secrets, next_following
+from federation.applications.decisions.situation import Checks, Inspection, Kept, Known, Readiness, Situation
+from federation.applications.decisions.stopping import as_stopped, is_stopped, without_stop
+from federation.applications.decisions.transitions import next_state, recovered
+from federation.applications.decisions.troubles import with_troubles
+from federation.applications.inventory.source import Pods, Source, has_lost_data
+from federation.applications.operations.attempts import after_failure, next_attempt
+from federation.applications.operations.decider import Decider
+from federation.applications.operations.losses import restored_from_backup
+from federation.applications.operations.table import TABLE, Event
+from federation.applications.status.summary import data_summary
+from federation.applications.status.text import detailed_status
 from federation.placement.kind_rules import NO_PATHS
 from federation.placement.plans import Assignment
 from federation.placement.record import PlacedTemplate, Record
+from federation.placement.volumes.patterns import application_claims, declared_by, may_have_data, required_claims
+from federation.recovery.content import comparable
 from tests.federations.templates import stateful_set
 from tests.integration.federation.members import deployment
 

@@ -2,17 +2,17 @@
 
 import pytest
 
-from cluster.backups.inventory import Claim, Inventory, Owner, Workload
+from cluster.data.applications.inventory import Claim, Inventory, Owner, Workload
 from cluster.machinery.objects import copy_object
+from federation.api.records.state import DataState
+from federation.applications.command.node_limits import single_replica_limits
+from federation.applications.decisions.start_order import stale_claims_of, with_first_replicas
+from federation.applications.decisions.stopping import without_stop
+from federation.applications.fencing.application import probe_of_workloads
+from federation.applications.inventory.dead_nodes import node_losses
 from federation.dns.probes.targets import Probe
-from federation.failover.choice.start_order import stale_claims_of, with_first_replicas
-from federation.failover.choice.stopping import without_stop
-from federation.failover.fencing.application import probe_of_workloads
-from federation.failover.inventory.dead_nodes import node_losses
-from federation.failover.inventory.patterns import NEEDED_REPLICAS, Declared, declared_by
-from federation.failover.records.state import DataState
-from federation.host.protection.node_limits import single_replica_limits
 from federation.membership.retention.stateful_sets import ordinals_of
+from federation.placement.volumes.patterns import NEEDED_REPLICAS, Declared, declared_by
 from tests.federations.templates import stateful_set
 
 DB = Owner("apps", "StatefulSet", "db")

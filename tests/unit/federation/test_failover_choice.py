@@ -7,27 +7,15 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from cluster.backups.history.continuity import Break, describe_breaks
-from cluster.backups.standby.record import StandbyCopy
+from cluster.data.backups.history.continuity import Break, describe_breaks
+from cluster.data.standbys.record import StandbyCopy
 from cluster.machinery.objects import Key
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
-from federation.failover.choice.evidence import Evidence
-from federation.failover.choice.gate import Replacement, replacement_by
-from federation.failover.choice.heartbeats import Heartbeats
-from federation.failover.choice.places import Findings, places
-from federation.failover.choice.situation import Checks, Known, Readiness, ReplicaReading, Situation
-from federation.failover.choice.transitions import next_state
-from federation.failover.controller.decision import decide
-from federation.failover.inventory.patterns import declared_by
-from federation.failover.inventory.source import Pods, Source
-from federation.failover.operations.decider import Decider
-from federation.failover.operations.losses import restored_from_backup
-from federation.failover.operations.table import DONE, Event
-from federation.failover.records.operation import Operation, Result, Spec, Stage, Status, Type
-from federation.failover.records.orders import Order
-from federation.failover.records.reasons import Reason
-from federation.failover.records.state import (
+from federation.api.records.operation import Operation, Result, Spec, Stage, Status, Type
+from federation.api.records.orders import Order
+from federation.api.records.reasons import Reason
+from federation.api.records.state import (
     DataState,
     DeadNode,
     DrillReport,
@@ -41,10 +29,22 @@ from federation.failover.records.state import (
     Standby,
     Unmerged,
 )
-from federation.failover.status.losses import describe_restore, describe_unmerged
-from federation.failover.status.summary import data_summary
-from federation.failover.status.text import brief_status, detailed_status
+from federation.applications.controller.decision import decide
+from federation.applications.decisions.evidence import Evidence
+from federation.applications.decisions.gate import Replacement, replacement_by
+from federation.applications.decisions.heartbeats import Heartbeats
+from federation.applications.decisions.places import Findings, places
+from federation.applications.decisions.situation import Checks, Known, Readiness, ReplicaReading, Situation
+from federation.applications.decisions.transitions import next_state
+from federation.applications.inventory.source import Pods, Source
+from federation.applications.operations.decider import Decider
+from federation.applications.operations.losses import restored_from_backup
+from federation.applications.operations.table import DONE, Event
+from federation.applications.status.losses import describe_restore, describe_unmerged
+from federation.applications.status.summary import data_summary
+from federation.applications.status.text import brief_status, detailed_status
 from federation.placement.policies import Objectives, WarmStandby
+from federation.placement.volumes.patterns import declared_by
 from federation.problems.find import Observed, find_problems
 from tests.federations.templates import stateful_set
 
@@ -378,7 +378,9 @@ def test_claims_that_different_failovers_left_behind_have_their_own_times():
 
 
 def test_every_hold_has_a_reason_of_the_enum_and_every_reason_is_used():
-    files = [path for path in Path(__file__).parents[3].glob("federation/failover/**/*.py") if path.stem != "reasons"]
+    files = [
+        path for path in Path(__file__).parents[3].glob("federation/applications/**/*.py") if path.stem != "reasons"
+    ]
     nodes = [node for path in files for node in ast.walk(ast.parse(path.read_text()))]
     holds = [node for node in nodes if isinstance(node, ast.Call) and getattr(node.func, "id", "") == "Problem"]
     assert holds

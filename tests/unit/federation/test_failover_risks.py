@@ -2,18 +2,18 @@
 
 import pytest
 
-from cluster.backups.layout import Site
+from cluster.data.applications.scheduling.layout import Site
 from cluster.machinery.objects import Key
-from federation.errors import WrongInputError
-from federation.failover.choice.findings import Installation
-from federation.failover.choice.host_names import host_name_warnings
-from federation.failover.choice.shared_fate import (
+from federation.applications.decisions.findings import Installation
+from federation.applications.decisions.host_names import host_name_warnings
+from federation.applications.decisions.shared_fate import (
     SiteAddresses,
     bucket_risks,
     federation_risks,
     single_machine_warnings,
 )
-from federation.failover.standby.room import lack_of_room
+from federation.applications.standby.room import lack_of_room
+from federation.errors import WrongInputError
 from federation.host.repository_password import repository_password
 
 ZONE, GATEWAY_API = "topology.kubernetes.io/zone", "gateway.networking.k8s.io/v1"

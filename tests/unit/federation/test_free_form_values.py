@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from federation.controllers.member_sync.copies import FIELD_MANAGER, first_difference
 from federation.controllers.member_sync.three_way_patch import three_way_patch
 from federation.controllers.status.controller import changes
-from federation.migration.recovery.content import differs
+from federation.member_copies.copies import FIELD_MANAGER, first_difference
 from federation.placement.rollout.revisions import patch_between
+from federation.recovery.content import differs
 
 pytestmark = pytest.mark.parametrize(("old", "new"), [(1, True), (False, 0), ([1, True], [True, 1])])
 

@@ -6,16 +6,16 @@ from msgspec.structs import replace
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key
 from cluster.problems import Problem
-from federation.failover.choice.evidence import Evidence
-from federation.failover.choice.groups import group_holds, joined, linked, may_begin_in, why_splits
-from federation.failover.choice.situation import Checks, Known, Peer, Situation
-from federation.failover.controller.decision import parts_to_fail_over
-from federation.failover.controller.prediction import predict
-from federation.failover.operations.table import DONE, advanced
-from federation.failover.records.operation import Operation, Spec, Stage, Status, Type
-from federation.failover.records.orders import Order
-from federation.failover.records.reasons import Reason
-from federation.failover.records.state import DataState, Group, Part, ReportedBackup
+from federation.api.records.operation import Operation, Spec, Stage, Status, Type
+from federation.api.records.orders import Order
+from federation.api.records.reasons import Reason
+from federation.api.records.state import DataState, Group, Part, ReportedBackup
+from federation.applications.controller.decision import parts_to_fail_over
+from federation.applications.controller.prediction import predict
+from federation.applications.decisions.evidence import Evidence
+from federation.applications.decisions.groups import group_holds, joined, linked, may_begin_in, why_splits
+from federation.applications.decisions.situation import Checks, Known, Peer, Situation
+from federation.applications.operations.table import DONE, advanced
 
 BLOG, DB, WIKI = (Key(name, name) for name in ("blog", "db", "wiki"))
 BOTH = ("db", "wiki")

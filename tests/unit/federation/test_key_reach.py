@@ -4,12 +4,12 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from cluster.backups.repository import KEY_ID, SECRET_KEY
-from cluster.fencing import bucket
+from cluster.data.repositories import bucket
+from cluster.data.repositories.repository import KEY_ID, SECRET_KEY
 from cluster.machinery.objects import Key
-from federation.host.protection.keys.choice import bucket_at
-from federation.host.protection.keys.holders import Holder
-from federation.host.protection.keys.reach import reach_of
+from federation.applications.command.keys.choice import bucket_at
+from federation.applications.command.keys.holders import Holder
+from federation.applications.command.keys.reach import reach_of
 
 FSN, NBG = "fsn1.your-objectstorage.com", "nbg1.your-objectstorage.com"
 

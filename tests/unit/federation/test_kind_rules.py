@@ -7,8 +7,8 @@ import msgspec
 import pytest
 
 from federation.api.refs import Ref
+from federation.applications.decisions.stopping import as_stopped, is_stopped, without_stop
 from federation.controllers.status.kind_rules import accepted_condition
-from federation.failover.choice.stopping import as_stopped, is_stopped, without_stop
 from federation.placement.dependencies import dependencies_of
 from federation.placement.kind_rules import (
     KindRule,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from federation.failover.inventory.local_pods import claims_of_local_pods
+from federation.applications.inventory.local_pods import claims_of_local_pods
 
 
 def owned_by(kind, api_version="apps/v1"):

@@ -3,7 +3,6 @@
 import pytest
 
 from cluster.machinery.objects import Key, Object
-from federation.controllers.member_sync.copies import ADOPTED, Copy, copy_of, first_difference, owners_of
 from federation.controllers.member_sync.decide import (
     Action,
     Adopt,
@@ -25,6 +24,7 @@ from federation.controllers.member_sync.decide import (
     decide,
     decide_deletion,
 )
+from federation.member_copies.copies import ADOPTED, Copy, copy_of, first_difference, owners_of
 from federation.placement.assignments import ClusterAssignment, PendingDeletion, cluster_assignment
 from federation.placement.plans import Assignment
 from federation.placement.rendering.render import with_hash

@@ -9,13 +9,13 @@ from federation.api.refs import Ref
 from federation.controllers.member_sync.deletion_brake import DeletionGuard
 from federation.controllers.member_sync.deletion_order import DeletionOrder
 from federation.controllers.member_sync.drift_backoff import IMMEDIATE_CORRECTIONS, after_correction
-from federation.controllers.member_sync.rendering import release_patch
 from federation.controllers.member_sync.reports import MemberStatus
 from federation.controllers.member_sync.status_reporter import status_with
 from federation.controllers.member_sync.three_way_patch import three_way_patch
-from federation.controllers.member_sync.write_budget import Budget
 from federation.controllers.priority_queue import PriorityQueue
 from federation.controllers.status.controller import changes
+from federation.member_copies.tracking import release_patch
+from federation.member_copies.write_budget import Budget
 from federation.placement.assignments import APPLIED, GONE, PENDING
 
 

@@ -11,6 +11,7 @@ from federation.api.refs import Ref
 from federation.cli.frame import format_columns
 from federation.errors import WrongInputError
 from federation.host.kinds import find_kind
+from federation.host.rebalance import Rebalanced, describe, placed_in, skipped_clusters
 from federation.migration.pinned_policies import (
     MIGRATION,
     clusters_of,
@@ -20,7 +21,6 @@ from federation.migration.pinned_policies import (
     retarget_policy,
     selector_for,
 )
-from federation.migration.rebalance import Rebalanced, describe, placed_in, skipped_clusters
 from federation.migration.templates import keeps_data, promotion_obstacle, selects, template_of
 from federation.placement.plans import Assignment
 from federation.placement.record import Evicting, PassedOver, PlacedTemplate, Record

@@ -2,8 +2,8 @@
 
 import pytest
 
-from federation.failover.moves.record import Claims, MoveRecord, Templates, decode_record
-from federation.failover.records.move_request import Request
+from federation.api.records.move_request import Request
+from federation.applications.operations.moves.record import Claims, MoveRecord, Templates, decode_record
 from federation.migration.promote import Refused
 
 RECORD = MoveRecord("1", Request("east", "west", "shop"), (), Templates(), Claims(("data",)), has_stopped=True)

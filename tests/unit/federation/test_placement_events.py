@@ -6,7 +6,7 @@ from cluster.api import resources
 from cluster.apiserver.negotiation import TABLE, View
 from cluster.machinery.objects import Key
 from federation.apiserver.views.placement_events import placement_events_for
-from federation.placement.status.events import event_entries, events
+from federation.controllers.status.events import event_entries, events
 from federation.placement.status.scheduled import scheduled_condition
 
 SPEC: dict[str, Any] = {

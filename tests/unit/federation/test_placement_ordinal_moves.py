@@ -10,13 +10,13 @@ from msgspec import structs
 from federation.api.refs import Ref
 from federation.controllers.placement.decide import TransitionInput, decide
 from federation.controllers.placement.paced_moves import planned_clusters
+from federation.controllers.status.events import event_entries
 from federation.placement.members import Member
 from federation.placement.plan import plan
 from federation.placement.plans import Assignment, Plan, PlanInput
 from federation.placement.policies import DEFAULT_POLICY, PropagationPolicy, propagation_policy_of
 from federation.placement.record import LeftVolumes, PlacedTemplate, Record, record_of, spec_of
 from federation.placement.reports import Report
-from federation.placement.status.events import event_entries
 
 DB = Ref("apps", "StatefulSet", "shop", "db")
 NOW = dt.datetime(2026, 1, 2, 3, 4, 5, tzinfo=dt.UTC)

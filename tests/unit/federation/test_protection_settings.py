@@ -2,13 +2,13 @@
 
 import pytest
 
+from federation.applications.command.claims import ClaimPlan
+from federation.applications.command.options import Options
+from federation.applications.command.sites import Presence, choose_standbys
+from federation.applications.command.snapshots import snapshot_limits
+from federation.applications.description.objects import policy_object, schedule_object, unprotected_spec
+from federation.applications.description.settings import BASIS
 from federation.errors import WrongInputError
-from federation.failover.definition.objects import policy_object, schedule_object, unprotected_spec
-from federation.failover.definition.settings import BASIS
-from federation.host.protection.claims import ClaimPlan
-from federation.host.protection.options import Options
-from federation.host.protection.sites import Presence, choose_standbys
-from federation.host.protection.snapshots import snapshot_limits
 
 GIVEN = pytest.mark.parametrize("given", [{}, {"loss_seconds": 120}, {"recovery_seconds": 200}])
 

@@ -11,7 +11,7 @@ from federation.host import hosts
 from federation.host.home import FederationConfig, Home
 from federation.host.hosts import HostOptions
 from federation.host.lifecycle.choose import deployment_of
-from federation.host.provisioning import as_error, provision, read_events
+from federation.provisioning import as_error, provision, read_events
 from tests.local_machines import needs_local_machines
 
 

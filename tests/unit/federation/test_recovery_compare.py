@@ -8,14 +8,14 @@ from federation.controllers.member_sync.guards.stale_store import relink_patch
 from federation.controllers.member_sync.rendering import render_for_member
 from federation.controllers.member_sync.writes import _with_last_applied
 from federation.membership.retention.stateful_sets import POLICY
-from federation.migration.recovery.adoption import adoption_of
-from federation.migration.recovery.compare import Comparison, Surroundings
-from federation.migration.recovery.content import applied_of
-from federation.migration.recovery.differences import differences_of
 from federation.placement.assignments import ClusterAssignment
 from federation.placement.members import member_of
 from federation.placement.plans import Assignment
 from federation.placement.policies import override_policy_of, overrides_for, propagation_policy_of
+from federation.recovery.adoption import adoption_of
+from federation.recovery.compare import Comparison, Surroundings
+from federation.recovery.content import applied_of
+from federation.recovery.differences import differences_of
 
 MEMBERS = {name: member_of({"metadata": {"name": name}, "spec": {}}) for name in ("east", "west")}
 SELECTED = {"metadata": {"name": "p", "namespace": "default"}}, [{"apiVersion": "apps/v1", "kind": "Deployment"}]

@@ -5,13 +5,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.backups.standby.images import missing_images
 from cluster.clock import monotonic
 from cluster.controller_manager.backups.runs import Shares
+from cluster.data.copies.pods.images import missing_images
 from cluster.machinery.objects import Key
-from federation.failover.operations.continuing import promotion_slots
-from federation.failover.records.operation import Operation, Spec, Stage, Status, Type
-from federation.failover.upkeep.precedence import LONGEST_DELAY, URGENT_SECONDS, Precedence
+from federation.api.records.operation import Operation, Spec, Stage, Status, Type
+from federation.applications.operations.continuing import promotion_slots
+from federation.applications.upkeep.precedence import LONGEST_DELAY, URGENT_SECONDS, Precedence
 from tests.fakes import virtual_time
 
 WIDTH, LONGEST_TURN = 8, 20

@@ -7,21 +7,13 @@ import pytest
 
 from cluster.api.defaults import apply_defaults
 from cluster.api.resources import DEPLOYMENTS, SECRETS, by_kind
-from cluster.backups.kinds import SCHEDULES
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Key, copy_object
 from federation.api.refs import ref_of
 from federation.controllers.member_sync.rendering import render_for_member
 from federation.controllers.member_sync.writes import _with_last_applied
 from federation.controllers.placement.recovery.request import Request, parse_request
 from federation.controllers.placement.recovery.starting_point import starting_point
-from federation.migration.recovery.adoption import adoption_of
-from federation.migration.recovery.compare import Comparison, Surroundings
-from federation.migration.recovery.content import changes
-from federation.migration.recovery.differences import differences_of
-from federation.migration.recovery.forecast import forecast
-from federation.migration.recovery.preferences import parse_preference
-from federation.migration.recovery.survey import Survey
-from federation.migration.recovery.versions import Versions
 from federation.placement.assignments import ClusterAssignment
 from federation.placement.members import member_of
 from federation.placement.policies import override_policy_of, overrides_for, propagation_policy_of
@@ -31,6 +23,14 @@ from federation.placement.rollout.revisions import content_of, revision_name
 from federation.placement.rollout.state import Rollout
 from federation.placement.tenancy.allowed_clusters import NAMES as ALLOWED
 from federation.placement.tenancy.quota_shares import SCOPE
+from federation.recovery.adoption import adoption_of
+from federation.recovery.compare import Comparison, Surroundings
+from federation.recovery.content import changes
+from federation.recovery.differences import differences_of
+from federation.recovery.forecast import forecast
+from federation.recovery.preferences import parse_preference
+from federation.recovery.survey import Survey
+from federation.recovery.versions import Versions
 
 NAMES = ("east", "north", "west")
 MEMBERS = {name: member_of({"metadata": {"name": name}, "spec": {}}) for name in NAMES}

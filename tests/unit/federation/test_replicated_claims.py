@@ -7,13 +7,13 @@ from msgspec.structs import replace
 
 from cluster.api.storage.classes import STORAGE_CLASSES, local_class
 from cluster.api.storage.replicas import CONDITION, Reason, Record, Term
-from cluster.backups.history.lines import Backup, Consistency
-from cluster.backups.history.repeats import fingerprint_of
-from cluster.backups.inventory import Claim
 from cluster.client.rest import ApiClient
-from federation.controllers.member_sync.copies import copy_of
-from federation.controllers.member_sync.member_api import MemberApi
+from cluster.data.applications.inventory import Claim
+from cluster.data.backups.history.lines import Backup, Consistency
+from cluster.data.backups.history.repeats import fingerprint_of
 from federation.controllers.member_sync.writes import _as_claim_exists
+from federation.member_copies.copies import copy_of
+from federation.member_copies.member_api import MemberApi
 from tests.fakes.fake_member import FakeMember
 
 TERM = Term(name="term", namespace="shop", claim="data", node="a", witness="b")

@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
-from federation.failover.records.state import DataState, Kind, Point, Restored
-from federation.failover.status.losses import describe_restore
-from federation.failover.status.points import restore_plan
+from federation.api.records.state import DataState, Kind, Point, Restored
+from federation.applications.status.losses import describe_restore
+from federation.applications.status.points import restore_plan
 
 TIME = "2026-12-30T14:03:52Z"
 

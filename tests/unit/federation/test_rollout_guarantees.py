@@ -10,12 +10,12 @@ from cluster.machinery.patches import merge_patch
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.caches.effective_policy import REBALANCE
 from federation.caches.fleet import RECOVERY_DISTRUST
+from federation.controllers.status.events import event_entries
 from federation.placement.rollout.budgets import ROLLING, Workload, grants_for
 from federation.placement.rollout.copies import Copy, Pods
 from federation.placement.rollout.phases import FAILED_PHASES, TRANSITIONS, Phase, Trigger, next_phase
 from federation.placement.rollout.requests import APPROVE, FAST_ROLLBACK, RETRY
 from federation.placement.rollout.state import Budget, ClusterRollout, Version
-from federation.placement.status.events import event_entries
 from federation.placement.status.holds import holds_of
 from federation.placement.tenancy import allowed_clusters
 from tests.unit.federation.rollout_simulation import (

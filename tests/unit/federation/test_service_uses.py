@@ -4,10 +4,10 @@ import base64
 
 import pytest
 
-from cluster.backups.service_names import services_named_in
+from cluster.data.applications.service_names import services_named_in
 from cluster.machinery.objects import Key
 from federation.api.refs import Ref
-from federation.failover.inventory.services import optional_services, possible_uses
+from federation.applications.inventory.services import optional_services, possible_uses
 
 API = Key("data", "api")
 

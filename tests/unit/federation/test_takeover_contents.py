@@ -4,16 +4,16 @@ import pytest
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import EXCLUDE, title_of
-from cluster.backups.objects import HELM_NAME
-from cluster.backups.saved_objects import SavedObjects, restore_objects
-from cluster.backups.writers import DECLARED
-from federation.controllers.member_sync.copies import sole_ownership
-from federation.controllers.member_sync.member_fields import programs_of, without_program_keys
-from federation.host.protection.authors import Authors
-from federation.host.protection.contents import long_running, sort_contents
-from federation.host.protection.privileges import namespace_template
+from cluster.data.applications.changes.saved_objects import SavedObjects, restore_objects
+from cluster.data.applications.objects import HELM_NAME
+from cluster.data.applications.writers import DECLARED
+from cluster.data.errors import BackupError
+from cluster.data.kinds import EXCLUDE, title_of
+from federation.applications.command.authors import Authors
+from federation.applications.command.contents import long_running, sort_contents
+from federation.applications.command.privileges import namespace_template
+from federation.member_copies.copies import sole_ownership
+from federation.member_copies.member_fields import programs_of, without_program_keys
 
 CUSTOM = [Resource(group, "v1", f"{kind.lower()}s", kind, True) for kind, group in (
     ("Note", "notes.test"), ("Application", "argoproj.io"), ("Rollout", "argoproj.io")

@@ -5,21 +5,21 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from cluster.backups.inventory import Inventory, Owner, Workload
-from cluster.fencing.fences import ANCESTORS, GUARDED, Fence, fences_in
-from cluster.fencing.lease import Lease
-from cluster.fencing.timers import SHORT, STANDARD
-from cluster.fencing.witness import FIXED_LEASE
-from federation.failover.choice.evidence import Evidence
-from federation.failover.choice.gate import Replacement, why_not_restore, why_not_switch
-from federation.failover.fencing.application import fence_for, serves
-from federation.failover.fencing.grants import ClusterVersion, FenceReport, Grant, report_on, reports_of, with_nodes
-from federation.failover.fencing.silent_nodes import SilentNodes
-from federation.failover.fencing.withdrawal import Signs, Withdrawal, must_revoke
-from federation.failover.inventory.patterns import Declared
-from federation.failover.inventory.source import assess
-from federation.failover.records.placed_data import PlacedData
-from federation.failover.records.state import DataState
+from cluster.data.applications.inventory import Inventory, Owner, Workload
+from cluster.data.leases.fences import ANCESTORS, GUARDED, Fence, fences_in
+from cluster.data.leases.lease import Lease
+from cluster.data.leases.timers import SHORT, STANDARD
+from cluster.data.leases.witness import FIXED_LEASE
+from federation.api.records.placed_data import PlacedData
+from federation.api.records.state import DataState
+from federation.applications.decisions.evidence import Evidence
+from federation.applications.decisions.gate import Replacement, why_not_restore, why_not_switch
+from federation.applications.fencing.application import fence_for, serves
+from federation.applications.fencing.grants import ClusterVersion, FenceReport, Grant, report_on, reports_of, with_nodes
+from federation.applications.fencing.silent_nodes import SilentNodes
+from federation.applications.fencing.withdrawal import Signs, Withdrawal, must_revoke
+from federation.applications.inventory.source import assess
+from federation.placement.volumes.patterns import Declared
 from federation.placement.waits import waits_of
 from tests.federations.templates import stateful_set
 

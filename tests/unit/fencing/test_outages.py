@@ -23,18 +23,19 @@ from msgspec.structs import replace
 
 from cluster.api.resources import CONFIG_MAPS, NODES, PODS, SECRETS
 from cluster.clock import monotonic
-from cluster.fencing import bucket, enforcement
-from cluster.fencing.enforcement import Enforcer
-from cluster.fencing.fences import NAME, NAMESPACE, Fence, config_map_with, enforced_by, fences_in, is_guarded
-from cluster.fencing.lease import Lease
-from cluster.fencing.lease_guard import LeaseGuard
-from cluster.fencing.node import NodeFences
-from cluster.fencing.renewal import Renewal
-from cluster.fencing.stand_in import StandIn
-from cluster.fencing.timers import SHORT, STANDARD
-from cluster.fencing.witness import SILENT_MARK, seal_of, signed
+from cluster.data.leases import enforcement
+from cluster.data.leases.enforcement import Enforcer
+from cluster.data.leases.fences import NAME, NAMESPACE, Fence, config_map_with, enforced_by, fences_in, is_guarded
+from cluster.data.leases.lease import Lease
+from cluster.data.leases.lease_guard import LeaseGuard
+from cluster.data.leases.node import NodeFences
+from cluster.data.leases.renewal import Renewal
+from cluster.data.leases.stand_in import StandIn
+from cluster.data.leases.timers import SHORT, STANDARD
+from cluster.data.leases.witness import SILENT_MARK, seal_of, signed
+from cluster.data.repositories import bucket
 from cluster.machinery.status_errors import Conflict, NotFound
-from federation.failover.fencing.withdrawal import Withdrawal
+from federation.applications.fencing.withdrawal import Withdrawal
 from provisioner.actions.status.fenced_pods import read_fenced_pods
 from tests.fakes import virtual_time
 from tests.fakes.memory_api import MemoryApi, MemoryClient
@@ -451,7 +452,7 @@ def released_node(monkeypatch, release: str):
     """Return a function that creates the NodeFences of a release."""
     names = ("fences", "lease", "node") if release == "0.3.0" else ("fences", "lease", "renewal", "node")
     for name in names:
-        argv = ["git", "-C", str(Path(__file__).parent), "show", f"{RELEASES[release]}:cluster/fencing/{name}.py"]
+        argv = ["git", "-C", str(Path(__file__).parent), "show", f"{RELEASES[release]}:cluster/data/leases/{name}.py"]
         source = subprocess.run(argv, capture_output=True, text=True, check=True).stdout
         monkeypatch.setitem(sys.modules, f"released_{name}", module := types.ModuleType(f"released_{name}"))
         exec(re.sub(rf"from cluster\.fencing\.(?={'|'.join(names)})", "from released_", source), vars(module))

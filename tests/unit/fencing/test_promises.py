@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.api.storage.replicas import Term
-from cluster.fencing.promises import Promises
+from cluster.data.leases.promises import Promises
 
 FIRST = Term(name="first", namespace="shop", claim="data", node="a", witness="b", is_enforced=True)
 NEXT = replace(FIRST, name="next", witness="c", is_enforced=False)

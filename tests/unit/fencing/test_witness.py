@@ -11,10 +11,10 @@ from botocore.auth import S3SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from cluster.backups.repository import parse_location
 from cluster.clock import utc_now
-from cluster.fencing import bucket
-from cluster.fencing.witness import FIXED_LEASE, TermObjects
+from cluster.data.leases.witness import FIXED_LEASE, TermObjects
+from cluster.data.repositories import bucket
+from cluster.data.repositories.repository import parse_location
 from cluster.snapshots.s3 import S3Access, new_client
 from tests.ports import free_port
 

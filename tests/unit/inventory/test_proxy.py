@@ -11,10 +11,10 @@ import pytest
 
 import playbooks
 from cluster.api import resources
-from cluster.backups import pod_start
-from cluster.backups.kinds import NETWORK_POLICIES
-from cluster.backups.repository import Bucket, Repository
-from cluster.backups.session import Session
+from cluster.data.applications.changes.session import Session
+from cluster.data.copies.pods import start as pod_start
+from cluster.data.kinds import NETWORK_POLICIES
+from cluster.data.repositories.repository import Bucket, Repository
 from federation.agent import proxy as agent_proxy
 from inventory.errors import InvalidInventoryError
 from inventory.load import load_cluster

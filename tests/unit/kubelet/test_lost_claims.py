@@ -2,8 +2,8 @@
 
 import pytest
 
-from cluster.backups.history.contents import lost_patch
-from cluster.backups.kinds import RESTORING, SESSION
+from cluster.data.applications.contents import lost_patch
+from cluster.data.kinds import RESTORING, SESSION
 from cluster.kubelet.pods.api_objects import ApiObjects
 from cluster.kubelet.volumes.claims import CLAIMS, VOLUMES, ClaimError, bound_volume
 from tests.fakes import virtual_time

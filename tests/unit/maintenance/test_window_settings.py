@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from cluster.backups.drills.isolation import DRILL
+from cluster.data.kinds import DRILL
 from cluster.host_maintenance.agent import Agent
 from cluster.host_maintenance.machine import Machine
 from cluster.maintenance.health import application_faults

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from cluster.apiserver.proxy import addresses
-from cluster.fencing.bucket import is_permitted
+from cluster.data.repositories.bucket import is_permitted
 from cluster.ingress.destinations import Destination, is_node_local
 from cluster.machinery.status_errors import BadRequest
 from cluster.net.destinations import may_contact

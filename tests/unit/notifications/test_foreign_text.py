@@ -1,7 +1,7 @@
 """A notification has the cause of a failure, and not the output of its container."""
 
-from cluster.backups.drills.readiness import _troubles
-from cluster.backups.inventory import why_not_ready
+from cluster.data.applications.inventory import why_not_ready
+from cluster.data.backups.isolation.readiness import _troubles
 from cluster.notifications.foreign_text import without_logs
 
 

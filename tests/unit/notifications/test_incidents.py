@@ -10,7 +10,7 @@ import pytest
 from cluster.notifications.incidents import MAX_INCIDENTS, RETRY_SECONDS, advance, mark_delivered, owed
 from cluster.notifications.receivers import receivers_in
 from cluster.problems import Findings, Problem, Severity, exit_code
-from federation.failover.records.application import states_of
+from federation.api.records.application import states_of
 from federation.problems.find import Observed, find_problems
 
 LOST = Problem("MemberLost", "lost", subject="east", severity=Severity.CRITICAL)

@@ -7,7 +7,7 @@ import random
 import pytest
 from click.testing import CliRunner
 
-from cluster.fencing.federation_trust import ANNOTATION, Trust
+from cluster.data.leases.federation_trust import ANNOTATION, Trust
 from cluster.pki.pinning import pins_of
 from federation.agent.discovery import parse_cluster_info
 from federation.cli import federate

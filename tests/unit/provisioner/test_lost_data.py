@@ -11,7 +11,7 @@ import pytest
 from cluster.api.storage.annotations import PROVISIONED_BY
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.api.storage.volume_problems import ANNOTATION, Reason, VolumeProblem, annotation_for
-from cluster.backups.history.contents import lost_patch
+from cluster.data.applications.contents import lost_patch
 from cluster.kubelet.volumes.local_directories import LocalDirectories
 from cluster.machinery.objects import Key
 from cluster.pki import vouching

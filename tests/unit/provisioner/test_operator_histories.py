@@ -157,7 +157,7 @@ def test_a_move_whose_files_do_not_arrive_is_detected(tmp_path):
 
     with (
         simulated_site(tmp_path / "site", makes_machines=True) as site,
-        mock.patch("cluster.backups.copying.instant.InstantCopier.complete", do_nothing),
+        mock.patch("cluster.data.copies.copiers.instant.InstantCopier.complete", do_nothing),
         pytest.raises(LostError, match="lacks acknowledged writes"),
     ):
         run_history(site, 1, [Step("add_database"), Step("move_volume")], size=(1, 0))

@@ -10,11 +10,10 @@ from cluster.api.storage import annotations, replicas
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.api.storage.local_volumes import affinity_for
 from cluster.api.storage.replicas import MISSING_WRITES, REPLICATED, Reason, Record, Term
-from cluster.backups.drills.isolation import DRILL
-from cluster.backups.kinds import RETAINED
-from cluster.backups.standby.survival import local_claims, problems_among, verdicts
 from cluster.controller_manager.replicas.objects import next_condition
-from cluster.fencing.fences import PAUSED
+from cluster.data.kinds import DRILL, RETAINED
+from cluster.data.leases.fences import PAUSED
+from cluster.data.replicas.survival import local_claims, problems_among, verdicts
 from cluster.machinery.timestamps import format_time
 from provisioner.actions.status.advice import advise
 from provisioner.actions.status.fenced_pods import read_fenced_pods

@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from cluster.api.pod_security import ENFORCE
-from cluster.backups.kinds import SESSION
+from cluster.data.kinds import SESSION
 from inventory.kept import with_kept_settings, without_overridden
 from inventory.kept_model import KeptSettings
 from inventory.load import load_cluster

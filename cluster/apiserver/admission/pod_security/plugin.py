@@ -9,7 +9,7 @@ from cluster.api.validation.pods.security_standards import violations
 from cluster.apiserver.admission.plugin import Plugin, PluginContext, spec_of
 from cluster.apiserver.admission.pod_security.configuration import LEVELS, MODES, Policy, settings_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, metadata_of, refuse
-from cluster.backups.kinds import MANAGED
+from cluster.data.kinds import MANAGED
 from cluster.machinery.field_errors import invalid, invalid_from
 from cluster.machinery.objects import Object
 

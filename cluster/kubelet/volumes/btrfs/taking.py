@@ -12,8 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster.backups.history.contents import MANY_FILES, Files
 from cluster.clock import monotonic, utc_now
+from cluster.data.applications.contents import MANY_FILES, Files
 from cluster.kubelet.volumes.btrfs import subvolumes
 from cluster.kubelet.volumes.btrfs.freezer import frozen, thaw
 from cluster.kubelet.volumes.btrfs.store import FILES, Record, Store, writable_copy

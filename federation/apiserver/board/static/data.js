@@ -1,4 +1,4 @@
-// Where an application's data is, and whether it could fail over. Follows federation/failover/status/summary.py. Pure.
+// Where an application's data is, and whether it could fail over. Follows federation/applications/status/summary.py. Pure.
 
 import { ago, clock } from "./ages.js";
 
@@ -8,7 +8,7 @@ const VERDICTS = {
   Recovering: { tone: "warn", short: "recovering", answer: "not while its data is being restored or moved" },
   Blocked: { tone: "bad", short: "recovery blocked", answer: "no, its recovery is blocked" },
 };
-/** Follows federation/failover/records/reasons.py. */
+/** Follows federation/api/records/reasons.py. */
 const BRIEF = ["ReadingClaims", "SourceUndecided", "StandbyNotChecked"];
 
 function drillNow(drill, now) {
@@ -28,7 +28,7 @@ function objectiveNow(what, accepted, seconds, source) {
   };
 }
 
-/** Follows federation/failover/status/preparedness.py. */
+/** Follows federation/applications/status/preparedness.py. */
 function preparednessNow(data, now) {
   const since = (time) => Math.max(0, Math.floor((now - Date.parse(time)) / 1000));
   const drills = (data.drills ?? []).filter((drill) => !drill.isEnded).map((drill) => drillNow(drill, now));
@@ -50,7 +50,7 @@ function preparednessNow(data, now) {
   };
 }
 
-/** Follows `describe_prospect` in federation/failover/status/losses.py. */
+/** Follows `describe_prospect` in federation/applications/status/losses.py. */
 function prospect(place, now) {
   const earlier = Object.values(place.earlier ?? {});
   const from = {

@@ -4,7 +4,7 @@ from cluster.api.resources import Resource
 from cluster.machinery.memo import KIB, Memo
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
-from federation.controllers.member_sync.member_api import MemberApi
+from federation.member_copies.member_api import MemberApi
 from federation.placement.dropped_fields import dropped_fields, field_paths, undeclared_fields
 
 

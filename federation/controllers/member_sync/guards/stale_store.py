@@ -6,7 +6,7 @@ from cluster.machinery.objects import Object
 from cluster.wording import pluralize
 from federation.api.refs import Ref
 from federation.controllers.member_sync.context import SourceReader
-from federation.controllers.member_sync.copies import TEMPLATE_GENERATION, Copy
+from federation.member_copies.copies import TEMPLATE_GENERATION, Copy
 from federation.membership.retention.stateful_sets import POLICY
 from federation.placement.rendering.render import TEMPLATE_UID
 

@@ -19,12 +19,12 @@ from cluster.machinery.status_errors import ApiError, Forbidden
 from federation.api.refs import Ref
 from federation.api.resources import CLUSTERS
 from federation.controllers.member_sync.context import SyncContext
-from federation.controllers.member_sync.copies import Copy
 from federation.controllers.member_sync.deletion_brake import is_confirmed
 from federation.controllers.member_sync.guards.stale_store import hold_message, newer_copies, relink_patch
-from federation.controllers.member_sync.member_api import REQUEST_TIMEOUT
 from federation.controllers.member_sync.reports import Condition, Reporter
 from federation.controllers.member_sync.waiting import ForDeletionsAllowed
+from federation.member_copies.copies import Copy
+from federation.member_copies.member_api import REQUEST_TIMEOUT
 from federation.membership.health import LEAVING
 from federation.membership.ownership import mark as marks
 from federation.membership.ownership.mark import HOLD_CONDITION, OTHER_FEDERATION, RESTORED, STORE_IS_OLDER, Mark

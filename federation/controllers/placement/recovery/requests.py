@@ -12,10 +12,10 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import Invalid
 from federation.api.refs import Ref, placement_key, placement_resource, ref_of_template
+from federation.applications.state.queue import DecisionQueue
 from federation.caches.placement_store import PlacementStore
 from federation.controllers.placement.recovery.request import RECOVER, Request, parse_request, request_text
 from federation.controllers.placement.recovery.starting_point import corrected_state, starting_point
-from federation.failover.applications.queue import DecisionQueue
 from federation.placement.record import Record
 
 log = logging.getLogger(__name__)

@@ -6,9 +6,9 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time
+from federation.api.records.state import DataState
+from federation.applications.decisions.transitions import recovered
 from federation.controllers.placement.recovery.request import Request, Revisions, Running
-from federation.failover.choice.transitions import recovered
-from federation.failover.records.state import DataState
 from federation.placement.record import NOT_SELECTED, Record, Tombstone, assignment_of
 from federation.placement.rollout.phases import FAILED_PHASES, State
 from federation.placement.rollout.state import NO_BUDGET, ClusterRollout, Rollout

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 
-from cluster.backups.kinds import WORKLOADS
+from cluster.data.kinds import WORKLOADS
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, ref_of, ref_of_template
 from federation.caches.effective_policy import EffectivePolicies

@@ -1,13 +1,13 @@
 """Rejects a move to hosts that would lose a member, interrupt an operation on data or pause an application."""
 
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
+from cluster.data.applications.selection import list_all
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import name_of
+from federation.api.records.reasons import Reason
 from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
+from federation.applications.state.reading import read_states
 from federation.errors import WrongInputError
-from federation.failover.applications.reading import read_states
-from federation.failover.records.reasons import Reason
 from federation.host.fleet import fleet
 from federation.host.home import Home
 from federation.host.lifecycle.guard_checks import has_outdated_agent

@@ -5,10 +5,10 @@ import contextlib
 from collections.abc import Collection
 
 from cluster.api.resources import LEASES
-from cluster.backups.selection import list_all
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic
+from cluster.data.applications.selection import list_all
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.waiting import Wait
@@ -22,7 +22,6 @@ from federation.host.fleet import Fleet, fleet
 from federation.host.home import Home
 from federation.host.lifecycle.moving.checks import require_safe_outage
 from federation.host.members import member_dns_settings
-from federation.host.provisioning import ProgressCallback
 from federation.membership import member_dns
 from federation.membership.agents import is_pull
 from federation.membership.corefile import MemberDnsError
@@ -30,6 +29,7 @@ from federation.membership.health import PROBE_INTERVAL, UNREACHABLE_AFTER
 from federation.membership.invite import publish_servers
 from federation.membership.remedies import SUSPEND
 from federation.placement.members import member_of
+from federation.provisioning import ProgressCallback
 
 REMEDY = "federation-move"
 """The ClusterRemedy that suspends failovers until the hosts have reached the members."""

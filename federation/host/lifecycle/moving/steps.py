@@ -15,8 +15,8 @@ from urllib.parse import urlsplit
 
 from cluster.api import versions
 from cluster.api.resources import SECRETS
-from cluster.backups.selection import list_all
 from cluster.client.kubeconfig import load_kubeconfig
+from cluster.data.applications.selection import list_all
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.process.atomic_file import remove_durably, write_atomically
 from cluster.snapshots.store_file import LOG
@@ -30,8 +30,8 @@ from federation.host.lifecycle import boot
 from federation.host.lifecycle.archive import STORE
 from federation.host.lifecycle.moving.checks import rejected, require_movable
 from federation.host.lifecycle.moving.members import prepare_members, resume_failovers
-from federation.host.provisioning import ProgressCallback, provision
 from federation.host.services import DNS_SERVICE, name_server, processes
+from federation.provisioning import ProgressCallback, provision
 
 _MOVING = "moving"
 """An empty file in the state directory, until the move is complete. Without it, the hosts never get a local store."""

@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from cluster.api import resources
-from cluster.backups.kinds import SESSION
-from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import SESSION
 from cluster.machinery.objects import Key, Object, annotations_of, key_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.waiting import Wait

@@ -6,11 +6,11 @@ from http import HTTPStatus
 
 from cluster.api.pod_security import ALLOW_PRIVILEGED, ENFORCE, PRIVILEGED, REFUSAL, level_of
 from cluster.api.resources import NAMESPACES, PODS
-from cluster.backups.kinds import SCHEDULES, WORKLOADS
-from cluster.backups.privileges import violates_baseline
-from cluster.backups.selection import list_all
-from cluster.backups.workloads import pod_of
 from cluster.client.rest import ApiClient
+from cluster.data.applications.changes.privileges import violates_baseline
+from cluster.data.applications.selection import list_all
+from cluster.data.applications.workloads import pod_of
+from cluster.data.kinds import SCHEDULES, WORKLOADS
 from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import GROUP

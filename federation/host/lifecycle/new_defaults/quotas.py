@@ -3,7 +3,7 @@
 from functools import partial
 
 from cluster.api import resources
-from cluster.backups.selection import list_all
+from cluster.data.applications.selection import list_all
 from cluster.machinery.objects import annotations_of, key_of
 from federation.host.fleet import Fleet
 from federation.host.lifecycle.new_defaults.change import Change

@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import TypeVar
 
 from cluster.api.resources import Resource
-from cluster.backups.selection import list_all
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
+from cluster.data.applications.selection import list_all
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref, ref_of, ref_of_template

@@ -4,10 +4,10 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 
 from cluster.api import resources
-from cluster.backups.kinds import WORKLOADS
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.data.kinds import WORKLOADS
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.wording import pluralize

@@ -7,12 +7,11 @@ The placement controller keeps each one where it runs. For one that is scaled to
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.selection import list_all
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import Object, annotations_of, name_of
 from federation.api.refs import Ref, placement_key
 from federation.api.resources import PLACEMENTS
-from federation.failover.inventory.patterns import matches
 from federation.host.fleet import Fleet
 from federation.host.lifecycle.new_defaults.change import Change
 from federation.host.lifecycle.new_defaults.reading import from_members, placed_templates
@@ -20,6 +19,7 @@ from federation.membership.retention.marks import SINCE
 from federation.placement.dependencies import dependencies_of
 from federation.placement.record import Record
 from federation.placement.volumes.homes import Home, Volumes, are_by_ordinal, clusters_of, whole, with_idle_ordinals
+from federation.placement.volumes.patterns import matches
 from federation.placement.volumes.running import running_homes
 from federation.placement.volumes.usage import Usage, outlasts_deletion, usage_of
 from federation.placement.workloads import JOB

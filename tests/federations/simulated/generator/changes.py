@@ -7,21 +7,21 @@ from collections.abc import Sequence
 from functools import partial
 
 from cluster.api.resources import NAMESPACES, PODS, SECRETS
-from cluster.backups.kinds import CLAIMS, RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
-from cluster.backups.repository import KEY_ID, SECRET_KEY
-from cluster.backups.standby.series import LOCAL_TIME
-from cluster.backups.workloads import mounted_claims
 from cluster.clock import utc_now
+from cluster.data.applications.workloads import mounted_claims
+from cluster.data.kinds import CLAIMS, RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
+from cluster.data.repositories.repository import KEY_ID, SECRET_KEY
+from cluster.data.standbys.series import LOCAL_TIME
 from cluster.machinery.objects import Key, annotations_of, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time
 from federation.api.resources import PROPAGATION_POLICIES, PROTECTED_APPLICATIONS
+from federation.applications.command.keys.holders import encoded, read_holders
+from federation.applications.command.keys.replacement import KeyReplacer
+from federation.applications.operations.deletions.record import Deletion
 from federation.errors import FederateError
-from federation.failover.deletions.record import Deletion
 from federation.host.data import operate
 from federation.host.deletions import find_deletion, list_deletions, restore
-from federation.host.protection.keys.holders import encoded, read_holders
-from federation.host.protection.keys.replacement import KeyReplacer
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import in_namespace
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE, QUORUM, Site, workload_of

@@ -6,22 +6,22 @@ from collections.abc import Coroutine
 from types import SimpleNamespace
 
 from cluster.api.resources import SECRETS
-from cluster.backups.backup import BackupRequest, back_up
-from cluster.backups.history.lines import Consistency
-from cluster.backups.kinds import SCHEDULES
-from cluster.backups.repository import declared_repository
 from cluster.client.rest import ApiClient
+from cluster.data.backups.backup import BackupRequest, back_up
+from cluster.data.backups.history.lines import Consistency
+from cluster.data.kinds import SCHEDULES
+from cluster.data.repositories.repository import declared_repository
 from cluster.machinery.objects import name_of
+from federation.api.records.operation import Safeguard
+from federation.api.records.requests import DATA_IN, RESTORE_IN
 from federation.api.resources import CLUSTERS, KIND_RULES
-from federation.failover.records.operation import Safeguard
-from federation.failover.records.requests import DATA_IN, RESTORE_IN
 from federation.host.fleet import Fleet
 from federation.host.retained import choose_all, delete_retained, list_retained
 from federation.membership.join import join
 from federation.membership.leave import leave
 from federation.membership.ownership.claim import Claim
-from federation.migration.recovery.run import Contradiction, adopt, overwrite
-from federation.migration.recovery.survey import survey
+from federation.recovery.run import Contradiction, adopt, overwrite
+from federation.recovery.survey import survey
 from tests.federations.simulated.data_applications import DATABASE_RULE
 from tests.federations.simulated.data_nodes import POOL
 from tests.federations.simulated.data_sites import NAME, NAMESPACE, Site

@@ -6,9 +6,9 @@ import copy
 from collections.abc import AsyncIterator
 
 from cluster.api.storage.replicas import Reason, survival_of
-from cluster.backups.drills.isolation import namespace_name
-from cluster.backups.kinds import CLAIMS, DRILLS, RESTORES, RETAINED_REASON, SCHEDULES
 from cluster.clock import utc_now
+from cluster.data.backups.isolation.objects import namespace_name
+from cluster.data.kinds import CLAIMS, DRILLS, RESTORES, RETAINED_REASON, SCHEDULES
 from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.timestamps import format_time
 from federation.membership.turns import turn_of

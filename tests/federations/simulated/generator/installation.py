@@ -9,11 +9,11 @@ import pytest
 
 from cluster.api.resources import CONFIG_MAPS, ENDPOINTS, NAMESPACES, SERVICE_ACCOUNTS
 from cluster.api.storage.classes import STORAGE_CLASSES
-from cluster.backups.kinds import DEFINITIONS
+from cluster.data.kinds import DEFINITIONS
 from cluster.machinery.objects import copy_object, name_of
 from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
+from federation.applications.command.options import Options
 from federation.errors import FederateError
-from federation.host.protection.options import Options
 from tests.federations.simulated.data_applications import in_namespace
 from tests.federations.simulated.data_copies import CLASS, DEFAULT_CLASS, REPLICATED_CLASS
 from tests.federations.simulated.data_groups import FRONT, install_in

@@ -7,7 +7,7 @@ from functools import partial
 
 from cluster.clock import unix_time
 from cluster.machinery.objects import Object
-from federation.failover.status.liveness import LEASE_SECONDS
+from federation.applications.status.liveness import LEASE_SECONDS
 from tests.fakes.member.controllers import JOBS
 from tests.federations.simulated.data_nodes import GRACE_SECONDS
 from tests.federations.simulated.data_protection import HOME

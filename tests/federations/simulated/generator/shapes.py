@@ -5,8 +5,8 @@ from dataclasses import dataclass, field, fields, replace
 
 from cluster.api.resources import CONFIG_MAPS, Resource
 from cluster.machinery.objects import Object, name_of
-from federation.failover.inventory.patterns import NEEDED_REPLICAS
-from federation.failover.records.requests import DATA_IN
+from federation.api.records.requests import DATA_IN
+from federation.placement.volumes.patterns import NEEDED_REPLICAS
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_applications import Manifest

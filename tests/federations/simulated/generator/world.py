@@ -6,12 +6,12 @@ import itertools
 import random
 from collections.abc import Callable, Coroutine
 
-from cluster.backups.errors import BackupError
+from cluster.data.errors import BackupError
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
+from federation.api.records.application import parts_in
+from federation.applications.status.summary import WORST_FIRST
 from federation.errors import FederateError
-from federation.failover.records.application import parts_in
-from federation.failover.status.summary import WORST_FIRST
 from federation.membership.join import JoinError
 from federation.membership.leave import LeaveError
 from federation.membership.member_clients import MemberError

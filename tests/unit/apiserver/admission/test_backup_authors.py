@@ -10,7 +10,7 @@ from cluster.apiserver.admission.backup_authors import BackupAuthors
 from cluster.apiserver.admission.plugin import PluginContext
 from cluster.apiserver.authorization.authorizer import build_authorizer
 from cluster.apiserver.requests import AdmissionRequest, UserInfo
-from cluster.backups.kinds import DRILLS, RESTORES, SCHEDULES, SESSION, UNDO
+from cluster.data.kinds import DRILLS, RESTORES, SCHEDULES, SESSION, UNDO
 from cluster.machinery.status_errors import ApiError
 from federation.api.resources import OVERRIDE_POLICIES
 from federation.apiserver.admission.policy_authors import PolicyAuthors

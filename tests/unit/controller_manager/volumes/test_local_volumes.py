@@ -11,14 +11,14 @@ from cluster.api.resources import CONFIG_MAPS
 from cluster.api.storage import annotations
 from cluster.api.storage.classes import LOCAL_PROVISIONER, STORAGE_CLASSES, local_class
 from cluster.api.storage.local_volumes import Backing
-from cluster.backups.history.contents import lost_patch
-from cluster.backups.instant.conversion import REPLACED_CLASS
 from cluster.client.metrics import exposition
 from cluster.controller_manager.volumes.local_capacity import CAPACITIES, MIB, published_capacity
 from cluster.controller_manager.volumes.local_class import DRIVERS
 from cluster.controller_manager.volumes.local_expectation import expected_snapshots
 from cluster.controller_manager.volumes.local_volumes import DiskCapacity, NodeDisks
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
+from cluster.data.applications.contents import lost_patch
+from cluster.data.applications.conversion import REPLACED_CLASS
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ServiceUnavailable
 from tests.fakes import virtual_time

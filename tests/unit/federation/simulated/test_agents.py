@@ -8,10 +8,10 @@ import logging
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, LEASES, NAMESPACES, SECRETS
-from cluster.backups.creation import Author
-from cluster.backups.privileges import USER
 from cluster.client.certificate_requests import REQUESTS
 from cluster.client.rest import ApiClient
+from cluster.data.applications.changes.creation import Author
+from cluster.data.applications.changes.privileges import USER
 from cluster.machinery.status_errors import ApiError, ServiceUnavailable
 from federation.agent.credentials import load
 from federation.api.kinds import SYSTEM_NAMESPACE, VERSION

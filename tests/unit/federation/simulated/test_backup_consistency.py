@@ -6,10 +6,10 @@ from unittest.mock import AsyncMock
 import pytest
 
 from cluster.api.storage.classes import STORAGE_CLASSES
-from cluster.backups.creation import Author
-from cluster.backups.hooks import annotation
-from cluster.backups.kinds import SCHEDULES
 from cluster.controller_manager.backups import schedule_run
+from cluster.data.applications.changes.creation import Author
+from cluster.data.applications.hooks import annotation
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import copy_object
 from provisioner.actions.status.backups import read_backups
 from tests.fakes.member.controllers import STATEFUL_SETS

@@ -5,11 +5,11 @@ import asyncio
 import pytest
 
 from cluster.api.resources import PODS
-from cluster.backups.catalog import delete_backup
-from cluster.backups.claims import record_copy
-from cluster.backups.kinds import BEFORE_STOP, CLAIMS, RETAINED, RETENTION_SCOPE, SCHEDULES
-from cluster.backups.schedules import problem_of
 from cluster.clock import utc_now
+from cluster.data.applications.changes.claims import record_copy
+from cluster.data.backups.catalog import delete_backup
+from cluster.data.backups.schedules import problem_of
+from cluster.data.kinds import BEFORE_STOP, CLAIMS, RETAINED, RETENTION_SCOPE, SCHEDULES
 from provisioner.actions.status.backups import read_backups
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.backup_sites import REPOSITORY, backup_sites, saved

@@ -7,11 +7,11 @@ import pytest
 
 from cluster.api.resources import NODES
 from cluster.api.storage.classes import STORAGE_CLASSES
-from cluster.backups.going_back import plan_restore
-from cluster.backups.kinds import DEFINITIONS, SCHEDULES
-from cluster.backups.live_volumes import can_be_locked
-from cluster.backups.restore import ExistingData, RestoreRequest, restore_application
-from cluster.backups.volumes import Volumes
+from cluster.data.backups.going_back import plan_restore
+from cluster.data.backups.restore import ExistingData, RestoreRequest, restore_application
+from cluster.data.copies.pods.live_volumes import can_be_locked
+from cluster.data.copies.restic.volumes import Volumes
+from cluster.data.kinds import DEFINITIONS, SCHEDULES
 from cluster.machinery.objects import copy_object, labels_of, name_of
 from tests.federations.simulated.backup_sites import REPOSITORY, backup_sites
 from tests.federations.simulated.data_applications import database, stateful_set, with_instant_copies

@@ -13,26 +13,34 @@ import yaml
 
 from cluster.api import resources
 from cluster.api.storage.classes import STORAGE_CLASSES
-from cluster.backups import kinds, restore
-from cluster.backups.catalog import Backup, Consistency, Record
-from cluster.backups.claim_groups import ClaimGroup
-from cluster.backups.claims import set_contents
-from cluster.backups.copy_memory import read_memory
-from cluster.backups.copy_pods import CopyPod
-from cluster.backups.creation import create_objects
-from cluster.backups.drills.namespace import create_namespace
-from cluster.backups.errors import BackupError
-from cluster.backups.history.contents import Contents, contents_of
-from cluster.backups.privileges import CannotLimit, find_privileged
-from cluster.backups.provided_volumes import require_new_volumes
-from cluster.backups.repository import ClaimDirectory, Repository
-from cluster.backups.saved_objects import SavedObjects, restore_objects
-from cluster.backups.selection import list_all, read_application
-from cluster.backups.session import LEASE_SECONDS, Session, open_session
-from cluster.backups.stopping import can_stop, start_workloads, stop_workloads, wait_until_unused, workloads_using
-from cluster.backups.volumes import ClaimSnapshot, Volumes
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.data import kinds
+from cluster.data.applications.changes.claims import set_contents
+from cluster.data.applications.changes.creation import create_objects
+from cluster.data.applications.changes.privileges import CannotLimit, find_privileged
+from cluster.data.applications.changes.provided_volumes import require_new_volumes
+from cluster.data.applications.changes.saved_objects import SavedObjects, restore_objects
+from cluster.data.applications.changes.session import LEASE_SECONDS, Session, open_session
+from cluster.data.applications.changes.stopping import (
+    start_workloads,
+    stop_workloads,
+    wait_until_unused,
+    workloads_using,
+)
+from cluster.data.applications.claim_groups import ClaimGroup
+from cluster.data.applications.contents import Contents, contents_of
+from cluster.data.applications.selection import list_all, read_application
+from cluster.data.applications.workloads import can_stop
+from cluster.data.backups import restore
+from cluster.data.backups.catalog import Record
+from cluster.data.backups.history.lines import Backup, Consistency
+from cluster.data.backups.isolation.namespace import create_namespace
+from cluster.data.copies.pods.manifests import CopyPod
+from cluster.data.copies.pods.memory import read_memory
+from cluster.data.copies.restic.volumes import ClaimSnapshot, Volumes
+from cluster.data.errors import BackupError
+from cluster.data.repositories.repository import ClaimDirectory, Repository
 from cluster.machinery.objects import copy_object, labels_of
 from cluster.machinery.status_errors import ApiError
 from tests.federations import carried_objects

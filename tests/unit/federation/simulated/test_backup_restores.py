@@ -10,21 +10,21 @@ from pathlib import Path
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, NAMESPACES, PODS, SECRETS, SERVICE_ACCOUNTS
-from cluster.backups.backup import BackupRequest, back_up
-from cluster.backups.catalog import list_backups
-from cluster.backups.claims import VOLUMES, set_aside
-from cluster.backups.drills.isolation import preview_name
-from cluster.backups.errors import BackupError
-from cluster.backups.history.contents import contents_of, is_lost, is_retained, lost_patch
-from cluster.backups.history.lines import Consistency
-from cluster.backups.hooks import annotation
-from cluster.backups.kinds import BINDING, CLAIMS, DEFINITIONS, SCHEDULES
-from cluster.backups.rebinding import advance_rebinding, rebind
-from cluster.backups.restore import ExistingData, RestoreRequest, restore_application
-from cluster.backups.schedules import overlooked_hooks, problem_of
-from cluster.backups.session import open_session
-from cluster.backups.stopping import start_workloads, stop_workloads
 from cluster.clock import utc_now
+from cluster.data.applications.changes.claims import VOLUMES, set_aside
+from cluster.data.applications.changes.rebinding import advance_rebinding, rebind
+from cluster.data.applications.changes.session import open_session
+from cluster.data.applications.changes.stopping import start_workloads, stop_workloads
+from cluster.data.applications.contents import contents_of, is_lost, is_retained, lost_patch
+from cluster.data.applications.hooks import annotation
+from cluster.data.backups.backup import BackupRequest, back_up
+from cluster.data.backups.catalog import list_backups
+from cluster.data.backups.history.lines import Consistency
+from cluster.data.backups.isolation.objects import preview_name
+from cluster.data.backups.restore import ExistingData, RestoreRequest, restore_application
+from cluster.data.backups.schedules import overlooked_hooks, problem_of
+from cluster.data.errors import BackupError
+from cluster.data.kinds import BINDING, CLAIMS, DEFINITIONS, SCHEDULES
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import copy_object
 from cluster.machinery.status_errors import InternalError

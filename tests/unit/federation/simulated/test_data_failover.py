@@ -5,13 +5,13 @@ import asyncio
 import pytest
 
 from cluster.api.resources import DEPLOYMENTS
-from cluster.backups.kinds import CLAIMS, STOPPED
+from cluster.data.kinds import CLAIMS, STOPPED
 from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import Invalid
 from federation.api.resources import PLACEMENTS, PROPAGATION_POLICIES
-from federation.failover.applications.reading import read_data_state
+from federation.applications.state.reading import read_data_state
+from federation.controllers.status.events import event_entries
 from federation.membership.retention.marks import is_retained
-from federation.placement.status.events import event_entries
 from tests.federations.simulated.data_history import HOME, MOVED, POLICY, running_application
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
 from tests.federations.simulated.moved_database import Killed

@@ -7,13 +7,13 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import DEPLOYMENTS, NAMESPACES, PODS
-from cluster.backups.history.lines import last_reported
-from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.data.backups.history.lines import last_reported
+from cluster.data.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import name_of
+from federation.applications.operations.context import Context
+from federation.applications.operations.deletions.controller import DeletionController
+from federation.applications.operations.deletions.restoring import Restoring
 from federation.errors import FederateError
-from federation.failover.deletions.controller import DeletionController
-from federation.failover.deletions.restoring import Restoring
-from federation.failover.operations.context import Context
 from federation.host.deletions import discard, find_deletion, list_deletions, restore
 from federation.host.retained import choose_all, delete_retained
 from federation.membership.retention.unmerged import is_unmerged
@@ -235,7 +235,7 @@ async def test_a_switchover_that_overtakes_the_objects_of_an_undo_starts_nothing
     await delete(app, (STATEFUL_SETS, NAME))
     with (
         mock.patch.object(Restoring, "restore_objects", autospec=True, side_effect=create_late),
-        mock.patch("federation.failover.deletions.steps.ATTEMPT_TIMEOUT", 600),
+        mock.patch("federation.applications.operations.deletions.steps.ATTEMPT_TIMEOUT", 600),
         pytest.raises(FederateError) as refusal,
     ):
         await undo(app)

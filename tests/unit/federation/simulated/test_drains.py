@@ -6,8 +6,8 @@ import contextlib
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, NODES, PODS
-from cluster.backups.kinds import SESSION
 from cluster.clock import monotonic
+from cluster.data.kinds import SESSION
 from cluster.machinery.objects import annotations_of
 from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.maintenance import cordons

@@ -9,12 +9,12 @@ import pytest
 
 from cluster.api.drill_dns import SERVICE
 from cluster.api.resources import DAEMON_SETS, PODS, REPLICA_SETS, SERVICES, named
-from cluster.backups.drills.isolation import CHECK
-from cluster.backups.drills.readiness import Readiness
-from cluster.backups.drills.schedule import describe_drill
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import CLAIMS, DRILLS
 from cluster.clock import utc_now
+from cluster.data.backups.drill_schedule import describe_drill
+from cluster.data.backups.isolation.objects import CHECK
+from cluster.data.backups.isolation.readiness import Readiness
+from cluster.data.errors import BackupError
+from cluster.data.kinds import CLAIMS, DRILLS
 from cluster.machinery.objects import name_of
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests

@@ -7,14 +7,14 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import NAMESPACES, PODS, SECRETS, named
-from cluster.backups.claims import VOLUMES
-from cluster.backups.drills import preview as previews
-from cluster.backups.drills.isolation import CHECK, DRILL, KEPT_UNTIL, kept_until
-from cluster.backups.drills.preview import end_preview
-from cluster.backups.errors import BackupError
-from cluster.backups.finished_jobs import JOBS, is_finished_job
-from cluster.backups.kinds import BEFORE_STOP, CLAIMS, DRILLS, EXCLUDE, NETWORK_POLICIES, SCHEDULES
 from cluster.clock import utc_now
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.applications.finished_jobs import JOBS, is_finished_job
+from cluster.data.backups.isolation.objects import CHECK, KEPT_UNTIL, kept_until
+from cluster.data.drills import preview as previews
+from cluster.data.drills.preview import end_preview
+from cluster.data.errors import BackupError
+from cluster.data.kinds import BEFORE_STOP, CLAIMS, DRILL, DRILLS, EXCLUDE, NETWORK_POLICIES, SCHEDULES
 from cluster.machinery.objects import name_of
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.finished_jobs import job
@@ -191,7 +191,7 @@ async def test_a_preview_that_fails_stays_only_if_it_has_the_data(tmp_path):
         with pytest.raises(BackupError, match=r"was deleted while .* Hanse 0\.3\.0"):
             await preview(east, backup=name, show=lambda _: end_preview(east.client, NAMESPACE))
 
-        with mock.patch("cluster.backups.drills.readiness.is_ready", lambda kind, _: kind == PODS.kind):
+        with mock.patch("cluster.data.backups.isolation.readiness.is_ready", lambda kind, _: kind == PODS.kind):
             assert "StatefulSet db is not ready" in (await preview(east, seconds=20, backup=name)).problem
         assert numbers_on(east.folder(east.member.get(CLAIMS, CLAIM, PREVIEW))) == saved(bucket)[name]
 

@@ -9,15 +9,15 @@ import pytest_asyncio
 import yaml
 
 from cluster.api.resources import NAMESPACES, PODS, SERVICES, named
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import CLAIMS, DEFINITIONS
 from cluster.client.rest import ApiClient
+from cluster.data.errors import BackupError
+from cluster.data.kinds import CLAIMS, DEFINITIONS
 from cluster.machinery.objects import Key
 from cluster.machinery.patches import merge_patch
-from federation.failover.applications.reading import read_data_state
-from federation.failover.dry_runs.planned import Planned, operated_pod
-from federation.failover.dry_runs.prerequisites import copy_prerequisites
-from federation.failover.dry_runs.target import ask
+from federation.applications.dry_runs.planned import Planned, operated_pod
+from federation.applications.dry_runs.prerequisites import copy_prerequisites
+from federation.applications.dry_runs.target import ask
+from federation.applications.state.reading import read_data_state
 from federation.migration.promote import Refused
 from tests.fakes.fake_member import FakeMember
 from tests.federations.simulated.moved_database import SETS, apply, install, running_sites

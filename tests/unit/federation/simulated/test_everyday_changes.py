@@ -8,18 +8,18 @@ import pytest
 
 from cluster.api.resources import DEPLOYMENTS, NAMESPACES, PODS
 from cluster.api.storage.classes import INSTANT_CLASS, LOCAL_SUBVOLUME, STORAGE_CLASSES
-from cluster.backups.claims import VOLUMES
-from cluster.backups.history.contents import contents_of, contents_patch, copy_of
-from cluster.backups.instant.conversion import REPLACED_CLASS, converted_classes
-from cluster.backups.kinds import CLAIMS, SCHEDULES
-from cluster.backups.selection import list_all
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.applications.contents import contents_of, contents_patch, copy_of
+from cluster.data.applications.conversion import REPLACED_CLASS, converted_classes
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.status_errors import Forbidden, Invalid
 from federation.api.resources import PLACEMENTS, PROPAGATION_POLICIES
+from federation.applications.command.options import Options
+from federation.applications.description.settings import BASIS
+from federation.applications.upkeep.conversions import RecordConversions
 from federation.errors import WrongInputError
-from federation.failover.definition.settings import BASIS
-from federation.failover.upkeep.conversions import RecordConversions
-from federation.host.protection.options import Options
 from federation.membership.storage_classes import provide_class
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests

@@ -14,12 +14,12 @@ from unittest import mock
 import pytest
 
 from cluster.api import resources
-from cluster.backups import restic
-from cluster.backups.kinds import RESTORES, SCHEDULES, SESSION
-from cluster.backups.schedules import backups_over_limits, failure_of
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.pod_exec import STDERR
+from cluster.data.backups.schedules import backups_over_limits, failure_of
+from cluster.data.copies.restic import process as restic
+from cluster.data.kinds import RESTORES, SCHEDULES, SESSION
 from cluster.machinery.objects import Key, key_of
 from cluster.machinery.status_errors import TooManyRequests
 from cluster.shares import limits, parsing

@@ -6,15 +6,15 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, PODS, SERVICE_ACCOUNTS, named
-from cluster.backups.kinds import DEFINITIONS
 from cluster.client.rest import ApiClient
-from cluster.fencing import fences
-from cluster.fencing.timers import STANDARD
+from cluster.data.kinds import DEFINITIONS
+from cluster.data.leases import fences
+from cluster.data.leases.timers import STANDARD
 from cluster.machinery.kubeconfig.client_config import ClientConfig
 from cluster.machinery.objects import key_of, name_of
 from cluster.machinery.status_errors import Invalid, NotFound
 from federation.api.resources import DATA_OPERATIONS
-from federation.failover.fencing.survey import FenceSurvey
+from federation.applications.fencing.survey import FenceSurvey
 from tests.fakes.member.controllers import JOBS, STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_objects import reference

@@ -7,13 +7,13 @@ import pytest
 
 from cluster.api.resources import CONFIG_MAPS, NODES, PODS
 from cluster.client.rest import ApiClient
-from cluster.fencing import fences, maintenance
-from cluster.fencing.node import NodeFences
+from cluster.data.leases import fences, maintenance
+from cluster.data.leases.node import NodeFences
 from cluster.shares.turns import Slots
+from federation.api.records.requests import RESTORE_IN
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLICIES
-from federation.failover.fencing import bucket_watch
-from federation.failover.members.access import PRIORITY_CLASSES
-from federation.failover.records.requests import RESTORE_IN
+from federation.applications.fencing import bucket_watch
+from federation.applications.members.access import PRIORITY_CLASSES
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_history import POLICY, SCHEDULE, DataHistory, application, running_application
 from tests.federations.simulated.data_sites import NAME, NAMESPACE

@@ -6,8 +6,8 @@ import pytest
 import pytest_asyncio
 
 from cluster.api.resources import DEPLOYMENTS, EVENTS, PODS
-from cluster.backups.finished_jobs import JOBS, is_finished_job
-from cluster.backups.kinds import DEFINITIONS, SCHEDULES, definitions
+from cluster.data.applications.finished_jobs import JOBS, is_finished_job
+from cluster.data.kinds import DEFINITIONS, SCHEDULES, definitions
 from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
 from tests.federations.finished_jobs import ENDINGS, check_copies_keep_their_results, job, result_of
 from tests.federations.simulated.data_history import SCHEDULE

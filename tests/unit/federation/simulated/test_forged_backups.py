@@ -8,15 +8,15 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.api.resources import NAMESPACES, PODS, SECRETS
-from cluster.backups.claims import VOLUMES
-from cluster.backups.drills.isolation import namespace_name
-from cluster.backups.drills.schedule import OBJECTS_KEY, pack_objects
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import CLAIMS, DRILLS
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.backups.drill_schedule import OBJECTS_KEY, pack_objects
+from cluster.data.backups.isolation.objects import namespace_name
+from cluster.data.errors import BackupError
+from cluster.data.kinds import CLAIMS, DRILLS
 from cluster.machinery.objects import name_of
-from federation.failover.members.site import Site
-from federation.failover.moves.claims import create_claims
-from federation.failover.records.move_request import Request
+from federation.api.records.move_request import Request
+from federation.applications.members.site import Site
+from federation.applications.operations.moves.claims import create_claims
 from tests.federations.simulated.backup_sites import DECLARED, backup_sites
 from tests.federations.simulated.data_applications import deployment, storage
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE

@@ -6,20 +6,20 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import DEPLOYMENTS, NAMESPACES, PODS, SECRETS
-from cluster.backups.drills.isolation import namespace_name
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import DRILLS, SCHEDULES
 from cluster.clock import utc_now
+from cluster.data.backups.isolation.objects import namespace_name
+from cluster.data.errors import BackupError
+from cluster.data.kinds import DRILLS, SCHEDULES
 from cluster.machinery.objects import Key, labels_of
 from cluster.machinery.status_errors import Forbidden
 from cluster.machinery.timestamps import format_time
 from federation.api.resources import DATA_OPERATIONS, PROPAGATION_POLICIES
+from federation.applications.command.options import Options
+from federation.applications.inventory.services import OPTIONAL_SERVICES
+from federation.applications.standby.updates import WarmStandbys
 from federation.errors import FederateError, WrongInputError
-from federation.failover.inventory.services import OPTIONAL_SERVICES
-from federation.failover.standby.updates import WarmStandbys
 from federation.host.data import operate
 from federation.host.deletions import find_deletion, restore
-from federation.host.protection.options import Options
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_groups import FRONT, Group, front_end, front_pods, install_in
 from tests.federations.simulated.data_history import MOVED

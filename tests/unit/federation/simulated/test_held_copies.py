@@ -9,18 +9,19 @@ import pytest_asyncio
 import yaml
 
 from cluster.api import resources
-from cluster.backups import restore
-from cluster.backups.catalog import Backup, Consistency, Record
-from cluster.backups.drills import confinement, probe
-from cluster.backups.drills.isolation import CannotIsolate
-from cluster.backups.drills.names import ResolvConf
-from cluster.backups.errors import BackupError
-from cluster.backups.holds import parts
-from cluster.backups.holds.holding import release
-from cluster.backups.kinds import title_of
-from cluster.backups.repository import ClaimDirectory, Repository
-from cluster.backups.selection import read_application
 from cluster.clock import utc_now
+from cluster.data.applications.selection import read_application
+from cluster.data.backups import restore
+from cluster.data.backups.catalog import Record
+from cluster.data.backups.history.lines import Backup, Consistency
+from cluster.data.backups.holds import parts
+from cluster.data.backups.holds.holding import release
+from cluster.data.backups.isolation import confinement, probe
+from cluster.data.backups.isolation.names import ResolvConf
+from cluster.data.backups.isolation.objects import CannotIsolate
+from cluster.data.errors import BackupError
+from cluster.data.kinds import title_of
+from cluster.data.repositories.repository import ClaimDirectory, Repository
 from provisioner.actions.status.backups import read_backups
 from tests.federations.simulated.stack import real_member, running_apiserver
 

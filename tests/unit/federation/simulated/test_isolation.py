@@ -6,8 +6,8 @@ import pytest
 
 from cluster.acme.conditions import condition_in
 from cluster.api import resources
-from cluster.backups.kinds import SCHEDULES
 from cluster.clock import utc_now
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.timestamps import parse_time
 from federation.api.resources import CLUSTERS
 from federation.controllers.member_lookout import MemberLookout

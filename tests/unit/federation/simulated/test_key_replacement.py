@@ -6,15 +6,15 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import NAMESPACES, SECRETS
-from cluster.backups.kinds import SCHEDULES
-from cluster.backups.repository import KEY_ID, SECRET_KEY
 from cluster.client.rest import get_or_none
+from cluster.data.kinds import SCHEDULES
+from cluster.data.repositories.repository import KEY_ID, SECRET_KEY
+from federation.applications.command.keys.choice import bucket_at
+from federation.applications.command.keys.holders import DEFAULT, URL, encoded, key_warnings, read_holders, values_of
+from federation.applications.command.keys.replacement import KeyReplacer
+from federation.applications.description.objects import own_object, secret_name
 from federation.errors import FederateError, WrongInputError
-from federation.failover.definition.objects import own_object, secret_name
 from federation.host.deletions import find_deletion, restore
-from federation.host.protection.keys.choice import bucket_at
-from federation.host.protection.keys.holders import DEFAULT, URL, encoded, key_warnings, read_holders, values_of
-from federation.host.protection.keys.replacement import KeyReplacer
 from federation.placement.tenancy import allowed_clusters
 from tests.federations.simulated import data_applications as manifests, data_restic
 from tests.federations.simulated.data_protection import BUCKET, protect

@@ -6,11 +6,11 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, SERVICES
-from cluster.fencing import fences
+from cluster.data.leases import fences
 from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
+from federation.applications.fencing import answers
+from federation.applications.operations import last_writes
 from federation.errors import FederateError
-from federation.failover.fencing import answers
-from federation.failover.operations import last_writes
 from federation.host.retained import choose_all
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import MOVED, NAMES, starting_application

@@ -6,8 +6,8 @@ import pytest
 
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES
 from cluster.api.storage.classes import NO_PROVISIONER, STORAGE_CLASSES
-from cluster.backups.kinds import CLAIMS
 from cluster.client.rest import ApiClient
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import Object
 from federation.api.resources import CLUSTER_PLACEMENTS, CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
 from federation.caches.effective_policy import REBALANCE

@@ -8,13 +8,13 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import PODS
-from cluster.backups.kinds import SESSION
-from cluster.backups.selection import list_all
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import SESSION
 from cluster.machinery.objects import labels_of
 from federation.api.resources import PLACEMENTS
+from federation.applications.command.options import Options
+from federation.applications.state.reading import read_states
 from federation.caches.operation_index import OperationIndex
-from federation.failover.applications.reading import read_states
-from federation.host.protection.options import Options
 from tests.fakes import virtual_time
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_groups import Group, install_in

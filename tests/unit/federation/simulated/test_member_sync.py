@@ -10,8 +10,8 @@ from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
 from federation.api.refs import placement_key, ref_of
 from federation.api.resources import CLUSTERS, OVERRIDE_POLICIES, PLACEMENTS
-from federation.controllers.member_sync.copies import FIELD_MANAGER
 from federation.controllers.member_sync.sources import PRIORITY_SECONDS
+from federation.member_copies.copies import FIELD_MANAGER
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities, old_cluster
 from tests.federations.simulated.member_syncs import fresh_name, linked
@@ -428,7 +428,7 @@ async def test_hung_member_does_not_delay_others(
     stack: Stack, east: FakeMember, west: FakeMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Checks order instead of timing: one member gets everything while the other's first request is still open."""
-    monkeypatch.setattr("federation.controllers.member_sync.member_api.REQUEST_TIMEOUT", 600.0)
+    monkeypatch.setattr("federation.member_copies.member_api.REQUEST_TIMEOUT", 600.0)
 
     async def unanswered() -> list[object]:
         return [one for one in east.held if "/configmaps/" in one.path]
@@ -457,7 +457,7 @@ async def test_hung_member_does_not_delay_others(
 async def test_user_edit_does_not_wait_behind_a_new_members_backlog(
     stack: Stack, east: FakeMember, west: FakeMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("federation.controllers.member_sync.member_api.REQUEST_TIMEOUT", 600.0)
+    monkeypatch.setattr("federation.member_copies.member_api.REQUEST_TIMEOUT", 600.0)
     async with linked(stack, east, west) as links:
         made = [await links.federation.create(CONFIG_MAPS, config_map(fresh_name("many"))) for _ in range(150)]
         await asyncio.gather(*(links.place(one, west.name) for one in made))

@@ -11,14 +11,14 @@ import pytest
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.backups.volumes import Volumes
 from cluster.client.rest import ApiClient
+from cluster.data.copies.restic.volumes import Volumes
 from cluster.machinery.objects import Object
+from federation.api.records.move_request import Request, Settings
 from federation.api.resources import PROPAGATION_POLICIES
+from federation.applications.operations.moves.command import Command
+from federation.applications.operations.moves.policies import Mover
 from federation.errors import FederateError
-from federation.failover.moves.command import Command
-from federation.failover.moves.policies import Mover
-from federation.failover.records.move_request import Request, Settings
 from federation.migration.promote import Promoter, Refused
 from federation.placement.rendering.render import MANAGED
 from tests.federations.simulated.data_history import MOVED, running_application

@@ -11,21 +11,21 @@ import pytest_asyncio
 import yaml
 
 from cluster.api.resources import CONFIG_MAPS, LEASES, NAMESPACES, NODES, PODS, SECRETS, SERVICES, named
-from cluster.backups.copying import staging
-from cluster.backups.history.contents import contents_of
-from cluster.backups.kinds import CLAIMS, SCHEDULES
-from cluster.backups.repository import Bucket, Repository
-from cluster.backups.session import EXCLUSIVE, open_session
-from cluster.backups.stopping import workloads_using
-from cluster.shared_keys import ROLE_BINDINGS
+from cluster.data.applications.changes.session import EXCLUSIVE, open_session
+from cluster.data.applications.changes.stopping import workloads_using
+from cluster.data.applications.contents import contents_of
+from cluster.data.buckets.shared_keys import ROLE_BINDINGS
+from cluster.data.copies.copiers import staging
+from cluster.data.kinds import CLAIMS, SCHEDULES
+from cluster.data.repositories.repository import Bucket, Repository
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.records.operation import Stage, operation_of
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, DATA_OPERATIONS
+from federation.applications.members.site import Site
+from federation.applications.operations.moves.member_objects import is_left_behind
 from federation.controller_manager.maintenance.old_claims import has_moved_all_writes
 from federation.controllers.member_sync import deletion_brake
 from federation.errors import FederateError
-from federation.failover.members.site import Site
-from federation.failover.moves.member_objects import is_left_behind
-from federation.failover.records.operation import Stage, operation_of
 from federation.host.fleet import Fleet
 from federation.host.retained import choose_all, delete_retained, list_retained
 from federation.membership.retention.marks import RETAINED, is_retained
@@ -498,7 +498,7 @@ async def test_the_users_of_a_namespace_are_lent_no_key_to_other_backups(sites):
     command = sites.command("east", "west", **what)
     subjects = [{"apiGroup": ROLE_BINDINGS.group, "kind": "User", "name": "ada"}]
     role = {"apiGroup": ROLE_BINDINGS.group, "kind": "ClusterRole", "name": "edit"}
-    with mock.patch("cluster.shared_keys.neighbors", return_value=["bank"]):
+    with mock.patch("cluster.data.buckets.shared_keys.neighbors", return_value=["bank"]):
         assert (await command.move(dry_run=True))["blockers"] == []
         binding = {"metadata": {"name": "ada", "namespace": command.request.namespace}, "subjects": subjects}
         await command.connect("east").create(ROLE_BINDINGS, {**binding, "roleRef": role})

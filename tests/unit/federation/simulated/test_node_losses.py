@@ -3,10 +3,10 @@
 import asyncio
 from unittest import mock
 
-from cluster.backups.kinds import CLAIMS, COPY_FIRST
 from cluster.clock import unix_time
-from federation.failover.inventory.patterns import NEEDED_REPLICAS
-from federation.failover.status.text import detailed_status
+from cluster.data.kinds import CLAIMS, COPY_FIRST
+from federation.applications.status.text import detailed_status
+from federation.placement.volumes.patterns import NEEDED_REPLICAS
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import database, deployment, ingress, quorum, stateful_set
 from tests.federations.simulated.data_copies import Kubelets

@@ -10,13 +10,13 @@ import pytest
 from cluster.api.resources import CONFIG_MAPS, NODES, SECRETS
 from cluster.api.storage import annotations, replicas
 from cluster.api.storage.classes import LOCAL_PROVISIONER
-from cluster.backups.claims import VOLUMES
-from cluster.backups.kinds import CLAIMS
 from cluster.cli_support.notification_test import request_test
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
 from cluster.controller_manager.notify_alerts import AlertNotifier
 from cluster.controller_manager.object_series import ObjectSeries
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from cluster.maintenance import permission
 from cluster.maintenance.records import PROGRESS, Progress, encode

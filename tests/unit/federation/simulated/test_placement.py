@@ -18,7 +18,7 @@ from federation.api.resources import (
 )
 from federation.controllers.placement.decide import Decision
 from federation.controllers.placement.planning import Planning
-from federation.migration.rebalance import rebalance
+from federation.host.rebalance import rebalance
 from federation.placement.template_info import TemplateInfo
 from tests.federations.simulated.placement import (
     Federation,

@@ -8,10 +8,10 @@ import pytest_asyncio
 
 from cluster.api.pod_security import ALLOW_PRIVILEGED, ENFORCE, label_command, level_of
 from cluster.api.resources import DEPLOYMENTS, EVENTS, NAMESPACES, PODS, named
-from cluster.backups.objects import RBAC
+from cluster.data.applications.carrying.table import RBAC
 from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import Forbidden
-from federation.failover.applications.reading import read_data_state
+from federation.applications.state.reading import read_data_state
 from federation.migration.promote import Refused
 from inventory.load import load_cluster
 from inventory.settings.control_plane import apiserver_files

@@ -8,16 +8,16 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, SECRETS
-from cluster.backups.kinds import CLAIMS, DEFINITIONS, SCHEDULES
-from cluster.backups.selection import list_all
 from cluster.client.rest import get_or_none
-from cluster.fencing import bucket
+from cluster.data.applications.carrying.table import LOCAL
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import CLAIMS, DEFINITIONS, SCHEDULES
+from cluster.data.repositories import bucket
 from cluster.machinery.objects import copy_object, labels_of, name_of
 from cluster.machinery.status_errors import Forbidden
 from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
+from federation.applications.command.options import Options
 from federation.errors import WrongInputError
-from federation.host.protection.options import Options
-from federation.placement.not_propagated import LOCAL
 from federation.placement.policies import EVERYTHING
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests

@@ -4,13 +4,13 @@ import asyncio
 
 import pytest
 
-from cluster.backups.kinds import DRILLS, SCHEDULES
+from cluster.data.kinds import DRILLS, SCHEDULES
+from federation.applications.command.drill_limits import isolation_limits
+from federation.applications.status.preparedness import describe_drill
 from federation.errors import FederateError
-from federation.failover.status.preparedness import describe_drill
 from federation.host.deletions import find_deletion, restore
-from federation.host.protection.drill_limits import isolation_limits
-from federation.migration.recovery.run import adopt
-from federation.migration.recovery.survey import survey
+from federation.recovery.run import adopt
+from federation.recovery.survey import survey
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import NAMES, starting_application

@@ -9,18 +9,18 @@ import pytest
 
 from cluster.acme.conditions import condition_in
 from cluster.api.resources import DEPLOYMENTS, NAMESPACES, NODES, SECRETS
-from cluster.backups.kinds import CLAIMS, SCHEDULES
-from cluster.backups.selection import list_all
 from cluster.client.informer import Informer
 from cluster.client.rest import get_or_none
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import Key, annotations_of, key_of
 from cluster.machinery.status_errors import Forbidden
 from cluster.settings import CONTROL_PLANE_LABEL
 from federation.api.resources import PLACEMENTS, PROPAGATION_POLICIES, PROTECTED_APPLICATIONS
-from federation.failover.applications.placing import DataPlacing
-from federation.failover.applications.reading import read_data_state
+from federation.applications.command.options import Options
+from federation.applications.state.placing import DataPlacing
+from federation.applications.state.reading import read_data_state
 from federation.host.data import operate
-from federation.host.protection.options import Options
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_groups import FRONT, Group, front_end, front_pods, install_in
 from tests.federations.simulated.data_history import CREDENTIALS, SCHEDULE

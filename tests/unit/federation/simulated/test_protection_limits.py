@@ -6,12 +6,12 @@ from dataclasses import replace
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, NODES
-from cluster.backups.kinds import SCHEDULES
-from cluster.fencing import fences
+from cluster.data.kinds import SCHEDULES
+from cluster.data.leases import fences
 from cluster.settings import CONTROL_PLANE_LABEL
 from federation.api.resources import PROPAGATION_POLICIES
+from federation.applications.command.keys.choice import bucket_at
 from federation.errors import FederateError, WrongInputError
-from federation.host.protection.keys.choice import bucket_at
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import CREDENTIALS
 from tests.federations.simulated.data_protection import install, protect, protector

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from cluster.api.resources import PODS
-from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.clock import unix_time
+from cluster.data.kinds import CLAIMS, SCHEDULES
 from federation.errors import FederateError
 from federation.problems.find import CRITICAL
 from tests.fakes.member.controllers import STATEFUL_SETS

@@ -5,11 +5,11 @@ import contextlib
 
 from cluster.api.resources import NAMESPACES, SECRETS
 from cluster.client.rest import ApiClient
-from federation.migration.recovery.forecast import forecast
-from federation.migration.recovery.run import adopt
-from federation.migration.recovery.survey import survey
 from federation.placement.secret_uses import NEEDED_IN
 from federation.placement.tenancy.allowed_clusters import NAMES as ALLOWED
+from federation.recovery.forecast import forecast
+from federation.recovery.run import adopt
+from federation.recovery.survey import survey
 from tests.federations.simulated.objects import Objects
 from tests.federations.simulated.stack import running_stack
 from tests.integration.federation.members import deployment

@@ -10,8 +10,8 @@ from cluster.api import resources
 from cluster.api.resources import DEPLOYMENTS, SECRETS
 from federation.api.resources import CLUSTERS
 from federation.membership.ownership.mark import hold_of
-from federation.migration.recovery.run import Contradiction, adopt, overwrite
-from federation.migration.recovery.survey import Survey, survey
+from federation.recovery.run import Contradiction, adopt, overwrite
+from federation.recovery.survey import Survey, survey
 from tests.federations.simulated.rollout_fleet import NAMES, Fleet, fleet, stage, staged, wait_for, workload
 from tests.long_runs import long_run
 

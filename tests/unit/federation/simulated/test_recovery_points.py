@@ -8,18 +8,18 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import NAMESPACES, SECRETS
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.standby import provision
-from cluster.backups.standby.series import LOCAL_TIME
-from cluster.backups.standby.storage import StandbyStorage
 from cluster.clock import unix_time, utc_now
+from cluster.data.kinds import CLAIMS
+from cluster.data.standbys import provision
+from cluster.data.standbys.series import LOCAL_TIME
+from cluster.data.standbys.storage import StandbyStorage
 from cluster.machinery.objects import Key, name_of
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.resources import DATA_OPERATIONS
+from federation.applications.decisions.points import all_points
+from federation.applications.standby import recovery_points
+from federation.applications.status.points import restore_plan
 from federation.errors import WrongInputError
-from federation.failover.choice.points import all_points
-from federation.failover.standby import recovery_points
-from federation.failover.status.points import restore_plan
 from federation.host.data import chosen_point, read_state
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import claim, deployment, protected, quorum, stateful_set
@@ -308,7 +308,7 @@ async def test_a_preview_has_the_earlier_data_and_ends_by_itself(app, status):
     before, at = app.east.volume, ago(30)
     assert {point.source for point in all_points(await state_of(app))} == {"Copy", "Backup"}
 
-    with mock.patch("federation.failover.operations.previews.as_message", side_effect=str) as messages:
+    with mock.patch("federation.applications.operations.previews.as_message", side_effect=str) as messages:
         operation = await app.operate("Preview", at=at, keepSeconds=60)
 
     namespace = operation["status"]["preview"]["namespace"]

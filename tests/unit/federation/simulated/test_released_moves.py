@@ -13,13 +13,13 @@ import pytest
 import pytest_asyncio
 
 from cluster.api.resources import CONFIG_MAPS, NODES
-from cluster.backups import restic
-from cluster.backups.kinds import SCHEDULES
-from cluster.backups.selection import list_all
+from cluster.data.applications.selection import list_all
+from cluster.data.copies.restic import process as restic
+from cluster.data.kinds import SCHEDULES
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.records.requests import MOVING, STOPPED_IN
 from federation.controllers.placement.volume_finder import VolumeFinder
 from federation.errors import FederateError
-from federation.failover.records.requests import MOVING, STOPPED_IN
 from tests.federations.simulated.moved_database import OTHER, SETS, Killed, install, running_sites
 from tests.integration.federation.members import get
 from tests.long_runs import long_run
@@ -32,7 +32,7 @@ MODULES = {
     "record": "federation.migration.cutover.record",
     "transfer": "federation.migration.cutover.transfer",
     "objects": "federation.migration.cutover.federated_objects",
-    "restic": "cluster.backups.restic",
+    "restic": "cluster.data.copies.restic.process",
     "rest": "cluster.client.rest",
 }
 

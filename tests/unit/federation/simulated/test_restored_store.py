@@ -3,7 +3,7 @@
 import asyncio
 
 from cluster.api.resources import CONFIG_MAPS
-from federation.placement.not_propagated import LOCAL
+from cluster.data.applications.carrying.table import LOCAL
 from tests.federations.simulated.stack import running_stack
 from tests.federations.simulated.staged_application import put
 

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.api import resources
-from cluster.backups.kinds import RESTORES, SET_ASIDE_BY, definitions
 from cluster.client.rest import ApiClient
+from cluster.data.kinds import RESTORES, SET_ASIDE_BY, definitions
 from federation.api.resources import DATA_OPERATIONS
-from federation.failover.members.restores import FAILOVER
+from federation.applications.members.restores import FAILOVER
 from federation.host.fleet import Fleet
 from federation.host.retained import choose_all, delete_retained, list_retained
 from federation.membership.retention.marks import REASON, RETAINED, is_managed, is_retained

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.api import resources
-from cluster.backups.selection import list_all
 from cluster.client.rest import get_or_none
+from cluster.data.applications.selection import list_all
 from cluster.machinery.objects import name_of
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
 from federation.host.fleet import Fleet

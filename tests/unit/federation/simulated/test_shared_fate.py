@@ -6,12 +6,12 @@ import pytest
 
 from cluster.api.ingress_classes import IS_DEFAULT
 from cluster.api.resources import NODES, SERVICES, named
-from cluster.backups.kinds import SCHEDULES
 from cluster.clock import utc_now
+from cluster.data.kinds import SCHEDULES
 from cluster.problems import exit_code
 from federation.api.resources import PROTECTED_APPLICATIONS
+from federation.applications.members import addresses
 from federation.errors import WrongInputError
-from federation.failover.members import addresses
 from federation.host.acknowledge import acknowledge
 from tests.federations.simulated.data_applications import ingress, stateful_set
 from tests.federations.simulated.data_network import ZONE

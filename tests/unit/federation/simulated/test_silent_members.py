@@ -7,10 +7,10 @@ import msgspec
 import pytest
 
 from cluster.api.resources import SECRETS, named
-from cluster.backups.volumes import Volumes
 from cluster.client.kubeconfig import ClientConfig
 from cluster.clock import utc_now
-from cluster.fencing import maintenance
+from cluster.data.copies.restic.volumes import Volumes
+from cluster.data.leases import maintenance
 from cluster.pki.authority import make_authority
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS

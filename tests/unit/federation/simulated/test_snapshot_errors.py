@@ -5,9 +5,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cluster.backups.errors import BackupError
-from cluster.backups.instant.reading import _clone, _snapshot
 from cluster.clock import monotonic
+from cluster.data.copies.instant.reading import _clone, _snapshot
+from cluster.data.errors import BackupError
 
 CLAIM = {
     "metadata": {"name": "data"},

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from cluster.api.resources import NAMESPACES, PODS
-from cluster.backups.kinds import CLAIMS, EXCLUDE
 from cluster.clock import utc_now
+from cluster.data.kinds import CLAIMS, EXCLUDE
 from cluster.machinery.objects import Key, name_of
 from cluster.machinery.timestamps import format_time
 from federation.errors import FederateError

@@ -8,19 +8,19 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import NAMESPACES, PODS, SECRETS
-from cluster.backups.errors import BackupError
-from cluster.backups.instant.copies import InstantCopies
-from cluster.backups.instant.relay import Relay
-from cluster.backups.kinds import CLAIMS, RESTORES, SCHEDULES
-from cluster.backups.standby import provision
-from cluster.backups.standby.record import STANDBY, decode_copy
-from cluster.backups.standby.storage import clone_copy
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.data.copies.instant.copies import InstantCopies
+from cluster.data.copies.instant.relay import Relay
+from cluster.data.errors import BackupError
+from cluster.data.kinds import CLAIMS, RESTORES, SCHEDULES, STANDBY
+from cluster.data.standbys import provision
+from cluster.data.standbys.record import decode_copy
+from cluster.data.standbys.storage import clone_copy
 from cluster.machinery.objects import labels_of, name_of
 from cluster.machinery.timestamps import format_time
 from federation.api.resources import PROTECTED_APPLICATIONS
-from federation.failover.standby import updates
+from federation.applications.standby import updates
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import claim, database, deployment, protected, stateful_set
 from tests.federations.simulated.data_history import MOVED

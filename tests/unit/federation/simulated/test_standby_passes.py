@@ -6,11 +6,11 @@ from unittest import mock
 
 import pytest
 
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.standby.passes import stretched
 from cluster.clock import monotonic
+from cluster.data.copies.passes import stretched
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.status_errors import ServiceUnavailable
-from federation.host.protection.options import Options
+from federation.applications.command.options import Options
 from tests.federations.simulated.data_applications import quorum, stateful_set, with_instant_copies
 from tests.federations.simulated.data_copies import Kubelets
 from tests.federations.simulated.data_groups import Group, front_end, install_in

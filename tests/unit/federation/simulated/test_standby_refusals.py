@@ -5,14 +5,14 @@ import asyncio
 import pytest
 
 from cluster.api.resources import DEPLOYMENTS, SERVICES, Resource
-from cluster.backups.kinds import DEFINITIONS
+from cluster.data.applications.carrying.table import LOCAL
+from cluster.data.kinds import DEFINITIONS
 from cluster.machinery.objects import copy_object
+from federation.applications.command.options import Options
+from federation.applications.dry_runs.prerequisites import copy_prerequisites
+from federation.applications.members.access import ADMISSION_KINDS
 from federation.errors import FederateError
-from federation.failover.dry_runs.prerequisites import copy_prerequisites
-from federation.failover.members.access import ADMISSION_KINDS
-from federation.host.protection.options import Options
 from federation.migration.promote import Refused
-from federation.placement.not_propagated import LOCAL
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_groups import FRONT, Group, install_in

@@ -9,7 +9,7 @@ from cluster.api import resources
 from cluster.clock import utc_now
 from federation.api.refs import Ref
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
-from federation.migration.rebalance import rebalance
+from federation.host.rebalance import rebalance
 from federation.problems.find import Observed, find_problems
 from tests.federations.simulated.placement import (
     Federation,

@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.api import resources
-from federation.failover.records.requests import STOPPED_IN
+from federation.api.records.requests import STOPPED_IN
 from tests.fakes.member.peculiarities import Peculiarities
 from tests.federations.simulated.settling import settle
 from tests.federations.simulated.stack import running_federation

@@ -11,10 +11,10 @@ import pytest
 
 from cluster.api import resources
 from cluster.apiserver.webhooks.client import Address, CallError, WebhookClient
-from cluster.backups.sftp import DirectoryServer
 from cluster.client import rest, server_pool
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.pod_exec import exit_code_of
+from cluster.data.copies.restic.sftp import DirectoryServer
 from cluster.kubelet.server.spdy import SpdyClient
 from cluster.kubelet.server.spdy_status import CUT_OFF, CUT_OFF_MESSAGE
 from cluster.machinery.status_errors import ApiError

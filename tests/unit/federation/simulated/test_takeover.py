@@ -9,28 +9,27 @@ import pytest
 
 from cluster.api.pod_security import level_of
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, SECRETS, SERVICE_ACCOUNTS, Resource, named
-from cluster.backups.carrying import rules
-from cluster.backups.carrying.table import Way
-from cluster.backups.claims import set_contents
-from cluster.backups.history.contents import Contents, contents_of
-from cluster.backups.hooks import annotation
-from cluster.backups.kinds import CLAIMS, CONTENTS, DEFINITIONS, RESTORES
-from cluster.backups.objects import HELM_NAME, HELM_NAMESPACE, RBAC
-from cluster.backups.selection import list_all
 from cluster.client.rest import get_or_none
+from cluster.data.applications.carrying import rules
+from cluster.data.applications.carrying.table import LOCAL, RBAC, Way
+from cluster.data.applications.changes.claims import set_contents
+from cluster.data.applications.contents import Contents, contents_of
+from cluster.data.applications.hooks import annotation
+from cluster.data.applications.objects import HELM_NAME, HELM_NAMESPACE
+from cluster.data.applications.selection import list_all
+from cluster.data.kinds import CLAIMS, CONTENTS, DEFINITIONS, RESTORES
 from cluster.machinery.objects import annotations_of, copy_object, labels_of, name_of
 from federation.api.refs import ref_of
 from federation.api.resources import PROPAGATION_POLICIES
+from federation.applications.command.authors import Authors
+from federation.applications.command.options import Options
+from federation.applications.decisions.troubles import with_troubles
 from federation.errors import FederateError, WrongInputError
-from federation.failover.choice.troubles import with_troubles
 from federation.host.deletions import find_deletion, restore
-from federation.host.protection.authors import Authors
-from federation.host.protection.options import Options
 from federation.membership.retention.marks import is_managed
 from federation.migration import promote
 from federation.migration.pinned_policies import pin, selector_for
 from federation.migration.progress import read_placement
-from federation.placement.not_propagated import LOCAL
 from tests.fakes import virtual_time
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations import carried_objects
@@ -415,7 +414,7 @@ async def test_no_status_during_a_takeover_finds_fault_with_a_healthy_applicatio
 
     files = manifests.with_instant_copies(manifests.claim("files"))
     await install(sites.history, [files, manifests.deployment("web", claims=["files"])])
-    with mock.patch("federation.failover.controller.decision.with_troubles", noting_reasons):
+    with mock.patch("federation.applications.controller.decision.with_troubles", noting_reasons):
         await protect(sites.history, drills=False)
     assert "NoBackup" in reasons
     assert reasons & {"ApplicationDown", "NotReady", "RunsInStandby"} == set()

@@ -10,9 +10,9 @@ from cluster.acme.tls_secrets import RENEWAL_TIME
 from cluster.api import resources
 from cluster.api.acme.names import MANAGED
 from cluster.api.resources import NAMESPACES, SECRETS
-from cluster.backups.kinds import SCHEDULES, SESSION
 from cluster.client.rest import ApiClient
 from cluster.clock import unix_time
+from cluster.data.kinds import SCHEDULES, SESSION
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.controllers.certificates.certified_hosts import CertifiedHosts
@@ -20,10 +20,10 @@ from federation.host.fleet import Fleet
 from federation.host.lifecycle.guard_checks import guard_warnings
 from federation.membership.leave import expel
 from federation.migration.exposure import list_exposed, renew_certificates
-from federation.migration.recovery.privileges import privileged_adoptions
-from federation.migration.recovery.survey import survey
 from federation.placement.secret_uses import NEEDED_IN
 from federation.placement.tenancy.allowed_clusters import NAMES as ALLOWED
+from federation.recovery.privileges import privileged_adoptions
+from federation.recovery.survey import survey
 from tests.fakes.certificate_objects import secure_ingress
 from tests.federations.simulated.objects import Objects
 from tests.federations.simulated.placement import namespace, only, policy

@@ -10,17 +10,17 @@ import pytest
 
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, NODES, PODS, SECRETS
 from cluster.apiserver.admission.plugin import Plugin
-from cluster.backups.claims import VOLUMES
-from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.client.rest import get_or_none
 from cluster.clock import utc_now
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.status_errors import Conflict, Forbidden
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import DATA_OPERATIONS, PROPAGATION_POLICIES
 from federation.apiserver.admission.kept_deletions import KeptDeletions
+from federation.applications.operations.deletions.restoring import Restoring
 from federation.errors import FederateError
-from federation.failover.deletions.restoring import Restoring
 from federation.host.deletions import discard, find_deletion, list_deletions, restore, summary_of
 from federation.host.retained import choose_all, delete_retained
 from federation.placement.tenancy.author_rights import AUTHORIZED

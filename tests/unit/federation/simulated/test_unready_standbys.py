@@ -2,7 +2,7 @@
 
 from unittest import mock
 
-from cluster.backups.kinds import SCHEDULES
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import name_of
 from federation.membership.turns import Phase, turn_of
 from tests.federations.simulated import data_applications as manifests

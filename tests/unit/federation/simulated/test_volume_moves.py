@@ -13,15 +13,15 @@ import pytest_asyncio
 import yaml
 
 from cluster.api.resources import LEASES, NAMESPACES, NODES, PODS, named
-from cluster.backups.claims import VOLUMES
-from cluster.backups.errors import BackupError
-from cluster.backups.history.contents import WHOLE, contents_of, is_retained
-from cluster.backups.instant.conversion import REPLACED_CLASS
-from cluster.backups.kinds import CLAIMS, SESSION
-from cluster.backups.moving import as_moved
-from cluster.backups.selection import list_all
-from cluster.backups.workloads import mounted_claims
 from cluster.client.informer import Informer
+from cluster.data.applications.changes.claims import VOLUMES
+from cluster.data.applications.contents import WHOLE, contents_of, is_retained
+from cluster.data.applications.conversion import REPLACED_CLASS
+from cluster.data.applications.moving import as_moved
+from cluster.data.applications.selection import list_all
+from cluster.data.applications.workloads import mounted_claims
+from cluster.data.errors import BackupError
+from cluster.data.kinds import CLAIMS, SESSION
 from cluster.machinery.objects import Key, annotations_of, is_ready, labels_of, name_of
 from provisioner.operations.volume_moves import record, switch
 from provisioner.operations.volume_moves.hold import BINDINGS, POLICIES

@@ -9,20 +9,20 @@ import msgspec
 import pytest
 
 from cluster.api.resources import SECRETS
-from cluster.backups.history.contents import contents_of
-from cluster.backups.instant.copies import Listing, Unavailable
-from cluster.backups.instant.relay import Relay
-from cluster.backups.kinds import SCHEDULES
-from cluster.backups.standby.record import StandbyCopy, decode_copy
 from cluster.client.informer import Informer
 from cluster.clock import monotonic, utc_now
+from cluster.data.applications.contents import contents_of
+from cluster.data.copies.instant.copies import Listing, Unavailable
+from cluster.data.copies.instant.relay import Relay
+from cluster.data.kinds import SCHEDULES
+from cluster.data.standbys.record import StandbyCopy, decode_copy
 from cluster.machinery.objects import Key
+from federation.api.records.state import DataState
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLICIES
+from federation.applications.decisions.places import MAX_WAIT
+from federation.applications.standby.updates import WarmStandbys
+from federation.applications.status.summary import data_summary
 from federation.errors import FederateError
-from federation.failover.choice.places import MAX_WAIT
-from federation.failover.records.state import DataState
-from federation.failover.standby.updates import WarmStandbys
-from federation.failover.status.summary import data_summary
 from federation.host.deletions import discard, find_deletion
 from tests.federations.simulated.data_history import MOVED, POLICY, SCHEDULE, application, running_application
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE

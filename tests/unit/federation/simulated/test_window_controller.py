@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, NODES, PODS, SECRETS, named
 from cluster.client.rest import ApiClient
 from cluster.clock import unix_time, utc_now
-from cluster.fencing import maintenance as announcements
+from cluster.data.leases import maintenance as announcements
 from cluster.host_maintenance.channels import NodeChannel
 from cluster.machinery.objects import name_of
 from cluster.machinery.status_errors import Forbidden

@@ -1,0 +1,41 @@
+"""Choose the node that receives a group's copies. Pure."""
+
+from cluster.data.replicas.facts import Facts, NodeFacts
+from cluster.data.replicas.groups import Group
+from cluster.data.standbys.provision import NODE_WAIT_SECONDS
+
+REBUILD_SECONDS = 90.0
+"""How long a silent node keeps its place. If it returns before another replica is complete, it gets that place back."""
+
+
+def choose_target(group: Group, facts: Facts, *, is_urgent: bool) -> str:
+    """
+    Return the node, or "" if none can receive copies now.
+
+    A node that has an earlier copy needs only a difference, so the group waits for it unless it `is_urgent`.
+    """
+    host, others = facts.node(group.node), group.others
+    name = group.replica or next((node for node in others if node in group.given_up), "")
+    keeper = facts.node(name) if name and name not in facts.refusals else None
+
+    def drawbacks(node: NodeFacts) -> tuple[bool, bool]:
+        return node.is_needed_by_api, bool(host.zone) and node.zone == host.zone
+
+    def rank(node: NodeFacts) -> tuple[object, ...]:
+        age = -1 if node.name == name else others.index(node.name) if node.name in others else len(others)
+        return drawbacks(node), age, facts.load.get(node.name, 0), node.name
+
+    if keeper is not None and keeper.is_usable and not any(drawbacks(keeper)) and not facts.obstacle(keeper.name):
+        return keeper.name
+    fallback = keeper.name if keeper is not None and keeper.is_reachable else ""
+    if keeper is not None and keeper.exists and not keeper.is_usable and not (is_urgent or keeper.is_leaving):
+        is_planned = keeper.is_cordoned or keeper.is_shutting_down
+        if keeper.unusable < (NODE_WAIT_SECONDS if is_planned else REBUILD_SECONDS):
+            return fallback
+    usable = [node for node in facts.nodes() if node.is_usable and node.name not in (host.name, *facts.refusals)]
+    ranked = [node.name for node in sorted(usable, key=rank)]
+    if ranked and keeper is not None and keeper.is_leaving:
+        fallback = ""
+    # A copy that the Pods cannot start from still has the data, and a full replica may get space again.
+    last_resort = fallback or next(iter(ranked), name if name and facts.node(name).is_usable else "")
+    return next((node for node in ranked if not facts.obstacle(node)), last_resort)

@@ -1,0 +1,108 @@
+"""The federation's requests to the bucket of one application."""
+
+import logging
+
+from cluster.clock import monotonic
+from cluster.data.leases import trial
+from cluster.data.leases.witness import (
+    LEASE,
+    REVOCATION,
+    REVOKED,
+    TRIAL,
+    TermObjects,
+    new_seal,
+    seal_of,
+    seal_term,
+    term_objects,
+)
+from cluster.data.repositories.bucket import BucketError
+from cluster.machinery.objects import Key
+from federation.api.refs import Ref
+from federation.applications.fencing.caches import Caches, schedule_ref
+from federation.applications.fencing.grants import term_prefix
+from federation.applications.fencing.withdrawal import Withdrawal
+
+log = logging.getLogger(__name__)
+
+
+class TermBucket:
+    """`region` is the one that the server has asked for, or empty."""
+
+    def __init__(self, caches: Caches, schedule: Key, region: str) -> None:
+        self._caches, self._schedule, self.region = caches, schedule, region
+        self.has_temporary_keys = False
+
+    async def is_revoked(self, term: str) -> bool:
+        """Read the revocation, and learn the region. Raises BucketError."""
+        self.region = (await trial.with_region(self._objects(term, ""))).region
+        return await self._request(term, "GET", REVOCATION) is not None
+
+    async def lease(self, term: str) -> bytes | None:
+        """Return the lease object. Raises BucketError."""
+        return await self._request(term, "GET", LEASE)
+
+    async def seal(self, term: str) -> str:
+        """Identify the seal that the bucket has. Raises BucketError."""
+        return seal_of(await self._request(seal_term(term), "GET", REVOCATION))
+
+    async def write_seal(self, term: str) -> str:
+        """Write a new seal, and identify it. Raises BucketError."""
+        content = new_seal(term)
+        await self._request(seal_term(term), "PUT", REVOCATION, content)
+        stored = await self._request(seal_term(term), "GET", REVOCATION)
+        if stored is None or not stored.startswith(content):
+            raise BucketError("the bucket did not return the seal that was just written")
+        return seal_of(stored)
+
+    async def write_trial(self, term: str) -> None:
+        """Write one trial object. Raises BucketError."""
+        await self._request(term, "PUT", TRIAL, b"trial\n")
+
+    async def try_writes(self, term: str) -> None:
+        """Write trial objects. Raises BucketError."""
+        await trial.try_as_federation(self._objects(term, self.region))
+
+    async def revoke_and_read(self, term: str, withdrawal: Withdrawal, *, revokes: bool, is_current: bool) -> None:
+        """
+        Write the revocation if `revokes` is set, and then tell the withdrawal what the bucket has.
+
+        The seal belongs to the term that `is_current`. Overwriting it ends the right to regain a lease in any term.
+        """
+        error = None
+        try:
+            if revokes and not withdrawal.is_revoked:
+                for name in (*([seal_term(term)] if is_current else []), term):
+                    await self._request(name, "PUT", REVOCATION, REVOKED)
+                withdrawal.revoked_at = monotonic()
+                log.info("revoked the term %s of %s", term, self._schedule)
+        except BucketError as failure:
+            error = failure  # the time without a write counts nevertheless
+        try:
+            await self._read(term, withdrawal)
+        except BucketError as failure:
+            error = error or failure
+        withdrawal.error, self.region = str(error or ""), (error and error.region) or self.region
+
+    async def _read(self, term: str, withdrawal: Withdrawal) -> None:
+        requested, content = monotonic(), await self.lease(term)
+        withdrawal.record_lease(content, requested, monotonic())
+        if withdrawal.is_revoked:
+            requested, revocation = monotonic(), await self._request(term, "GET", REVOCATION)
+            withdrawal.record_revocation(revocation, requested, monotonic())
+        elif content is None:
+            await self._request(term, "PUT", LEASE, b"unused\n")
+
+    async def _request(self, term: str, method: str, name: str, body: bytes = b"") -> bytes | None:
+        return await trial.request(self._objects(term, self.region), method, name, body)
+
+    def _objects(self, term: str, region: str) -> TermObjects:
+        schedule = self._caches.template(schedule_ref(self._schedule))
+        if schedule is None or not term.startswith(term_prefix(schedule)):
+            raise BucketError("the repository has changed")
+        namespace, repository = self._schedule.namespace, schedule["spec"]["repository"]
+        secret = self._caches.template(Ref("", "Secret", namespace, repository.get("secretName") or ""))
+        if secret is None:
+            raise BucketError(f"the federation has no Secret {repository.get('secretName')}")
+        objects = term_objects(repository["url"], secret, namespace, term, region)
+        self.has_temporary_keys = "AWS_SESSION_TOKEN" in objects.bucket.variables
+        return objects

@@ -1,0 +1,295 @@
+"""
+What the federation records about deletions that can be undone, in Secrets of federation-system. Pure.
+
+The API server writes an Entry for each deleted object. Entries that belong together are a Deletion, which is derived
+and not stored. An Ending says that one is restored or discarded.
+See federation/decisions/0049-undoing-deletions.md.
+"""
+
+import base64
+import dataclasses
+import datetime as dt
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from enum import StrEnum
+from typing import Annotated
+
+import msgspec
+
+from cluster.api.resources import Resource
+from cluster.data.kinds import KEYED_KINDS
+from cluster.earlier_releases import for_releases_until
+from cluster.machinery.objects import Object, annotations_of, labels_of
+from cluster.machinery.timestamps import parse_time
+from cluster.wording import pluralize
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.refs import Ref, group_of
+from federation.api.stored import Stored
+from federation.membership.retention.kept_objects import KEEPS_VOLUMES, packed
+from federation.placement.volumes.patterns import as_pattern, matches
+
+DELETED_FROM = "federation.hanse.io/deleted-from"
+"""Label of the Secrets of entries and endings: the namespace."""
+TOGETHER = dt.timedelta(minutes=10)
+"""Objects that are deleted within this time of each other are one deletion."""
+_ENTRY = "federation.hanse.io/deleted-object"
+_ENDING_TYPE = "federation.hanse.io/deletion"
+
+
+class Role(StrEnum):
+    OTHER = "Other"
+    """It is kept only as a part of a deletion that has one of the other roles."""
+    DATA = "Data"
+    """It is or may have a claim, or its namespace was being deleted."""
+    PASSWORD = "Password"  # noqa: S105 - the role of the repository's Secret
+    PROTECTION = "Protection"
+    """A policy, a BackupSchedule or the Namespace."""
+
+
+class Application(Stored, frozen=True):
+    """A protected application of the namespace at the time of a deletion."""
+
+    schedule: str
+    keep_seconds: int
+    secret: str = ""
+    cluster: str = ""
+    """The cluster with the data."""
+    origin: str = ""
+    standby: str = ""
+    claims: tuple[str, ...] = ()
+    generation: int = 0
+    spawned_claims: tuple[str, ...] = ()
+    """Those that its programs have added. No object that a restore creates names them."""
+
+
+class Entry(Stored, frozen=True):
+    uid: str
+    """The object's UID. A ClusterPropagationPolicy has an entry for each namespace, with a suffix."""
+    api_version: str
+    kind: str
+    plural: str
+    name: str
+    namespace: str
+    namespace_uid: str
+    time: str
+    role: Role
+    user: str = ""
+    is_namespaced: bool = True
+    applications: tuple[Application, ...] = ()
+    destroys: tuple[str, ...] = ()
+    """Patterns of the claims that are deleted with it."""
+    needs: tuple[str, ...] = ()
+    """The entries of the policies, schedules and passwords that were already missing."""
+
+    @property
+    def ref(self) -> Ref:
+        return Ref(group_of(self.api_version), self.kind, self.namespace * self.is_namespaced, self.name)
+
+    @property
+    def title(self) -> str:
+        return f"{self.kind} {self.name}"
+
+    @property
+    def is_kept_in_members(self) -> bool:
+        """Whether the members keep what its template lacks: volumes, or the keys that a program has written."""
+        return self.role != Role.OTHER or (self.api_version == "v1" and self.kind in KEYED_KINDS)
+
+    @property
+    def deletion_name(self) -> str:
+        """The name of a deletion that begins with this entry."""
+        return f"{self.namespace}-{self.uid[:8]}"
+
+    @property
+    def resource(self) -> Resource:
+        return Resource(self.ref.group, self.api_version.rpartition("/")[2], self.plural, self.kind, self.is_namespaced)
+
+    @property
+    def expires(self) -> dt.datetime:
+        seconds = max(application.keep_seconds for application in self.applications)
+        return parse_time(self.time) + dt.timedelta(seconds=seconds)
+
+
+class Phase(StrEnum):
+    BEGUN = "Waiting"
+    RESTORED = "Restored"
+    DISCARDING = "Discarding"
+    FAILED = "Failed"
+    """The deletion is still kept."""
+    # The stages of a restore that had no DataOperation.
+    VOLUMES = for_releases_until("0.4.0")("Volumes")
+    OBJECTS = for_releases_until("0.4.0")("Objects")
+    DATA = for_releases_until("0.4.0")("Data")
+
+
+class Ending(Stored, frozen=True):
+    """A restore and a discard each write this record first, so they exclude each other."""
+
+    name: str
+    namespace: str
+    time: str
+    discards: bool = False
+    operation: str = ""
+    """The DataOperation in federation-system that restores the deletion."""
+    phase: Phase = msgspec.field(default=Phase.BEGUN, name="stage")
+    entries: tuple[str, ...] = ()
+    """Set once all objects are deleted, so that the deletion keeps its entries whatever happens afterwards."""
+    applications: tuple[Application, ...] = ()
+    message: str = ""
+    """That of the operation, or the members that have yet to be cleaned."""
+    cleaned: tuple[str, ...] = ()
+    """The members that keep nothing for it any more."""
+    end_time: str = ""
+    cluster: str = ""
+    force: bool = False
+    """As in the operation's spec. With either, the restore does not insist on the kept volumes."""
+    notes: Annotated[tuple[str, ...], for_releases_until("0.4.0")] = ()
+    refusals: Annotated[tuple[str, ...], for_releases_until("0.4.0")] = ()
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the deletion can no longer be undone."""
+        return self.discards or self.phase == Phase.RESTORED
+
+    @property
+    def is_restoring(self) -> bool:
+        return not self.is_over and self.phase != Phase.FAILED
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Deletion:
+    name: str
+    entries: tuple[Entry, ...]
+    """The oldest first."""
+    expires: dt.datetime
+    ending: Ending | None = None
+
+    @property
+    def main(self) -> Entry:
+        """The entry that stands for all."""
+        named = [entry for entry in self.entries if entry.role != Role.OTHER] or self.entries
+        return min(named, key=lambda entry: (entry.kind != "Namespace", entry.role != Role.DATA))
+
+    @property
+    def namespace(self) -> str:
+        return self.entries[0].namespace
+
+    @property
+    def is_kept(self) -> bool:
+        return self.ending is None or not self.ending.is_over
+
+    @property
+    def applications(self) -> tuple[Application, ...]:
+        """Each as it was before the first entry, or after a failover that came between the entries."""
+        found: dict[str, Application] = {}
+        for application in (each for entry in self.entries if entry.role != Role.OTHER for each in entry.applications):
+            known = found.setdefault(application.schedule, application)
+            if application.cluster and (not known.cluster or application.origin != known.origin):
+                found[application.schedule] = application
+        return tuple(found.values())
+
+    def left_claims(self, application: Application) -> set[str]:
+        """Return the claims that no failover or move takes along before the deletion is undone."""
+        sets = [entry.name for entry in self.entries if entry.kind == "StatefulSet" and entry.role == Role.DATA]
+        destroyed = [pattern for entry in self.entries for pattern in entry.destroys]
+        return {
+            claim
+            for claim in application.claims
+            if matches(claim, destroyed) or any(as_pattern(claim).endswith(f"-{name}-*") for name in sets)
+        }
+
+    @property
+    def what(self) -> str:
+        """Completes "The deletion of"."""
+        main, others = self.main, len(self.entries) - 1
+        if main.kind == "Namespace":
+            return f"namespace {main.name} with {pluralize(others, 'object')}"
+        more = f" and {pluralize(others, 'other object')}" if others else ""
+        return f"{main.title}{more} in namespace {main.namespace}"
+
+
+def entry_secret(entry: Entry, obj: Object) -> Object:
+    labels = {DELETED_FROM: entry.namespace, **({KEEPS_VOLUMES: "true"} if entry.is_kept_in_members else {})}
+    secret = packed(entry.uid, obj, labels)
+    secret["metadata"]["annotations"] = {_ENTRY: msgspec.json.encode(entry).decode()}
+    return secret
+
+
+def entry_of(secret: Object) -> Entry | None:
+    text = annotations_of(secret).get(_ENTRY) if DELETED_FROM in labels_of(secret) else None
+    return msgspec.json.decode(text, type=Entry) if text else None
+
+
+def ending_name(deletion: str) -> str:
+    return f"deletion-{deletion}"
+
+
+def ending_secret(ending: Ending, stored: Object | None = None) -> Object:
+    """Return the Secret. With `stored`, it updates only that version."""
+    labels = {DELETED_FROM: ending.namespace}
+    metadata = {"name": ending_name(ending.name), "namespace": SYSTEM_NAMESPACE, "labels": labels}
+    data = {"request": base64.b64encode(msgspec.json.encode(ending)).decode()}
+    head = {"apiVersion": "v1", "kind": "Secret", "metadata": stored["metadata"] if stored else metadata}
+    return {**head, "type": _ENDING_TYPE, "data": data}
+
+
+def ending_of(secret: Object) -> Ending | None:
+    if secret.get("type") != _ENDING_TYPE:
+        return None
+    return msgspec.json.decode(base64.b64decode(secret["data"]["request"]), type=Ending)
+
+
+def deletions_in(secrets: Iterable[Object]) -> list[Deletion]:
+    """Return the deletions that the Secrets of federation-system record, the oldest first."""
+    secrets = list(secrets)
+    endings = {ending.name: ending for ending in filter(None, map(ending_of, secrets))}
+    owners = {uid: ending.name for ending in endings.values() for uid in ending.entries}
+    groups: dict[str, list[Entry]] = defaultdict(list)
+    free: dict[str, list[Entry]] = defaultdict(list)
+    for entry in sorted(
+        filter(None, map(entry_of, secrets)), key=lambda entry: (entry.time, entry.kind != "Namespace")
+    ):
+        (groups[owners[entry.uid]] if entry.uid in owners else free[entry.namespace_uid]).append(entry)
+    for entries in free.values():
+        groups.update(_grouped(entries, endings.keys() - set(owners.values())))
+    # A password that was deleted first must last as long as the data that needs it.
+    needed: dict[str, dt.datetime] = {}
+    for entry in (entry for entries in groups.values() for entry in entries):
+        needed |= {uid: max(entry.expires, needed.get(uid, entry.expires)) for uid in entry.needs}
+
+    def expiry(entries: Sequence[Entry]) -> dt.datetime:
+        return max(max(entry.expires, needed.get(entry.uid, entry.expires)) for entry in entries)
+
+    found = [Deletion(name, tuple(entries), expiry(entries), endings.get(name)) for name, entries in groups.items()]
+    return sorted(found, key=lambda deletion: deletion.main.time)
+
+
+def _grouped(entries: Sequence[Entry], fixed_names: Collection[str]) -> Iterator[tuple[str, list[Entry]]]:
+    """Yield each deletion's name and entries. An object's second deletion begins another: it may have been empty."""
+    groups: list[list[Entry]] = []
+    refs: set[Ref] = set()
+    for entry in (entry for entry in entries if entry.role != Role.OTHER):
+        is_ending = bool(groups) and Ref("", "Namespace", "", entry.namespace) in refs
+        if not is_ending and (not groups or entry.ref in refs or _apart(groups[-1][-1], entry) > TOGETHER):
+            groups.append([])
+            refs = set()
+        groups[-1].append(entry)
+        refs.add(entry.ref)
+    others: list[list[Entry]] = [[] for _ in groups]
+    for entry in (entry for entry in entries if entry.role == Role.OTHER and groups):
+        distances = [_distance(entry, group) for group in groups]
+        if min(distances) <= TOGETHER:
+            others[distances.index(min(distances))].append(entry)
+    for group, more in zip(groups, others, strict=True):
+        # An entry that arrives later can have an earlier time, and must not rename a deletion that has an ending.
+        names = [entry.deletion_name for entry in group]
+        name = next((name for name in names if name in fixed_names), names[0])
+        yield name, sorted((*group, *more), key=lambda entry: entry.time)
+
+
+def _apart(one: Entry, other: Entry) -> dt.timedelta:
+    return abs(parse_time(one.time) - parse_time(other.time))
+
+
+def _distance(entry: Entry, group: Sequence[Entry]) -> dt.timedelta:
+    is_within = group[0].time <= entry.time <= group[-1].time
+    return dt.timedelta() if is_within else min(_apart(entry, group[0]), _apart(entry, group[-1]))
