@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
-from cluster.version import VERSION
+from cluster.version import VERSION, version_numbers
 
 Content = dict[str, Any]
 Parsed = TypeVar("Parsed")
@@ -221,7 +221,7 @@ def parsed(format_: Format, reported: Any, location: str, parse: Callable[[Conte
         return parse(content)
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         writer = str(reported.get("hanse") or "")
-        if _numbers(writer) > _numbers(VERSION):
+        if version_numbers(writer) > version_numbers(VERSION):
             raise NewerFormatError(location, f"Hanse {VERSION} cannot read it ({error})", writer) from error
         raise
 
@@ -272,7 +272,3 @@ def _migrated(format_: Format, number: int, content: Content) -> Content:
     for migrate in format_.migrations[max(number, 1) - 1 :]:
         content = migrate(content)
     return content
-
-
-def _numbers(version: str) -> tuple[int, ...]:
-    return tuple(int(number) for number in re.findall(r"\d+", version)[:3])
