@@ -90,7 +90,8 @@ async def cluster(home: Path) -> AsyncIterator[tuple[Api, Path]]:
     async with serving(store, home, *files, f"--tls-private-key-file={pki}/apiserver.key") as api:
         admin = config(api, pki, "admin", f"{{token: {TOKEN}}}")
         async with ApiClient(load_kubeconfig(admin)) as client:
-            await apply_addons(client, local_cluster("dev", 1, "10.89.0.0/24", "/key"))
+            spec = local_cluster("dev", 1, "10.89.0.0/24", "/key")
+            await apply_addons(client, dataclasses.replace(spec, certificate_renewal="operator"))
             labels = {LABEL: address_label(ADDRESS)}
             node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1", "labels": labels}}
             await client.create(resources.NODES, node)
@@ -207,9 +208,9 @@ async def test_expired_certificates_obtain_only_their_successors_and_wrong_clock
 
     async with cluster(tmp_path) as (api, pki):
         install_node_certificates(pki, 60, age=60)
-        with pytest.raises(Unauthorized):  # the cluster does not have the setting yet
+        with pytest.raises(Unauthorized):  # the cluster has `certificate_renewal: operator`
             await request_with_proof("kubelet-client")
-        spec = dataclasses.replace(local_cluster("dev", 1, "10.89.0.0/24", "/key"), certificate_renewal="cluster")
+        spec = local_cluster("dev", 1, "10.89.0.0/24", "/key")
         async with ApiClient(load_kubeconfig(tmp_path / "admin.conf")) as admin:
             await apply_addons(admin, spec)
         for name in ("kubelet-client", "kube-proxy"):
