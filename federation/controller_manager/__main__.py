@@ -126,7 +126,7 @@ def _provider(options: argparse.Namespace) -> ProviderOptions:
 async def run_controllers(
     client: ApiClient, options: argparse.Namespace, epoch: int | None, outages: Mapping[str, float] | None = None
 ) -> None:
-    """Run all controllers until cancelled. `epoch` identifies this term as leader, if there is an election."""
+    """Convert the store, then run all controllers until cancelled. `epoch` is this term as leader, if elected."""
     # Imported late because only the leader needs these modules.
     from federation.applications.decisions.findings import Installation
     from federation.controller_manager.collect_dependents import DependentCollector
@@ -142,7 +142,9 @@ async def run_controllers(
     from federation.controllers.keep_remedies import ClusterRemedyController
     from federation.controllers.propagation import run_propagation
     from federation.problems.reporter import ProblemReporter, silent_hosts
+    from federation.upgrades.convert import convert_store
 
+    await convert_store(client, epoch)
     members = ClusterStatusController(client, outages=outages)
     hosts = dict(options.other_host)
     addresses = {name: {each for other, each in options.host if other == name} for name, _ in options.host}
