@@ -6,6 +6,7 @@ can be killed. Host actions are recorded in a file, so that the next run sees th
 import asyncio
 import contextlib
 import datetime as dt
+import inspect
 import json
 import os
 import re
@@ -32,6 +33,7 @@ from provisioner.actions.etcd import restore
 from provisioner.actions.nodes import add, begin_change, change_control_plane
 from provisioner.actions.secrets import rotate_key
 from provisioner.actions.status import read
+from provisioner.actions.upgrade import routed_clients, usage
 from provisioner.bundle.model import Bundle
 from provisioner.cli import provision
 from provisioner.execution import execute, failpoints
@@ -223,12 +225,16 @@ async def _quorum(*_: object, **__: object) -> tuple[Quorum, FakeTransport]:
 
 async def _connect(host: HostSpec, _: object) -> FakeTransport:
     transport = FakeTransport(host.name)
-    transport.answers |= {"python3": _facts, "env": _apt, "sh": _script}
+    transport.answers |= {"python3": _python, "env": _apt, "sh": _script}
     transport.answers |= dict.fromkeys(("find", "uname"), lambda *_: CommandResult(0, "", ""))
     return transport
 
 
-def _facts(_: Sequence[str], stdin: bytes) -> CommandResult:
+def _python(argv: Sequence[str], stdin: bytes) -> CommandResult:
+    if usage._POD_THREADS in argv:
+        return CommandResult(0, "1\n", "")
+    if usage._CONNECTIONS in argv or inspect.getsource(routed_clients) in argv:
+        return CommandResult(0, "", "")
     if stdin != FACTS_SCRIPT:
         return CommandResult(127, "", "")
     unit = {"active": "active", "started": "1", "running_inputs": "", "wanted_inputs": ""}
