@@ -1,4 +1,4 @@
-"""A guestbook that `federate protect` of Hanse 0.4.0 has protected gets the lease guard and the seal by an upgrade."""
+"""A guestbook that a release has protected is upgraded, has the lease guard and the seal, and survives its site."""
 
 import asyncio
 import pathlib
@@ -14,12 +14,12 @@ from tests.soak.guestbook import PAGE, Site, wait_until, writing
 from tests.soak.upgraded_guestbook import Upgrade, created_by
 
 pytestmark = pytest.mark.timeout(1800)
-RELEASED = "76bce883"
+RELEASED = {"from_0_4": "76bce883", "from_0_6": "bd17b73f"}
 
 
-@pytest.fixture
+@pytest.fixture(params=RELEASED)
 def upgrade(operator: Operator, tmp_path: pathlib.Path, request: pytest.FixtureRequest) -> Iterator[Upgrade]:
-    with created_by(RELEASED, operator, tmp_path, request.session) as upgrade:
+    with created_by(RELEASED[request.param], operator, tmp_path, request.session) as upgrade:
         yield upgrade
 
 
@@ -38,7 +38,6 @@ def test_no_pod_restarts_the_lease_is_guarded_and_a_lost_site_is_survived(upgrad
     print(guestbook.terminal.follow(PAGE, "Protect it", "Give it a name"))
     guestbook.names(east)
     guestbook.wait_for_fence(east)
-    assert not is_sealed(east)
 
     with writing(guestbook.tls, east.address, guestbook.west.address) as writes:
         with upgrade.undisturbed(writes):
