@@ -1,13 +1,15 @@
-"""Poll until a condition holds or the time is up."""
+"""Poll until a condition holds or the time is up, and wait longer after each failure."""
 
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from typing import TypeVar
 
 from cluster.clock import monotonic
 
 Obstacle = TypeVar("Obstacle")
+_MOST_DOUBLINGS = 64  # a float overflows after about a thousand, which a long outage reaches
 
 
 class Wait:
@@ -56,3 +58,30 @@ class Wait:
 
     def _next_pause(self) -> float:
         return min(0.2 + self.elapsed / 20, 2) if self._interval is None else self._interval
+
+
+def backoff_delay(failures: int, first: float, longest: float) -> float:
+    """Return the delay after consecutive failures: 0 without one, then `first`, which doubles up to `longest`."""
+    return min(first * 2.0 ** min(failures - 1, _MOST_DOUBLINGS), longest) if failures > 0 else 0.0
+
+
+@dataclass(slots=True)
+class Backoff:
+    """Counts the consecutive failures of one task, and gives the delay before its next attempt."""
+
+    first: float
+    longest: float
+    failures: int = 0
+
+    @property
+    def delay(self) -> float:
+        """The delay after the last failure, or 0 if there was none."""
+        return backoff_delay(self.failures, self.first, self.longest)
+
+    def fail(self) -> float:
+        """Count a failure, and return the delay after it."""
+        self.failures += 1
+        return self.delay
+
+    def reset(self) -> None:
+        self.failures = 0

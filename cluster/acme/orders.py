@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass, field, replace
 
+from cluster.waiting import backoff_delay
+
 MAX_BACKOFF = 4 * 3600.0
 FIRST_BACKOFF = 120.0
 """Seconds. Doubling it stays within the five failed validations per hour that Let's Encrypt allows."""
@@ -85,7 +87,7 @@ class Progress:
 
     def failed(self, error: AcmeError, now: float) -> "Progress":
         if error.final or (self.order is not None and now - self.order.started > MAX_ORDER_AGE):
-            delay = min(FIRST_BACKOFF * 2 ** min(self.failures, 20), MAX_BACKOFF)
+            delay = backoff_delay(self.failures + 1, FIRST_BACKOFF, MAX_BACKOFF)
             counted = replace(self, order=None, failures=self.failures + 1, errors=0)
         else:
             delay, counted = retry_delay(self.errors), replace(self, errors=self.errors + 1)
@@ -109,4 +111,4 @@ class Progress:
 
 
 def retry_delay(errors: int) -> float:
-    return min(FIRST_RETRY * 2.0 ** min(errors, 20), MAX_RETRY)
+    return backoff_delay(errors + 1, FIRST_RETRY, MAX_RETRY)

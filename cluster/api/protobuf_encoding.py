@@ -13,6 +13,7 @@ from typing import Any
 import orjson
 
 from cluster.api import resources
+from cluster.durations import go_nanoseconds
 from cluster.machinery import messages, timestamps
 from cluster.machinery.memo import KIB, memoized
 from cluster.machinery.objects import Object
@@ -130,9 +131,7 @@ def _time(text: str) -> bytes:
 
 
 def _duration(text: str) -> bytes:
-    from cluster.api.cel.times import read_duration  # only the metrics API has durations
-
-    return _integer(1, read_duration(text).nanos)
+    return _integer(1, go_nanoseconds(text))
 
 
 _SPECIAL: Mapping[str, _Encode] = {

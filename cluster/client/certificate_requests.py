@@ -15,6 +15,7 @@ from cluster.machinery.objects import Object
 from cluster.pki.authority import make_private_key, private_key_pem
 from cluster.pki.issue import CertificateContent, KeyPair
 from cluster.pki.signing_request import make_signing_request
+from cluster.waiting import Backoff
 
 REQUESTS = resources.named("certificatesigningrequests.certificates.k8s.io")
 ANSWER_SECONDS = 30.0
@@ -65,13 +66,12 @@ async def ask_for_certificate(
 
 
 async def _wait_for_certificate(client: ApiClient, name: str) -> bytes:
-    wait = FIRST_LOOK
+    backoff = Backoff(FIRST_LOOK, LAST_LOOK)
     while True:
-        await asyncio.sleep(wait)
+        await asyncio.sleep(backoff.fail())
         status = (await client.get(REQUESTS, name)).get("status") or {}
         for condition in status.get("conditions") or ():
             if condition.get("type") in ("Denied", "Failed"):
                 raise DeniedError(str(condition.get("message") or condition["type"]))
         if status.get("certificate"):
             return base64.b64decode(status["certificate"])
-        wait = min(2 * wait, LAST_LOOK)

@@ -9,7 +9,6 @@ upstream.
 import argparse
 import contextlib
 import logging
-import re
 import socket
 import sys
 import uuid
@@ -31,16 +30,6 @@ log = logging.getLogger(__name__)
 Checks = Callable[[], Mapping[str, Check]]
 
 LEADING = Gauge("leader_election_master_status", "1 while this instance leads.", ("name",))
-_DURATION = re.compile(r"([0-9.]+)(h|ms|m|s)")
-_UNIT = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
-
-
-def go_duration(text: str) -> float:
-    """Parse a Go duration such as `1m30s` into seconds. Raises ArgumentTypeError."""
-    parts = _DURATION.findall(text)
-    if not parts or "".join(number + unit for number, unit in parts) != text:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a valid duration; expected a value such as 15s or 1m30s")
-    return sum(float(number) * _UNIT[unit] for number, unit in parts)
 
 
 def go_bool(text: str) -> bool:
@@ -75,9 +64,9 @@ def add_component_flags(parser: argparse.ArgumentParser, *, lease: str, port: in
     parser.add_argument("--v", "-v", type=int, default=0, help="log level: 4 or higher for debug")
     elect = parser.add_argument_group("leader election")
     add_bool(elect, "--leader-elect", True, "run only while holding the Lease")
-    elect.add_argument("--leader-elect-lease-duration", type=go_duration, default=15.0)
-    elect.add_argument("--leader-elect-renew-deadline", type=go_duration, default=10.0)
-    elect.add_argument("--leader-elect-retry-period", type=go_duration, default=2.0)
+    elect.add_argument("--leader-elect-lease-duration", type=flag_values.duration, default=15.0)
+    elect.add_argument("--leader-elect-renew-deadline", type=flag_values.duration, default=10.0)
+    elect.add_argument("--leader-elect-retry-period", type=flag_values.duration, default=2.0)
     elect.add_argument("--leader-elect-resource-lock", choices=["leases"], default="leases")
     elect.add_argument("--leader-elect-resource-name", default=lease)
     elect.add_argument("--leader-elect-resource-namespace", default="kube-system")

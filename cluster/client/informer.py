@@ -24,6 +24,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, Gone, TooManyRequests
+from cluster.waiting import backoff_delay
 
 log = logging.getLogger(__name__)
 
@@ -227,7 +228,7 @@ class Informer:
                 log.log(level, "%s: list or watch failed, retrying: %s", self.resource.qualified, error)
                 if error.http_code not in (429, 503, 504):
                     self._advance("")
-            pause = min(FIRST_BACKOFF * 2.0 ** (failures - 1), self._last_backoff)
+            pause = backoff_delay(failures, FIRST_BACKOFF, self._last_backoff)
             pause *= 1 + random.random()  # noqa: S311  (jitter only)
             self._opened = 0.0
             first, returns = min(pause, FIRST_BACKOFF), self._client.returns

@@ -13,6 +13,7 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.waiting import Backoff
 
 log = logging.getLogger(__name__)
 
@@ -73,12 +74,12 @@ class ServedKinds:
             tasks.create_task(self._definitions.run(), name="watch definitions")
             await self._definitions.wait_synced()
             self._refresh_requested.set()
-            recheck: float | None = None
+            recheck = Backoff(_FIRST_RECHECK, _LAST_RECHECK)
             while True:
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(recheck):
+                    async with asyncio.timeout(recheck.delay or None):
                         await self._refresh_requested.wait()
-                        recheck = None
+                        recheck.reset()
                 self._refresh_requested.clear()
                 try:
                     served = await self._served_resources()
@@ -91,7 +92,10 @@ class ServedKinds:
                 self._known.set()
                 # Upstream's API server updates its discovery after the CRD's last event.
                 is_settled = all(self._is_defined(kind) == (kind.plural in served) for kind in self._kinds)
-                recheck = None if is_settled else min(2 * recheck, _LAST_RECHECK) if recheck else _FIRST_RECHECK
+                if is_settled:
+                    recheck.reset()
+                else:
+                    recheck.fail()
 
     def _is_defined(self, kind: Resource) -> bool:
         return self._definitions.get(Key("", kind.qualified)) is not None

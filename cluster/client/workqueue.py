@@ -12,6 +12,7 @@ from typing import Generic, TypeVar
 
 from cluster.clock import monotonic
 from cluster.shares.turns import Turns
+from cluster.waiting import backoff_delay
 
 K = TypeVar("K", bound=Hashable)
 
@@ -86,7 +87,7 @@ class WorkQueue(Generic[K]):
         """Add after this key's backoff, which doubles until `forget`."""
         failures = self._failures.get(key, 0)
         self._failures[key] = failures + 1
-        self.add_after(key, min(self._base_backoff * 2.0 ** min(failures, 40), self._max_backoff))
+        self.add_after(key, backoff_delay(failures + 1, self._base_backoff, self._max_backoff))
 
     def forget(self, key: K) -> None:
         self._failures.pop(key, None)

@@ -12,10 +12,11 @@ from pathlib import Path
 
 from cluster.api import versions
 from cluster.client import progress
-from cluster.client.component import add_bool, add_component_flags, go_duration, parse_flags, run_component
+from cluster.client.component import add_bool, add_component_flags, parse_flags, run_component
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.context import ManagerSettings
 from cluster.controller_manager.object_series import PATH, ObjectSeries
+from cluster.process.flag_values import duration
 from cluster.settings import (
     ADDONS_VARIABLE,
     CONTROLLER_MANAGER_PORT,
@@ -46,24 +47,24 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--service-cluster-ip-range", default=SERVICE_CIDR, help="CIDR for Service cluster IPs")
     parser.add_argument("--cluster-name", default="kubernetes")
     parser.add_argument("--service-account-private-key-file", type=Path)
-    parser.add_argument("--legacy-service-account-token-clean-up-period", type=go_duration, default=365 * 86400.0)
+    parser.add_argument("--legacy-service-account-token-clean-up-period", type=duration, default=365 * 86400.0)
     parser.add_argument("--root-ca-file", type=Path, help="CA bundle that Pods use to verify the API server")
     parser.add_argument("--cluster-signing-cert-file", type=Path)
     parser.add_argument("--cluster-signing-key-file", type=Path)
-    parser.add_argument("--cluster-signing-duration", type=go_duration, default=90 * 86400.0)
+    parser.add_argument("--cluster-signing-duration", type=duration, default=90 * 86400.0)
     parser.add_argument("--requestheader-client-ca-file", type=Path)
     add_bool(parser, "--use-service-account-credentials", False, "use a separate ServiceAccount per controller")
-    parser.add_argument("--node-monitor-period", type=go_duration, default=5.0)
-    parser.add_argument("--node-monitor-grace-period", type=go_duration, default=50.0)
-    parser.add_argument("--node-startup-grace-period", type=go_duration, default=60.0)
+    parser.add_argument("--node-monitor-period", type=duration, default=5.0)
+    parser.add_argument("--node-monitor-grace-period", type=duration, default=50.0)
+    parser.add_argument("--node-startup-grace-period", type=duration, default=60.0)
     parser.add_argument("--node-eviction-rate", type=float, default=0.1, help="Nodes per second")
     parser.add_argument("--terminated-pod-gc-threshold", type=int, default=12500)
     autoscaler = "--horizontal-pod-autoscaler-"
-    parser.add_argument(f"{autoscaler}sync-period", type=go_duration, default=15.0)
-    parser.add_argument(f"{autoscaler}downscale-stabilization", type=go_duration, default=300.0)
+    parser.add_argument(f"{autoscaler}sync-period", type=duration, default=15.0)
+    parser.add_argument(f"{autoscaler}downscale-stabilization", type=duration, default=300.0)
     parser.add_argument(f"{autoscaler}tolerance", type=float, default=0.1, help="tolerated deviation from the target")
-    parser.add_argument(f"{autoscaler}cpu-initialization-period", type=go_duration, default=300.0)
-    parser.add_argument(f"{autoscaler}initial-readiness-delay", type=go_duration, default=30.0)
+    parser.add_argument(f"{autoscaler}cpu-initialization-period", type=duration, default=300.0)
+    parser.add_argument(f"{autoscaler}initial-readiness-delay", type=duration, default=30.0)
     parser.add_argument(
         "--addons-dir",
         type=Path,

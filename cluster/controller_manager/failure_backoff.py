@@ -7,10 +7,12 @@ Source of the contract: client-go, util/flowcontrol/backoff.go.
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 
+from cluster.waiting import backoff_delay
+
 
 @dataclass(slots=True)
 class _Wait:
-    seconds: float
+    failures: int
     since: float
 
 
@@ -23,12 +25,13 @@ class FailureBackoff:
     def left(self, key: Hashable) -> float:
         """Return the seconds until `key` may be retried."""
         wait = self._current(key)
-        return 0.0 if wait is None else max(wait.since + wait.seconds - self._clock(), 0.0)
+        if wait is None:
+            return 0.0
+        return max(wait.since + backoff_delay(wait.failures, self._first, self._last) - self._clock(), 0.0)
 
     def failed(self, key: Hashable) -> None:
         wait, now = self._current(key), self._clock()
-        seconds = self._first if wait is None else min(wait.seconds * 2, self._last)
-        self._waits[key] = _Wait(seconds, now)
+        self._waits[key] = _Wait(1 if wait is None else wait.failures + 1, now)
 
     def forget_old(self) -> None:
         for key in list(self._waits):

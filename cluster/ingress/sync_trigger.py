@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 
+from cluster.waiting import Backoff
+
 FIRST_PAUSE, LAST_PAUSE = 2.0, 30.0
 """Initial and maximum retry delay in seconds."""
 
@@ -12,7 +14,7 @@ class SyncTrigger:
         """`debounce` is the time in seconds to wait for further triggers before running."""
         self._debounce = debounce
         self._triggered = asyncio.Event()
-        self._pause = 0.0
+        self._backoff = Backoff(FIRST_PAUSE, LAST_PAUSE)
         """Current retry delay; 0 if no retry is pending."""
 
     def trigger_sync(self) -> None:
@@ -21,13 +23,13 @@ class SyncTrigger:
     async def next(self, timeout: float | None = None) -> None:  # noqa: ASYNC109
         """Wait until the loop is triggered, a retry is due or `timeout` seconds have passed."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(self._pause or timeout):
+            async with asyncio.timeout(self._backoff.delay or timeout):
                 await self._triggered.wait()
         await asyncio.sleep(self._debounce)
         self._triggered.clear()
 
     def succeeded(self) -> None:
-        self._pause = 0.0
+        self._backoff.reset()
 
     def failed(self) -> None:
-        self._pause = min(2 * self._pause or FIRST_PAUSE, LAST_PAUSE)
+        self._backoff.fail()

@@ -31,6 +31,7 @@ from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import parse_time
 from cluster.net.families import IPV4, Family, family_of
 from cluster.process.systemd import notify_failing
+from cluster.waiting import Backoff
 
 log = logging.getLogger(__name__)
 
@@ -138,11 +139,11 @@ class ServiceProxy:
 
     async def run(self) -> None:
         """Synchronise until cancelled."""
-        pause = RETRY
+        backoff = Backoff(RETRY, MAX_RETRY)
         while True:
             try:
                 await self.sync()
-                pause = RETRY
+                backoff.reset()
                 self._report_failure("")
                 timeout = CLEANUP_DELAY if self._table.has_pending_deletions else SYNC_PERIOD
             except NftablesError as error:
@@ -150,9 +151,9 @@ class ServiceProxy:
                 if self.failing_since:  # a single failure may be caused by an external change
                     self._report_failure(str(error))
                 self.failing_since = self.failing_since or unix_time()
-                log.error("%s. Replacing the entire table in %.0f s.", error, pause)
+                timeout = backoff.fail()
+                log.error("%s. Replacing the entire table in %.0f s.", error, timeout)
                 self._table.invalidate()
-                timeout, pause = pause, min(pause * 2, MAX_RETRY)
             if not self._changed and not self._is_damaged:
                 self._wake.clear()
             with contextlib.suppress(TimeoutError):

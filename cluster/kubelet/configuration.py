@@ -6,7 +6,6 @@ Flag names and file fields match upstream.
 
 import contextlib
 import logging
-import re
 from collections import UserDict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
@@ -16,6 +15,7 @@ from typing import Any
 import yaml
 
 from cluster import settings as house, text_file
+from cluster.durations import go_seconds
 from cluster.kubelet.images import verification
 from cluster.kubelet.node.eviction_signals import DEFAULTS, Signal, Threshold, amount_of, thresholds_of
 from cluster.kubelet.pods.sysctls import unnamespaced
@@ -362,16 +362,12 @@ def _shutdown_periods(document: Mapping[str, Any]) -> tuple[tuple[int, int], ...
     return ((0, int(total - critical)), (SYSTEM_CRITICAL, int(critical))) if total else ()
 
 
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)(h|ms|m|s)")
-_UNITS = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
-
-
 def seconds(text: str) -> float:
     """Parse a duration such as `1m30s` into seconds. Raises SettingsError."""
-    parts = _DURATION.findall(text)
-    if text != "0" and (not parts or "".join(n + unit for n, unit in parts) != text):
-        raise SettingsError(f"{text!r} is not a duration such as 10s or 1m30s")
-    return sum(float(number) * _UNITS[unit] for number, unit in parts)
+    try:
+        return go_seconds(text)
+    except ValueError as error:
+        raise SettingsError(str(error)) from error
 
 
 def _check_types(settings: Mapping[str, Any]) -> None:

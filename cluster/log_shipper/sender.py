@@ -11,6 +11,7 @@ from cluster.clock import monotonic, utc_now
 from cluster.log_shipper import series
 from cluster.log_shipper.outputs.base import Output, RefusedError, RetryableError
 from cluster.log_shipper.record import Record, Source
+from cluster.waiting import Backoff
 
 log = logging.getLogger(__name__)
 
@@ -104,7 +105,7 @@ class Sender:
 
     def _deliver(self, records: list[Record]) -> bool:
         """Send until every record is delivered or permanently rejected. Return False if stopped first."""
-        pause = FIRST_PAUSE
+        backoff = Backoff(FIRST_PAUSE, LONGEST_PAUSE)
         while records:
             try:
                 self._send_or_probe(records)
@@ -124,14 +125,13 @@ class Sender:
                 series.FAILURES.inc()
                 if error.left is not None:
                     if len(error.left) < len(records):
-                        pause = FIRST_PAUSE
+                        backoff.reset()
                     records = list(error.left)
                 if not self.failing_since:
                     self.failing_since = monotonic()
                     log.warning("cannot send to the log receiver, retrying: %s", error)
-                if self._stopped.wait(pause):
+                if self._stopped.wait(backoff.fail()):
                     return False
-                pause = min(2 * pause, LONGEST_PAUSE)
                 continue
             if self.failing_since:
                 log.info("the log receiver recovered after %d s", monotonic() - self.failing_since)

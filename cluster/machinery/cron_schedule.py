@@ -9,9 +9,10 @@ import datetime
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from fractions import Fraction
 from typing import NamedTuple
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from cluster.durations import go_nanoseconds
 
 _DESCRIPTORS = {
     "@yearly": "0 0 1 1 *",
@@ -21,16 +22,6 @@ _DESCRIPTORS = {
     "@daily": "0 0 * * *",
     "@midnight": "0 0 * * *",
     "@hourly": "0 * * * *",
-}
-_NANOSECONDS = {
-    "ns": 1,
-    "us": 10**3,
-    "µs": 10**3,
-    "μs": 10**3,
-    "ms": 10**6,
-    "s": 10**9,
-    "m": 60 * 10**9,
-    "h": 3600 * 10**9,
 }
 _MAX_INT64 = 2**63 - 1
 YEARS_AHEAD = 5
@@ -164,9 +155,9 @@ class Schedule:
 def _parse_times(text: str) -> Schedule:
     if text.startswith("@every "):
         try:
-            seconds = _nanoseconds(text.removeprefix("@every ")) // 10**9
+            seconds = go_nanoseconds(text.removeprefix("@every ")) // 10**9
         except ValueError as error:
-            raise CronError(f"failed to parse duration {text}: time: {error}") from None
+            raise CronError(f"failed to parse duration {text}: {error}") from None
         none: frozenset[int] = frozenset()
         return Schedule(none, none, none, none, none, False, datetime.timedelta(seconds=max(seconds, 1)))
     if text.startswith("@") and text not in _DESCRIPTORS:
@@ -176,25 +167,6 @@ def _parse_times(text: str) -> Schedule:
         raise CronError(f"expected exactly {len(_FIELDS)} fields, found {len(fields)}: [{' '.join(fields)}]")
     (minutes, _), (hours, _), (days, any_day), (months, _), (weekdays, any_weekday) = map(_parse_field, fields, _FIELDS)
     return Schedule(minutes, hours, days, months, weekdays, either_day=not (any_day or any_weekday))
-
-
-def _nanoseconds(duration: str) -> int:
-    """Parse a duration as Go's time.ParseDuration does. Raises ValueError with Go's message."""
-    terms = duration[1:] if duration.startswith(("+", "-")) else duration
-    if terms == "0":
-        return 0
-    total = 0
-    for number, unit in re.findall(r"(?=.)([0-9]*\.?[0-9]*)([^0-9.]*)", terms, re.DOTALL) or [("", "")]:
-        if not number.strip("."):
-            raise ValueError(f'invalid duration "{duration}"')
-        if not unit:
-            raise ValueError(f'missing unit in duration "{duration}"')
-        if unit not in _NANOSECONDS:
-            raise ValueError(f'unknown unit "{unit}" in duration "{duration}"')
-        total += int(Fraction(number) * _NANOSECONDS[unit])
-    if total > _MAX_INT64:
-        raise ValueError(f'invalid duration "{duration}"')
-    return -total if duration.startswith("-") else total
 
 
 def zone_of(name: str | None) -> datetime.tzinfo:

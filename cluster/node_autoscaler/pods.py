@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from cluster.client.component import go_duration
+from cluster.durations import go_seconds
 from cluster.machinery.objects import Object, controller_of
 from cluster.machinery.timestamps import parse_time
 from cluster.node_autoscaler.snapshot import autoscaler_annotation, condition
@@ -34,9 +34,9 @@ def is_unschedulable(pod: Object) -> bool:
 
 
 def is_delayed(pod: Object, now: float) -> bool:
-    """Return whether the Pod is too young to add a node. Raises ArgumentTypeError if its delay is not a duration."""
+    """Return whether the Pod is too young to add a node. Raises ValueError if its delay is not a duration."""
     delay = autoscaler_annotation(pod, "pod-scale-up-delay")
-    return bool(delay) and _age(pod, now) < go_duration(delay)
+    return bool(delay) and _age(pod, now) < go_seconds(delay)
 
 
 def eviction_obstacle(pod: PodInfo, budgets: Iterable[Budget], now: float) -> str:

@@ -7,7 +7,6 @@ that is already on its way is opened in the same manner, so the next decision re
 
 import hashlib
 import math
-from argparse import ArgumentTypeError
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -130,7 +129,7 @@ class ScaleUp:
     def _is_delayed(self, pod: PodInfo) -> bool:
         try:
             return is_delayed(pod.pod, self._situation.now)
-        except ArgumentTypeError:
+        except ValueError:
             message = "Ignoring the annotation pod-scale-up-delay, which is not a duration such as 30s."
             self._situation.decision.notices.append(Notice(pod.pod, "InvalidAnnotation", message, "Warning"))
             return False

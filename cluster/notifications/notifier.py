@@ -20,6 +20,7 @@ from cluster.notifications.incidents import Incident, advance, decode_incidents,
 from cluster.notifications.receivers import NAME, Channel, Receiver, receivers_in
 from cluster.problems import Findings, Severity
 from cluster.process.supervision import restart_on_error
+from cluster.waiting import backoff_delay
 
 log = logging.getLogger(__name__)
 
@@ -181,7 +182,7 @@ class Notifier:
         log.warning("cannot notify receiver %s: %s", receiver.name, why)
         ATTEMPTS.inc(receiver.name, "failure")
         schedule = self._schedules[receiver]
-        schedule.retry_at = monotonic() + min(MAX_RETRY_DELAY, PASS_SECONDS * 2 ** min(schedule.failures, 10))
+        schedule.retry_at = monotonic() + backoff_delay(schedule.failures + 1, PASS_SECONDS, MAX_RETRY_DELAY)
         schedule.failures += 1
         return False
 

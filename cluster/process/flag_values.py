@@ -3,6 +3,8 @@
 import argparse
 import ipaddress
 
+from cluster.durations import go_seconds
+
 HIGHEST_PORT = 65535
 
 
@@ -11,6 +13,14 @@ def port(text: str) -> int:
     if not (text.isascii() and text.isdigit()) or int(text) > HIGHEST_PORT:
         raise argparse.ArgumentTypeError(f"{text!r} is not a valid port; expected a number from 0 to {HIGHEST_PORT}")
     return int(text)
+
+
+def duration(text: str) -> float:
+    """Parse a duration such as `1m30s` into seconds. Raises ArgumentTypeError."""
+    try:
+        return go_seconds(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
 
 
 def address(text: str) -> str:

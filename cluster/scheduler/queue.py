@@ -18,6 +18,7 @@ from cluster.machinery.objects import Key
 from cluster.machinery.pod_claims import claim_keys
 from cluster.scheduler.pod_info import PodInfo
 from cluster.scheduler.queueing_hints import ClusterEvent, Hint, concerns, own_change
+from cluster.waiting import backoff_delay
 
 FIRST_BACKOFF = 1.0  # seconds
 LAST_BACKOFF = 10.0  # seconds
@@ -280,7 +281,7 @@ class SchedulingQueue:
     def _retry(self, queued: QueuedPod) -> None:
         """Activate a Pod when its backoff ends, which may be now."""
         count = queued.errors or queued.refusals
-        due = queued.since + min(self._first_backoff * 2.0 ** (count - 1), self._last_backoff) if count else 0.0
+        due = queued.since + backoff_delay(count, self._first_backoff, self._last_backoff) if count else 0.0
         if due <= self._clock():
             self._activate(queued)
         elif not self._is_gated(queued):

@@ -25,6 +25,7 @@ from cluster.store.keys import PREFIX
 from cluster.store.own_writes import OwnWrites
 from cluster.store.paging import read_pages
 from cluster.store.watch_cache import HistoryBudget, UnreadableValue, WatchCache
+from cluster.waiting import backoff_delay
 
 log = logging.getLogger(__name__)
 
@@ -304,7 +305,7 @@ class Cacher:
     def _retry_delay(self, failures: int) -> float:
         """Return the retry delay in seconds: zero until every member has been tried."""
         rounds = failures // self._client.endpoints
-        return min(0.1 * 2.0 ** (rounds - 1), _MAX_PAUSE) if rounds else 0.0
+        return backoff_delay(rounds, 0.1, _MAX_PAUSE)
 
     async def _load(self) -> None:
         """Replace the contents of all caches. Pages are decoded as they arrive, so the store is not held twice."""

@@ -31,6 +31,7 @@ from cluster.pki.authority import PkiError
 from cluster.pki.issue import KeyPair
 from cluster.pki.pinning import pins_of
 from cluster.pki.return_proof import make_proof
+from cluster.waiting import Backoff
 from federation.agent import credentials as store
 from federation.agent.credentials import Credentials, credentials_of
 from federation.agent.discovery import ClusterInfo, DiscoveryError, discover, fetch_cluster_info, pinned_authority_of
@@ -178,7 +179,7 @@ class Login:
 
     async def _reauthenticate(self, lost: Credentials | None, is_needed: Callable[[], bool] = lambda: True) -> None:
         """Obtain new credentials, retrying for as long as they are needed."""
-        pause = FIRST_PAUSE
+        backoff = Backoff(FIRST_PAUSE, LAST_PAUSE)
         while is_needed():
             ways: list[Callable[[], Awaitable[None]]] = [self._bootstrap_with_token]
             if lost is not None and lost.ends <= self.now():
@@ -191,8 +192,7 @@ class Login:
                 else:
                     log.info("cluster %s authenticated to %s", self.invited.cluster, self.invited.server)
                     return
-            await asyncio.sleep(pause * (1 + 0.2 * random.random()))  # noqa: S311 - jitter
-            pause = min(2 * pause, LAST_PAUSE)
+            await asyncio.sleep(backoff.fail() * (1 + 0.2 * random.random()))  # noqa: S311 - jitter
 
     async def _renew_expired_certificate(self, lost: Credentials) -> None:
         """Request a certificate by proving possession of an expired certificate's key."""

@@ -22,6 +22,7 @@ from cluster.client.rest import ApiClient
 from cluster.data.applications.changes import privileges
 from cluster.machinery.status_errors import ApiError, ServiceUnavailable
 from cluster.net.proxy_connections import connector_through, http_proxy
+from cluster.waiting import Backoff
 from federation.agent.login import USER_AGENT
 from federation.api.resources import CLUSTERS
 from federation.membership.member_clients import MEMBER_USER_HEADER
@@ -72,20 +73,20 @@ async def _keep_connected(
     private_servers: Callable[[], Mapping[str, str]],
 ) -> None:
     """Keep a tunnel open to one server, reconnecting as needed."""
-    pause, failing = FIRST_PAUSE, dict[str, str]()
+    backoff, failing = Backoff(FIRST_PAUSE, LAST_PAUSE), dict[str, str]()
     while True:
         for url in filter(None, (server, private_servers().get(server))):
             try:
                 await _serve_tunnel(federation, url, member, cluster, onward)
-                pause, failing = FIRST_PAUSE, {}
+                backoff.reset()
+                failing = {}
                 break
             except (aiohttp.ClientError, ApiError, OSError, TimeoutError, FrameError) as error:
                 why = str(error) or type(error).__name__
                 if why != failing.get(url):
                     log.warning("cannot open a tunnel to %s: %s", url, why)
                     failing[url] = why
-        await asyncio.sleep(pause * (1 + random.random()))  # noqa: S311 - jitter
-        pause = min(2 * pause, LAST_PAUSE)
+        await asyncio.sleep(backoff.fail() * (1 + random.random()))  # noqa: S311 - jitter
 
 
 async def _serve_tunnel(

@@ -5,8 +5,8 @@ import sys
 from typing import TYPE_CHECKING
 
 from cluster.apiserver import process
-from cluster.apiserver.configuration.durations import duration
 from cluster.apiserver.flags.options import Options
+from cluster.process.flag_values import duration
 from federation.dns.flags import add_name_servers_flag
 
 if TYPE_CHECKING:
@@ -26,11 +26,7 @@ def federation_flags() -> argparse.ArgumentParser:
 
 
 def _positive_duration(text: str) -> float:
-    try:
-        seconds = duration(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from error
-    if seconds <= 0:
+    if not (seconds := duration(text)):
         raise argparse.ArgumentTypeError("must be greater than zero")
     return seconds
 

@@ -13,7 +13,7 @@ from click.core import ParameterSource
 from cluster.data.repositories.repository import CA, KEY_ID, SECRET_KEY, SESSION_TOKEN
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, Forbidden, Invalid
-from cluster.wording import printable
+from cluster.wording import format_columns, printable
 from federation.applications.command.keys import plan
 from federation.applications.command.keys.choice import bucket_at
 from federation.applications.command.keys.holders import DEFAULT, Holder, find, read_holders
@@ -21,7 +21,7 @@ from federation.applications.command.keys.policy import policy_for
 from federation.applications.command.keys.reach import describe_keys
 from federation.applications.command.keys.replacement import KeyReplacer
 from federation.applications.command.keys.servers import identify, server_warnings
-from federation.cli.frame import FEDERATION, JSON, YES, confirm, format_columns, print_json, report_errors
+from federation.cli.frame import FEDERATION, JSON, YES, confirm, print_json, report_errors
 from federation.errors import FederateError, UnreachableError
 from federation.host import home as homes
 from federation.host.fleet import Fleet, fleet
@@ -96,7 +96,7 @@ def _list(federation: str | None, as_json: bool) -> None:
             return
         columns = ("namespace", "secret", "repository", "key", "reach")
         rows = [[*(entry[name] for name in columns), ",".join(entry["sharedWith"]) or "-"] for entry in entries]
-        lines = list(format_columns([[*map(str.upper, columns), "SHARED WITH"], *rows]))
+        lines = format_columns([[*map(str.upper, columns), "SHARED WITH"], *rows])
         if default:
             lines.append(f"New namespaces use {default.urls[0]}. The federation's key is {default.key_id}.")
         lines += [*(entry["message"] for entry in entries), *(f"Warning: {each}" for each in warnings)]

@@ -16,7 +16,7 @@ from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.problems import exit_code
 from cluster.shell_quoting import export_command
-from cluster.wording import pluralize
+from cluster.wording import format_columns, pluralize
 from federation.applications.status.text import status_lines
 from federation.cli.frame import JSON, age, print_json, progress_printer, report_errors
 from federation.dns.providers.choose import PROVIDERS
@@ -392,9 +392,7 @@ def format_status(report: dict[str, Any], now: dt.datetime, *, details: bool = F
             ]
         )
         rows.append((cluster["name"], phase, cluster["version"], ready, age(cluster["since"], now)))
-    widths = [max(len(str(row[at])) for row in rows) for at in range(5)]
-    for row in rows:
-        yield "  ".join(str(cell).ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
+    yield from format_columns(rows)
     yield from (f"Warning: {entry['blocked']}." for entry in report["clusters"] if entry.get("blocked"))
     for entry in report["clusters"]:
         if entry.get("maintenance"):

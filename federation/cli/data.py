@@ -9,24 +9,16 @@ import click
 from rich.filesize import decimal
 
 from cluster.clock import utc_now
-from cluster.data.backups.times import parse_age, parse_time
+from cluster.data.backups.times import parse_time
+from cluster.durations import parse_duration
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import format_time
+from cluster.wording import format_columns
 from federation.api.records.operation import Safeguard
 from federation.api.records.state import DataState, Point
 from federation.applications.decisions.points import all_points
 from federation.applications.status.points import list_notes, point_fields
-from federation.cli.frame import (
-    FEDERATION,
-    JSON,
-    YES,
-    age,
-    confirm,
-    format_columns,
-    print_json,
-    progress_printer,
-    report_errors,
-)
+from federation.cli.frame import FEDERATION, JSON, YES, age, confirm, print_json, progress_printer, report_errors
 from federation.errors import WrongInputError
 from federation.host import home as homes
 from federation.host.control_plane import client
@@ -139,7 +131,7 @@ def _restore_spec(
         if preview is not None:
             if claims or waive or any(flags.values()):
                 raise ValueError("--preview cannot be combined with --claim, --dry-run, --waive or --force")
-            if not _PREVIEW[0] <= (keep := parse_age(preview)) <= _PREVIEW[1]:
+            if not _PREVIEW[0] <= (keep := parse_duration(preview)) <= _PREVIEW[1]:
                 raise ValueError("a preview lasts from one minute to seven days")
             spec |= {"type": "Preview", "keepSeconds": int(keep.total_seconds())}
     except ValueError as error:

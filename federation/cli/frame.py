@@ -10,7 +10,7 @@ import contextlib
 import datetime as dt
 import json
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import click
@@ -70,11 +70,3 @@ def age(time: str, now: dt.datetime) -> str:
 
 def print_json(value: Any) -> None:
     click.echo(json.dumps(value))
-
-
-def format_columns(rows: Sequence[Sequence[str]]) -> Iterator[str]:
-    """Format rows as aligned columns, escaping non-printable characters."""
-    shown = [["".join(c if c.isprintable() else f"\\x{ord(c):02x}" for c in cell) for cell in row] for row in rows]
-    widths = [max(len(row[at]) for row in shown) for at in range(len(shown[0]))]
-    for row in shown:
-        yield "   ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()

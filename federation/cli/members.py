@@ -6,7 +6,8 @@ from pathlib import Path
 import click
 
 from cluster.settings import FEDERATION_AGENT_IMAGE
-from federation.cli.frame import FEDERATION, JSON, format_columns, print_json, report_errors
+from cluster.wording import format_columns
+from federation.cli.frame import FEDERATION, JSON, print_json, report_errors
 from federation.errors import WrongInputError
 from federation.host import cordon as sparing, home as homes, members
 from federation.host.members import InviteResult

@@ -7,8 +7,9 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
+from cluster.wording import format_columns
 from federation.apiserver.views.member_request import RESPONSE_TIMEOUT
-from federation.cli.frame import FEDERATION, JSON, format_columns, print_json, report_errors
+from federation.cli.frame import FEDERATION, JSON, print_json, report_errors
 from federation.host import home as homes, migrations, prerequisites
 from federation.host.fleet import fleet
 from federation.host.objects import Query, QueryResult, get as across

@@ -10,8 +10,8 @@ from typing import Any
 import click
 import yaml
 
-from cluster.data.backups.times import parse_age
 from cluster.data.repositories.repository import CA
+from cluster.durations import parse_duration
 from cluster.machinery.objects import Object
 from federation.applications.command.command import Protector
 from federation.applications.command.conversion import VolumeMoves
@@ -43,7 +43,7 @@ def _seconds(minimum: int, why: str) -> Callable[[click.Context, click.Parameter
         if text is None:
             return 0
         try:
-            seconds = int(text) if text.isdecimal() else int(parse_age(text).total_seconds())
+            seconds = int(text) if text.isdecimal() else int(parse_duration(text).total_seconds())
         except ValueError as error:
             raise click.BadParameter("expected a duration such as 30s or 15m") from error
         if seconds < minimum:

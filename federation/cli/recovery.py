@@ -10,17 +10,9 @@ from cluster.cli_support.options import ASK_BECOME_PASS
 from cluster.data.errors import BackupError
 from cluster.machinery.status_errors import ApiError
 from cluster.waiting import Wait
+from cluster.wording import format_columns
 from federation.api.resources import CLUSTERS
-from federation.cli.frame import (
-    FEDERATION,
-    JSON,
-    YES,
-    confirm,
-    format_columns,
-    print_json,
-    progress_printer,
-    report_errors,
-)
+from federation.cli.frame import FEDERATION, JSON, YES, confirm, print_json, progress_printer, report_errors
 from federation.errors import FederateError, WrongInputError
 from federation.host import home as homes
 from federation.host.fleet import Fleet, fleet

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 import click
 
 from cluster.clock import utc_now
-from cluster.wording import printable
+from cluster.wording import format_columns, printable
 from federation.applications.operations.deletions.record import Deletion
-from federation.cli.frame import FEDERATION, JSON, YES, age, confirm, format_columns, print_json, report_errors
+from federation.cli.frame import FEDERATION, JSON, YES, age, confirm, print_json, report_errors
 from federation.errors import UnreachableError, WrongInputError
 from federation.host import deletions, home as homes
 from federation.host.control_plane import client

@@ -6,7 +6,8 @@ import dataclasses
 import click
 
 from cluster.earlier_releases import for_releases_until
-from federation.cli.frame import FEDERATION, JSON, format_columns, print_json, report_errors
+from cluster.wording import format_columns
+from federation.cli.frame import FEDERATION, JSON, print_json, report_errors
 from federation.errors import WrongInputError
 from federation.host import home as homes, service_gateways
 

@@ -8,7 +8,8 @@ import click
 
 from cluster.clock import utc_now
 from cluster.machinery.timestamps import parse_time
-from federation.cli.frame import FEDERATION, JSON, age, format_columns, print_json, report_errors
+from cluster.wording import format_columns
+from federation.cli.frame import FEDERATION, JSON, age, print_json, report_errors
 from federation.host import home as homes, members, tokens
 
 

@@ -17,9 +17,10 @@ from pathlib import Path
 from yarl import URL
 
 from cluster.api import versions
-from cluster.client.component import add_bool, add_component_flags, go_duration, parse_flags, run_component
+from cluster.client.component import add_bool, add_component_flags, parse_flags, run_component
 from cluster.client.rest import ApiClient
 from cluster.process.environment import collect_garbage_rarely
+from cluster.process.flag_values import duration
 from federation.controllers.dns.prober import probing
 from federation.controllers.member_lookout import MemberLookout
 from federation.controllers.watch_members import ClusterStatusController
@@ -105,7 +106,7 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
     sign.add_argument("--cluster-signing-cert-file", type=Path, help="client CA certificate of the API server")
     sign.add_argument("--cluster-signing-key-file", type=Path, help="CA key; both are required to admit agents")
     sign.add_argument(
-        "--cluster-signing-duration", type=go_duration, default=LIFETIME, help="maximum certificate lifetime"
+        "--cluster-signing-duration", type=duration, default=LIFETIME, help="maximum certificate lifetime"
     )
     parser.set_defaults(leader_elect_resource_namespace="federation-system")
     return parse_flags(parser, argv)

@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 
+from cluster.waiting import backoff_delay
 from federation.dns.faults import ENTRY, Fault
 from federation.dns.policies import DEFAULT, FAILOVER, GEO, LOCALITY, WEIGHTED, DnsPolicy
 from federation.dns.recordsets import RecordSet, Target
@@ -214,7 +215,7 @@ def _steady(
     steady = []
     for member in serving:
         times = losses.get(member.cluster, ())
-        wait = min(policy.failback_seconds, FIRST_FAILBACK_SECONDS * 2.0 ** (len(times) - 1)) if times else 0.0
+        wait = backoff_delay(len(times), FIRST_FAILBACK_SECONDS, policy.failback_seconds)
         back = healthy[member.cluster] + wait
         if member.cluster in memory.clusters or back <= now:
             steady.append(member)

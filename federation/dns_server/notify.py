@@ -18,6 +18,7 @@ from ipaddress import ip_address
 from cluster.client.metrics import Counter, Gauge
 from cluster.clock import monotonic, unix_time
 from cluster.dns.wire import CLASS_IN, HEADER, BadQuery, Type, encode_records
+from cluster.waiting import Backoff
 from federation.dns.secondaries import Secondary
 from federation.dns_server.history import is_newer
 from federation.dns_server.tsig import Key, Signer, answers_request
@@ -83,9 +84,9 @@ class Notifier:
 
     async def _send_until_acknowledged(self, follower: "_Follower") -> bool:
         """Send NOTIFY until it is acknowledged. Return False if the serial changed in the meantime."""
-        wait = FIRST_WAIT
+        backoff = Backoff(FIRST_WAIT, LAST_WAIT)
         while True:
-            sent = monotonic()
+            sent, wait = monotonic(), backoff.fail()
             try:
                 async with asyncio.timeout(wait):
                     await self._exchange(follower.secondary)
@@ -99,7 +100,6 @@ class Notifier:
                 async with asyncio.timeout(max(0.0, sent + wait - monotonic())):
                     await follower.changed.wait()
                 return False
-            wait = min(wait * 2, LAST_WAIT)
 
     async def _exchange(self, to: Secondary) -> None:
         """Send one NOTIFY and wait for the response. Raises OSError."""

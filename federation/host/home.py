@@ -15,9 +15,9 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.apiserver.configuration.durations import duration
 from cluster.cli_support import home_layout
 from cluster.cli_support.operator_files import state_folder
+from cluster.durations import go_seconds
 from cluster.process.atomic_file import write_atomically
 from cluster.stored_formats import (
     FEDERATION,
@@ -126,7 +126,7 @@ def check_address(address: str) -> None:
 def check_timeout(text: str) -> None:
     """Raise WrongInputError unless the string is a duration that is greater than zero."""
     try:
-        is_valid = duration(text) > 0
+        is_valid = go_seconds(text) > 0
     except ValueError:
         is_valid = False
     if not is_valid:

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from cluster.clock import monotonic, utc_now
 from cluster.pki.renew_on_host import renew_due
+from cluster.waiting import backoff_delay
 from federation.host.processes import Processes, Service, installed_code
 
 log = logging.getLogger("federation.supervisor")
@@ -34,14 +35,15 @@ class Backoff:
     """Limits how often one service is restarted."""
 
     started: float = float("-inf")
-    delay: float = 0.0
+    starts: int = 0
+    """The starts since the service last ran for long."""
 
     def is_due(self, now: float) -> bool:
-        return now >= self.started + self.delay
+        return now >= self.started + backoff_delay(self.starts, FIRST_DELAY, LAST_DELAY)
 
     def record_start(self, now: float) -> None:
         was_stable = now - self.started >= STABLE_SECONDS
-        self.started, self.delay = now, FIRST_DELAY if was_stable else min(2 * self.delay, LAST_DELAY)
+        self.started, self.starts = now, 1 if was_stable else self.starts + 1
 
 
 def supervisor_of(processes: Processes) -> Service:

@@ -8,7 +8,7 @@ import click
 
 from cluster.cli_support.options import combined
 from cluster.earlier_releases import for_releases_until
-from cluster.wording import pluralize
+from cluster.wording import format_columns, pluralize
 from inventory.load_pools import AUTOSCALING_KEYS, as_declared, pool_from_options
 from inventory.model import Provider
 from inventory.pools.model import NodePool
@@ -100,8 +100,7 @@ def _autoscaling_text(summaries: Sequence[Mapping[str, Any]], status: Autoscaler
 
 def _table(summaries: Sequence[Mapping[str, Any]]) -> str:
     rows = [_COLUMNS, *(tuple(str(cell) or "-" for cell in _row(summary)) for summary in summaries)]
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+    return "\n".join(format_columns(rows))
 
 
 def _row(pool: Mapping[str, Any]) -> tuple[object, ...]:

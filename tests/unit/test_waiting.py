@@ -6,7 +6,7 @@ import pytest
 
 from cluster.data.copies.copiers.copier import watched
 from cluster.machinery.status_errors import ServiceUnavailable
-from cluster.waiting import Wait
+from cluster.waiting import Backoff, Wait, backoff_delay
 from tests.fakes import virtual_time
 
 
@@ -67,3 +67,14 @@ def test_a_copy_outlasts_a_restart_of_the_api_server_but_not_its_loss():
     assert _copy_during_outage(45) == "copied"
     with pytest.raises(ServiceUnavailable):
         _copy_during_outage(200)
+
+
+def test_a_backoff_doubles_up_to_its_limit_and_starts_again_after_a_success():
+    backoff = Backoff(1, 5)
+    assert [backoff.delay, *(backoff.fail() for _ in range(5))] == [0, 1, 2, 4, 5, 5]
+    backoff.reset()
+    assert backoff.fail() == 1
+
+
+def test_a_backoff_survives_the_failures_of_a_long_outage():
+    assert backoff_delay(100_000, 0.1, 30) == 30

@@ -21,18 +21,8 @@ from cluster.api.cel.values import (
     Timestamp,
     no_overload,
 )
+from cluster.durations import go_nanoseconds
 
-_UNITS = {
-    "ns": 1,
-    "us": 1_000,
-    "µs": 1_000,
-    "μs": 1_000,
-    "ms": 1_000_000,
-    "s": NANOS,
-    "m": 60 * NANOS,
-    "h": 3600 * NANOS,
-}
-_PART = re.compile(r"([0-9]*)(?:\.([0-9]*))?(ns|us|µs|μs|ms|s|m|h)")
 _TIME = re.compile(r"(\d{4})-(\d\d)-(\d\d)[Tt](\d\d):(\d\d):(\d\d)(?:\.(\d{1,9})\d*)?([Zz]|[+-]\d\d:\d\d)")
 _OFFSET = re.compile(r"([+-]?)(\d\d):(\d\d)")
 
@@ -60,22 +50,10 @@ def _invalid_timestamp(text: str) -> EvaluationError:
 
 def read_duration(text: str) -> Duration:
     """Go's form, `1h30m`. Raises EvaluationError."""
-    sign, rest = (-1, text[1:]) if text.startswith("-") else (1, text.removeprefix("+"))
-    if rest == "0":
-        return Duration(0)
-    total, at = 0, 0
-    while at < len(rest):
-        part = _PART.match(rest, at)
-        if part is None or not (part[1] or part[2]):
-            break
-        unit = _UNITS[part[3]]
-        total += int(part[1] or 0) * unit
-        if part[2]:
-            total += int(part[2]) * unit // 10 ** len(part[2])
-        at = part.end()
-    if at != len(rest) or not rest or total > INT_MAX:
-        raise EvaluationError(f'time: invalid duration "{text}"')
-    return Duration(sign * total)
+    try:
+        return Duration(go_nanoseconds(text))
+    except ValueError:
+        raise EvaluationError(f'time: invalid duration "{text}"') from None
 
 
 def convert_timestamp(value: Any) -> Timestamp:

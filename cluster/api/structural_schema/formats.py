@@ -12,6 +12,7 @@ import unicodedata
 import uuid
 from collections.abc import Callable, Mapping
 
+from cluster.durations import go_nanoseconds
 from cluster.machinery import names, timestamps
 from cluster.net.urls import parsed_url
 
@@ -148,11 +149,14 @@ _CHECKS: Mapping[str, Callable[[str], bool]] = {
     "k8s-short-name": lambda text: not names.dns_label(text),
     "k8s-long-name": lambda text: not names.dns_subdomain(text),
 }
-_GO_DURATION = re.compile(r"[+-]?((\d+(\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h))+|[+-]?0")
 
 
 def _go_duration(text: str) -> bool:
-    return _GO_DURATION.fullmatch(text) is not None
+    try:
+        go_nanoseconds(text)
+    except ValueError:
+        return False
+    return True
 
 
 def _normal(name: str) -> str:

@@ -38,6 +38,7 @@ from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.net.connection_errors import why
 from cluster.store.backend import StoreError
 from cluster.store.watch_cache import Change
+from cluster.waiting import Backoff
 
 log = logging.getLogger(__name__)
 
@@ -99,7 +100,7 @@ class ExtensionServer:
         with contextlib.ExitStack() as stack:
             for resource in (resources.SERVICES, resources.ENDPOINT_SLICES):
                 stack.callback(self._registry.kind(resource).cache.subscribe(self._on_change, self._work.set))
-            rounds, backoff = 0, _INITIAL_BACKOFF
+            rounds, backoff = 0, Backoff(_INITIAL_BACKOFF, _CHECK_SECONDS)
             while True:
                 self._work.clear()
                 try:
@@ -109,9 +110,10 @@ class ExtensionServer:
                     log.exception("cannot check APIService %s", self.name)
                     good = False
                 if good:
-                    wait, backoff, rounds = _CHECK_SECONDS, _INITIAL_BACKOFF, rounds + 1
+                    backoff.reset()
+                    wait, rounds = _CHECK_SECONDS, rounds + 1
                 else:
-                    wait, backoff, rounds = backoff, min(backoff * 2, _CHECK_SECONDS), 0
+                    wait, rounds = backoff.fail(), 0
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(wait):
                         await self._work.wait()

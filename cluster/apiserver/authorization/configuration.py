@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.apiserver.authorization.webhook import DENY, NO_OPINION, AccessWebhookSettings
-from cluster.apiserver.configuration.durations import duration
+from cluster.durations import go_seconds
 from cluster.machinery.config_files import ConfigReader, Fields, read
 from cluster.machinery.field_errors import duplicate, invalid, not_supported, required, too_many
 from cluster.machinery.names import dns_subdomain
@@ -110,7 +110,7 @@ def _seconds(reader: ConfigReader, fields: Fields, path: str, name: str, default
             reader.errors.append(required(f"{path}.{name}"))
         return default
     try:
-        seconds = duration(text)
+        seconds = go_seconds(text)
     except ValueError as error:
         reader.errors.append(invalid(f"{path}.{name}", text, str(error)))
         return default

@@ -15,12 +15,12 @@ from cluster import settings
 from cluster.api import versions
 from cluster.apiserver.audit import options as audit_flags
 from cluster.apiserver.audit.options import AuditOptions
-from cluster.apiserver.configuration.durations import duration
 from cluster.apiserver.flags import access_options, feature_gates
 from cluster.apiserver.flags.access_options import AccessOptions
 from cluster.apiserver.flags.feature_gates import FeatureGates
 from cluster.net.urls import without_credentials
 from cluster.process import flag_values
+from cluster.process.flag_values import duration
 from cluster.store.embedded.address import SCHEME
 
 MAX_WORKERS = 64

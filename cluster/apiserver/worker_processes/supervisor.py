@@ -19,6 +19,7 @@ from cluster.apiserver.worker_processes.dispatcher import Dispatcher
 from cluster.apiserver.worker_processes.relay import Relay
 from cluster.apiserver.worker_processes.worker import REPORT_SECONDS
 from cluster.process import systemd
+from cluster.waiting import backoff_delay
 
 log = logging.getLogger(__name__)
 
@@ -53,7 +54,7 @@ class Supervisor:
         self._relay = Relay(self._children)
         self._due = {0: 0.0}
         """When to start each missing worker. Worker 0 starts alone: it creates the certificate or reports bad files."""
-        self._delays = dict.fromkeys(range(count), 0.0)
+        self._failures = dict.fromkeys(range(count), 0)
         self._changed = asyncio.Event()
         self._started = self._stopping = self._failed = False
 
@@ -177,8 +178,8 @@ class Supervisor:
             self._failed = True
             self._stop()
             return
-        self._delays[index] = 0.0 if was_ready else min(2 * self._delays[index] or 1.0, MAX_RESTART_DELAY)
-        self._due[index] = self._loop.time() + self._delays[index]
+        self._failures[index] = 0 if was_ready else self._failures[index] + 1
+        self._due[index] = self._loop.time() + backoff_delay(self._failures[index], 1, MAX_RESTART_DELAY)
 
     # Stopping.
 

@@ -36,6 +36,7 @@ from cluster.controller_manager.context import Context
 from cluster.machinery.manifests import MODE_LABEL, RECONCILE
 from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
+from cluster.waiting import Backoff
 
 log = logging.getLogger(__name__)
 
@@ -62,7 +63,7 @@ class AddonManager:
         """The manifest hash and resulting resourceVersion of each applied object."""
         self._signature: Signature | None = None
         self._due = 0.0
-        self._pause = RETRY_DELAY
+        self._backoff = Backoff(RETRY_DELAY, RESYNC_INTERVAL)
         self._reported: Mapping[str, str] = {}
         self._controller = Controller("addon-manager", self._sync, workers=1)
         self._controller.queue.add(Key("", "addons"))
@@ -81,13 +82,12 @@ class AddonManager:
             self._report({str(self._directory): str(error)}, None)
             return Requeue(SCAN_INTERVAL)
         if signature != self._signature:
-            self._pause = RETRY_DELAY
+            self._backoff.reset()
         failed = await self._reconcile(folder)
         self._signature = signature
-        wait, self._pause = (
-            (self._pause, min(2 * self._pause, RESYNC_INTERVAL)) if failed else (RESYNC_INTERVAL, RETRY_DELAY)
-        )
-        self._due = monotonic() + wait
+        if not failed:
+            self._backoff.reset()
+        self._due = monotonic() + (self._backoff.fail() if failed else RESYNC_INTERVAL)
         return Requeue(self._next_scan_delay())
 
     def _next_scan_delay(self) -> float:
@@ -130,7 +130,11 @@ class AddonManager:
                 version = await self._write(resource, key, addon)
                 self._applied[key] = digest, version
             except ApiError as error:
-                if isinstance(error, NotFound) and self._pause < RESYNC_INTERVAL and _will_be_served(key, addons):
+                if (
+                    isinstance(error, NotFound)
+                    and 2 * self._backoff.delay < RESYNC_INTERVAL
+                    and _will_be_served(key, addons)
+                ):
                     waiting = True
                 else:
                     failed[key] = str(error)

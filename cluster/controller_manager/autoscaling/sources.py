@@ -4,7 +4,6 @@ Clients for the resource (metrics.k8s.io), custom and external metrics APIs.
 Source of paths and messages: k8s.io/metrics, pkg/client; kube-controller-manager, pkg/controller/podautoscaler/metrics.
 """
 
-import re
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
@@ -13,6 +12,7 @@ import orjson
 from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.autoscaling.replicas import MetricError, Sample
+from cluster.durations import go_seconds
 from cluster.machinery.labels import Selector, selector_of
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
@@ -25,8 +25,6 @@ _CUSTOM = "custom.metrics.k8s.io"
 _CUSTOM_VERSIONS = ("v1beta2", "v1beta1")
 _EXTERNAL = "external.metrics.k8s.io"
 _WINDOW = 60.0
-_PART = re.compile(r"([0-9.]+)(ns|us|µs|ms|s|m|h)")
-_SECONDS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 T = TypeVar("T")
 
@@ -50,7 +48,7 @@ class MetricSources:
         return _read(
             "resource",
             lambda: {
-                item["metadata"]["name"]: Sample(value, parse_time(item["timestamp"]), seconds(item["window"]))
+                item["metadata"]["name"]: Sample(value, parse_time(item["timestamp"]), go_seconds(item["window"]))
                 for item in items
                 if (value := _usage_of(item, resource, container)) is not None
             },
@@ -135,14 +133,6 @@ class MetricSources:
 def unknown_kind(reference: Object) -> str:
     group = str(reference.get("apiVersion") or "").rpartition("/")[0]
     return f'no matches for kind "{reference["kind"]}" in group "{group}"'
-
-
-def seconds(duration: str) -> float:
-    """Parse a Go duration such as `1m15.5s`. Raises ValueError."""
-    parts = _PART.findall(duration)
-    if "".join(number + unit for number, unit in parts) != duration or not parts:
-        raise ValueError(f"{duration!r} is not a valid duration")
-    return sum(float(number) * _SECONDS[unit] for number, unit in parts)
 
 
 def _milli(item: Object) -> int:

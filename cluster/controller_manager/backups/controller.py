@@ -31,6 +31,7 @@ from cluster.process.supervision import restart_on_error
 from cluster.shares import limits
 from cluster.shares.tables import refusals
 from cluster.shares.turns import Slots
+from cluster.waiting import Backoff
 
 log = logging.getLogger(__name__)
 
@@ -153,7 +154,7 @@ class BackupRuns:
 
 
 async def _until_done(name: str, work: Work) -> None:
-    delay = FIRST_RETRY
+    backoff = Backoff(FIRST_RETRY, LAST_RETRY)
     while True:
         try:
             return await work()
@@ -161,5 +162,4 @@ async def _until_done(name: str, work: Work) -> None:
             log.warning("%s failed, retrying: %s", name, error)
         except Exception:
             log.exception("%s failed, retrying", name)
-        await asyncio.sleep(delay)
-        delay = min(2 * delay, LAST_RETRY)
+        await asyncio.sleep(backoff.fail())

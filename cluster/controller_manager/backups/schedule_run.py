@@ -74,6 +74,7 @@ from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
+from cluster.waiting import backoff_delay
 from cluster.wording import pluralize, printable
 
 _HOUR, _DAY = 3600.0, 86400.0
@@ -97,7 +98,7 @@ CHECK_FAILED = Gauge("hanse_backup_check_failed", "1 if the last check or prunin
 
 
 class ScheduleRun(Run):
-    _retry = FIRST_RETRY
+    _failures = 0
     _repeats = 0
     """How many of _REPEAT_SECONDS have been used since the last scheduled time."""
     _is_catching_up = False
@@ -217,7 +218,7 @@ class ScheduleRun(Run):
             else:
                 await self._fail(error)
         else:
-            self._retry = FIRST_RETRY
+            self._failures = 0
             await self._succeed(taken, None if is_extra or request.final else scope)
 
     def _confirmable(self, schedule: Object) -> str:
@@ -235,8 +236,8 @@ class ScheduleRun(Run):
     async def _fail(self, error: Exception) -> None:
         await self._set_conditions(self._ready(error), lastScheduleTime=format_time(utc_now()))
         await self._watch_claims()
-        await asyncio.sleep(min(self._retry, LAST_RETRY))
-        self._retry = min(2 * self._retry, _HOUR)
+        await asyncio.sleep(backoff_delay(self._failures + 1, FIRST_RETRY, LAST_RETRY))
+        self._failures += 1
 
     async def _succeed(self, taken: Taken, scope: str | None) -> None:
         """`scope` is None if retention was not applied."""
@@ -293,8 +294,9 @@ class ScheduleRun(Run):
             pauses = () if self._spec.get("consistency") == Consistency.STOPPED else _REPEAT_SECONDS[self._repeats :]
             return min([scheduled, *(last + dt.timedelta(seconds=pause) for pause in pauses)])
         # A late retry would stop the application at a time that its owner did not choose.
-        can_retry = self._spec.get("consistency") != Consistency.STOPPED or self._retry <= LAST_RETRY
-        retry = last + dt.timedelta(seconds=self._retry)
+        delay = backoff_delay(self._failures + 1, FIRST_RETRY, _HOUR)
+        can_retry = self._spec.get("consistency") != Consistency.STOPPED or delay <= LAST_RETRY
+        retry = last + dt.timedelta(seconds=delay)
         return min(scheduled, retry) if failure_of(self._object) and can_retry else scheduled
 
     def _is_early(self) -> bool:

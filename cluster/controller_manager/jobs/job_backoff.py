@@ -12,6 +12,7 @@ from cluster.controller_manager.jobs.job_indexes import all_failures_before
 from cluster.controller_manager.pods import LONGEST_SECONDS, condition, is_sidecar
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
+from cluster.waiting import backoff_delay
 
 FIRST_BACKOFF, LAST_BACKOFF = 10.0, 600.0  # seconds
 
@@ -38,7 +39,7 @@ def wait_after(failures: int, last: datetime.datetime | None, now: datetime.date
     """Return the remaining backoff in seconds."""
     if not failures or last is None:
         return 0.0
-    wait = min(FIRST_BACKOFF * 2.0 ** min(failures - 1, 10), LAST_BACKOFF)
+    wait = backoff_delay(failures, FIRST_BACKOFF, LAST_BACKOFF)
     return max(wait - (now - last).total_seconds(), 0.0)
 
 

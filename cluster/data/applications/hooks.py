@@ -1,6 +1,5 @@
 """Commands that run in an application's containers before and after a backup. The annotations are those of Velero."""
 
-import argparse
 import asyncio
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
@@ -8,12 +7,12 @@ from typing import Literal
 
 import msgspec
 
-from cluster.client.component import go_duration
 from cluster.client.pod_exec import exit_code_of, pod_command
 from cluster.client.rest import ApiClient
 from cluster.data.applications.workloads import is_using, pod_of
 from cluster.data.errors import BackupError
 from cluster.data.kinds import SESSION, title_of
+from cluster.durations import go_seconds
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError
@@ -59,9 +58,9 @@ def hook_of(pod: Object, phase: Phase) -> Hook | None:
         command = msgspec.json.decode(text, type=list[str]) if text.startswith("[") else [text]
         if container not in containers:
             raise ValueError(f"there is no container {container}")
-        seconds = go_duration(annotations.get(annotation(phase, "timeout"), "30s"))
+        seconds = go_seconds(annotations.get(annotation(phase, "timeout"), "30s"))
         return Hook(container, command, seconds, annotations.get(annotation(phase, "on-error")) == "Continue")
-    except (ValueError, argparse.ArgumentTypeError, msgspec.DecodeError) as error:
+    except (ValueError, msgspec.DecodeError) as error:
         raise HookError(f"the {phase} hook of Pod {name_of(pod)} is invalid: {error}") from error
 
 

@@ -3,32 +3,14 @@
 import datetime as dt
 import re
 
+from cluster.durations import parse_duration
+
 EXAMPLES = "an age such as 10m or 2h30m, a time such as 14:05 or 'yesterday 14:05', or a date and time"
-_UNITS = {
-    **dict.fromkeys(("s", "sec", "secs", "second", "seconds"), 1),
-    **dict.fromkeys(("m", "min", "mins", "minute", "minutes"), 60),
-    **dict.fromkeys(("h", "hr", "hrs", "hour", "hours"), 3600),
-    **dict.fromkeys(("d", "day", "days"), 86400),
-    **dict.fromkeys(("w", "week", "weeks"), 7 * 86400),
-}
-_AMOUNT = r"([0-9]{1,9}(?:\.[0-9]+)?) ?([a-z]+) ?"
 _CLOCK = re.compile(
     r"(?P<day>today|yesterday|[0-9]{4}-[0-9]{2}-[0-9]{2})?(?:t| at | )?"
     r"(?:(?P<hour>[0-9]{1,2})(?::(?P<minute>[0-9]{2})(?::(?P<second>[0-9]{2}(?:\.[0-9]+)?))?)? ?(?P<half>am|pm)?)?"
     r" ?(?P<zone>z|utc|gmt|[+-][0-9]{2}(?::?[0-9]{2})?)?"
 )
-
-
-def parse_age(text: str) -> dt.timedelta:
-    """Read `10m`, `1h30m` or `5 minutes`. Raises ValueError."""
-    words = " ".join(text.lower().split())
-    amounts = re.findall(_AMOUNT, words)
-    if not re.fullmatch(f"(?:{_AMOUNT})+", words) or any(unit not in _UNITS for _, unit in amounts):
-        raise ValueError(f"{text!r} is not a duration such as 30m, 2h or 1d")
-    try:
-        return dt.timedelta(seconds=sum(float(number) * _UNITS[unit] for number, unit in amounts))
-    except OverflowError:
-        raise ValueError(f"the duration {text!r} is too long") from None
 
 
 def parse_time(text: str, now: dt.datetime, zone: dt.tzinfo | None = None) -> dt.datetime:
@@ -39,7 +21,9 @@ def parse_time(text: str, now: dt.datetime, zone: dt.tzinfo | None = None) -> dt
     """
     words = " ".join(text.lower().split())
     try:
-        time = now if words == "now" else _from_clock(words, now, zone) or now - parse_age(words.removesuffix(" ago"))
+        time = (
+            now if words == "now" else _from_clock(words, now, zone) or now - parse_duration(words.removesuffix(" ago"))
+        )
     except (ValueError, OverflowError):
         raise ValueError(f"{text!r} is not a time; give {EXAMPLES}") from None
     if time > now:

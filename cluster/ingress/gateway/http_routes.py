@@ -1,9 +1,9 @@
 """Translate HTTPRoute rules into the route model."""
 
 import math
-import re
 from collections.abc import Iterable
 
+from cluster.durations import go_seconds
 from cluster.ingress.gateway.backends import BROKEN, RESOLVED, Backends, backends_of, mirrors_of
 from cluster.ingress.gateway.filters import SEPARATE_FILTERS, Unsupported, cors_of, filters_of
 from cluster.ingress.gateway.rules import Rule
@@ -14,8 +14,6 @@ from cluster.machinery.objects import Object
 
 _PATHS = {"Exact": PathKind.EXACT, "PathPrefix": PathKind.PREFIX, "RegularExpression": PathKind.REGEX}
 _EVERYTHING: Object = {}
-_DURATION = re.compile(r"([0-9]{1,9})(h|ms|m|s)")
-_SECONDS = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
 
 
 def http_rules(route: Object, snapshot: Snapshot) -> list[Rule]:
@@ -34,11 +32,12 @@ def _rule(route: Object, rule: Object, snapshot: Snapshot) -> Rule:
             snapshot,
             lambda reference: filters_of(reference.get("filters") or ()),
         )
+        timeout = _timeout(rule)
     except Unsupported as error:
         return Rule(matches, (Share(BROKEN),), error=str(error))
     if any(isinstance(route_filter, Redirect) for route_filter in filters):
         backends = Backends((), RESOLVED)
-    options = Options(response_timeout=_timeout(rule), server_protocol=backends.server_protocol, cors=cors_of(wanted))
+    options = Options(response_timeout=timeout, server_protocol=backends.server_protocol, cors=cors_of(wanted))
     resolved = backends.resolved if not backends.resolved.is_true else copied
     return Rule(matches, backends.shares, (*filters, *mirrors), options, resolved)
 
@@ -66,10 +65,8 @@ def values_of(matches: Iterable[Object], *, fold: bool) -> tuple[ValueMatch, ...
 def _timeout(rule: Object) -> float:
     """Return the shorter of the two timeouts in seconds, or 0 if neither is set. `0s` disables a timeout."""
     timeouts = rule.get("timeouts") or {}
-    wanted = (seconds(timeouts[key]) or math.inf for key in ("request", "backendRequest") if timeouts.get(key))
-    return min(wanted, default=0.0)
-
-
-def seconds(duration: str) -> float:
-    """Convert a Gateway API duration such as `1m30s` to seconds."""
-    return sum(int(number) * _SECONDS[unit] for number, unit in _DURATION.findall(duration))
+    wanted = (go_seconds(timeouts[key]) or math.inf for key in ("request", "backendRequest") if timeouts.get(key))
+    try:
+        return min(wanted, default=0.0)
+    except ValueError as error:  # only a CRD without upstream's validation admits it
+        raise Unsupported(str(error)) from error

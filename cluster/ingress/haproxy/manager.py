@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import dataclasses
 import logging
+import math
 import os
 import signal
 from collections.abc import Collection, Iterable
@@ -23,7 +24,7 @@ from cluster.ingress.haproxy.global_sections import HaproxySettings
 from cluster.ingress.haproxy.quoting import fingerprint
 from cluster.ingress.haproxy.runtime import RuntimeRefused, RuntimeSocket
 from cluster.ingress.routes import Endpoint, Owner, Route, ServicePort, Traffic
-from cluster.waiting import Wait
+from cluster.waiting import Backoff, Wait
 
 log = logging.getLogger(__name__)
 
@@ -222,14 +223,14 @@ class HaproxyManager:
 
     async def _start_worker(self, name: str) -> None:
         """Reload HAProxy and wait until a worker serves this generation. Raises ReloadFailed."""
-        next_call, pause = 0.0, SIGNAL_RETRY_DELAY
+        next_call, backoff = 0.0, Backoff(SIGNAL_RETRY_DELAY, math.inf)
         wait = Wait(START_TIMEOUT, POLL_INTERVAL)
         while (runs := await self._socket.generation()) != name:
             now = monotonic()
             if runs and now > next_call:  # if HAProxy is not running, it reads the files when it starts
                 with contextlib.suppress(FileNotFoundError, ProcessLookupError, ValueError):
                     os.kill(int(self._pid_file.read_text()), signal.SIGUSR2)
-                    next_call, pause = now + pause, 2 * pause
+                    next_call = now + backoff.fail()
             if not await wait.pause():
                 raise ReloadFailed(f"no HAProxy worker started with {name} within {START_TIMEOUT:g} s")
 

@@ -31,6 +31,7 @@ from cluster.kube_proxy.pod_network.plan import tunnel_addresses
 from cluster.machinery.objects import Key, Object, key_of, labels_of
 from cluster.net.families import Family
 from cluster.process.systemd import notify_failing
+from cluster.waiting import Backoff
 
 log = logging.getLogger(__name__)
 
@@ -207,22 +208,22 @@ class PolicyEnforcer:
             await asyncio.gather(*watching, return_exceptions=True)
 
     async def _sync_loop(self, all_rules: Sequence[PolicyRules]) -> None:
-        pause = RETRY
+        backoff = Backoff(RETRY, MAX_RETRY)
         while len(self.policies):
             self._wake.clear()
             try:
                 await self._sync(all_rules)
                 notify_failing(TABLE, "")
-                pause = RETRY
+                backoff.reset()
                 timeout = CLEANUP_DELAY if any(rules.table.has_pending_deletions for rules in all_rules) else None
             except NftablesError as error:
                 SYNC_FAILURES.inc()
-                if pause > RETRY:  # a single failure may be caused by an external change
+                if backoff.failures:  # a single failure may be caused by an external change
                     notify_failing(TABLE, f"cannot enforce NetworkPolicies: {error}")
-                log.error("%s. Replacing the entire table in %.0f s.", error, pause)
+                timeout = backoff.fail()
+                log.error("%s. Replacing the entire table in %.0f s.", error, timeout)
                 for rules in all_rules:
                     rules.table.invalidate()
-                timeout, pause = pause, min(pause * 2, MAX_RETRY)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(timeout):
                     await self._wake.wait()

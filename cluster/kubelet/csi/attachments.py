@@ -15,6 +15,7 @@ from cluster.client.rest import ApiClient
 from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Forbidden, NotFound
+from cluster.waiting import Backoff
 
 log = logging.getLogger(__name__)
 
@@ -71,7 +72,7 @@ class Attachments:
             self._in_use.add(name_on_node(driver, handle))
             if self._reported != self._volumes_in_use():
                 await self._report()
-        pause, fault = FIRST_PAUSE, ""
+        backoff, fault = Backoff(FIRST_PAUSE, LONGEST_PAUSE), ""
         try:
             async with asyncio.timeout(WAIT_SECONDS):
                 while True:
@@ -82,8 +83,7 @@ class Attachments:
                     if message := error.get("message"):
                         is_full = error.get("errorCode") == _RESOURCE_EXHAUSTED
                         raise AttachError(f"volume {handle} is not attached: {message}", is_full=is_full)
-                    await asyncio.sleep(pause)
-                    pause = min(2 * pause, LONGEST_PAUSE)
+                    await asyncio.sleep(backoff.fail())
         except TimeoutError:
             text = f"timed out waiting for external-attacher of {driver} CSI driver to attach volume {handle}"
             raise VolumeError(f"{text}: {fault}") from None

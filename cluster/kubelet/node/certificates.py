@@ -30,6 +30,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.pair_files import PairFiles
 from cluster.pki.validity import read_validity
+from cluster.waiting import Backoff
 
 if TYPE_CHECKING:
     from cluster.pki.issue import CertificateContent
@@ -115,7 +116,7 @@ class CertificateManager:
         """
         self._settings, self._client, self._recorder, self._now = settings, client, recorder, now
         self._addresses = addresses
-        self._pauses: dict[str, float] = {}
+        self._backoffs: dict[str, Backoff] = {}
         self._warned_at: dict[str, dt.datetime] = {}
 
     async def recover_until(self, registered: asyncio.Event) -> None:
@@ -152,11 +153,10 @@ class CertificateManager:
                 return wait
             if await self._renew(managed, former):
                 log.info("renewed certificate %s; the previous one expires at %s", managed.name, life.not_after)
-            self._pauses.pop(managed.name, None)
+            self._backoffs.pop(managed.name, None)
         except (NotRenewedError, ApiError, OSError, ValueError) as error:
             ERRORS.inc()
-            pause = self._pauses.get(managed.name, FIRST_PAUSE)
-            self._pauses[managed.name] = min(2 * pause, LAST_PAUSE)
+            pause = self._backoffs.setdefault(managed.name, Backoff(FIRST_PAUSE, LAST_PAUSE)).fail()
             failure = str(error) or type(error).__name__
             log.warning("cannot renew certificate %s, retrying in %g s: %s", managed.name, pause, failure)
             return pause

@@ -33,6 +33,7 @@ from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntime
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
 from cluster.net.node_addresses import PROVIDED_IPS, internal_ips
+from cluster.waiting import backoff_delay
 
 log = logging.getLogger(__name__)
 
@@ -255,7 +256,7 @@ class NodeRegistration:
             except ApiError as error:
                 log.warning("cannot renew the Lease of node %s: %s", self._settings.node_name, error)
                 lease, failures = None, min(failures + 1, 6)
-            retry = min(0.2 * 2**failures, _LAST_RETRY_SECONDS) if failures else math.inf
+            retry = backoff_delay(failures, 0.4, _LAST_RETRY_SECONDS) or math.inf
             await asyncio.sleep(min(self._settings.lease_interval, retry))
 
     async def _renew(self, client: ApiClient, lease: Object | None) -> Object:

@@ -41,6 +41,7 @@ from cluster.kubelet.runtime.interface import ContainerRuntimeError
 from cluster.kubelet.volumes.volume import NodeFull, VolumeError
 from cluster.machinery.objects import Object, is_being_deleted
 from cluster.machinery.status_errors import ApiError
+from cluster.waiting import backoff_delay
 
 log = logging.getLogger(__name__)
 
@@ -263,7 +264,7 @@ class PodWorker:
         self._end()
 
     def _retry_delay(self) -> float:
-        return float(min(RETRY_SECONDS * 2 ** min(self._failures - 1, 10), MAX_RETRY_SECONDS))
+        return backoff_delay(self._failures, RETRY_SECONDS, MAX_RETRY_SECONDS)
 
     async def _interruptible_sync(self) -> float | None:
         """Run a sync that a deletion can interrupt, because an image pull may take minutes."""

@@ -34,6 +34,7 @@ from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.net.grpc.channel import Channel
 from cluster.net.grpc.errors import GrpcError, rpc_error
 from cluster.process.atomic_file import write_atomically
+from cluster.waiting import Backoff
 
 log = logging.getLogger(__name__)
 
@@ -121,7 +122,7 @@ class DynamicResources:
 
     async def _withdraw(self, driver: str = "") -> None:
         """Delete the ResourceSlices of one driver, or of all, so that no pod is scheduled for them. Retries."""
-        wait = 1.0
+        backoff = Backoff(1, 300)
         while self._client is not None:
             selector = f"spec.nodeName={self._node}" + (f",spec.driver={driver}" if driver else "")
             try:
@@ -131,8 +132,7 @@ class DynamicResources:
                 return
             except ApiError as error:
                 log.debug("cannot delete this node's ResourceSlices, retrying: %s", error)
-            await asyncio.sleep(wait)
-            wait = min(2 * wait, 300.0)
+            await asyncio.sleep(backoff.fail())
 
     def _driver(self, name: str) -> Driver:
         if not self._drivers.get(name):

@@ -17,6 +17,7 @@ from cluster.net.grpc.connection import Connection
 from cluster.net.grpc.errors import GrpcError
 from cluster.net.grpc.headers import request_block
 from cluster.net.server_verification import verifying_context
+from cluster.waiting import Backoff
 
 CONNECT_TIMEOUT = 5.0
 """Seconds for the TCP and TLS handshakes and the first frame."""
@@ -72,7 +73,7 @@ class Channel:
         self._connecting: asyncio.Task[None] | None = None
         self._open: set[Connection] = set()
         """All open connections, including retired ones that are finishing their calls."""
-        self._pause = 0.0
+        self._backoff = Backoff(FIRST_PAUSE, LONGEST_PAUSE)
         self._retry_at = 0.0
         self._last_error = ""
         self._closed = False
@@ -158,7 +159,8 @@ class Channel:
             raise
         else:
             if connection.usable:
-                self._last_error, self._pause, self._retry_at = "", 0.0, 0.0
+                self._last_error, self._retry_at = "", 0.0
+                self._backoff.reset()
                 self._connection = connection
             else:
                 self._record_failure("the server accepts no new calls")
@@ -167,8 +169,8 @@ class Channel:
 
     def _record_failure(self, message: str) -> None:
         self._last_error = message
-        self._pause = min(max(self._pause * 2, FIRST_PAUSE), LONGEST_PAUSE)
-        self._retry_at = asyncio.get_running_loop().time() + self._pause * random.uniform(0.8, 1.2)  # noqa: S311
+        pause = self._backoff.fail() * random.uniform(0.8, 1.2)  # noqa: S311
+        self._retry_at = asyncio.get_running_loop().time() + pause
 
     async def _dial(self, loop: asyncio.AbstractEventLoop, connection: Connection) -> None:
         if self._socket is not None:

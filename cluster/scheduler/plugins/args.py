@@ -4,13 +4,12 @@ Parse the plugin arguments in a profile's `pluginConfig`.
 Pure. Names, limits and messages are upstream's: apis/config/validation/validation_pluginargs.go.
 """
 
-import argparse
 from collections.abc import Callable, Mapping
 from typing import Any
 
 from cluster.api.node_terms import NodeTerm
 from cluster.api.versions import Gate, enabled
-from cluster.client.component import go_duration
+from cluster.durations import go_seconds
 from cluster.machinery.config_files import ConfigReader, Fields
 from cluster.machinery.field_errors import FieldError, duplicate, forbidden, invalid, not_supported, required
 from cluster.machinery.names import qualified_name
@@ -208,8 +207,8 @@ def _parse_device_args(reading: ConfigReader, args: Fields, path: str) -> Argume
     reading.known(args, path, (*_TYPE, "filterTimeout", "bindingTimeout"))
     text = reading.text(args.get("bindingTimeout"), f"{path}.bindingTimeout") or "10m"
     try:
-        seconds = go_duration(text)
-    except argparse.ArgumentTypeError:
+        seconds = go_seconds(text)
+    except ValueError:
         seconds = 0
     if seconds < 1:
         reading.errors.append(invalid(f"{path}.bindingTimeout", text, "must be a duration of at least 1s"))

@@ -16,6 +16,7 @@ from cluster.kubelet.pods.plan import Observation, ProbeResults, Waiting
 from cluster.kubelet.pods.status import StatusInputs, build_status
 from cluster.kubelet.runtime.interface import Container, ContainerState, LinuxUser, Sandbox
 from cluster.machinery.objects import Object, is_being_deleted
+from cluster.waiting import backoff_delay
 
 RUN_SECONDS = "hollow.hanse.io/run-seconds"
 EXIT_CODE = "hollow.hanse.io/exit-code"
@@ -124,7 +125,7 @@ def _history(pod: Object, container: PodContainer, script: Script, began: float,
         if now < began:
             text = f"back-off {backoff:.0f}s restarting failed container={container.name}"
             return _History((run, *before), began, Waiting("CrashLoopBackOff", text))
-        attempt, backoff, before = attempt + 1, min(2 * backoff, _LONGEST_BACKOFF), (run,)
+        attempt, backoff, before = attempt + 1, backoff_delay(attempt + 2, 1, _LONGEST_BACKOFF), (run,)
 
 
 def _run(pod: Object, container: PodContainer, attempt: int, began: float) -> Container:

@@ -7,8 +7,8 @@ from http import HTTPStatus
 import aiohttp
 import orjson
 
-from cluster.apiserver.configuration.durations import duration
 from cluster.apiserver.negotiation import OBJECT, TABLE, View
+from cluster.durations import go_seconds
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, from_status
 from cluster.net.connection_errors import why
@@ -50,7 +50,7 @@ def annotated_timeout(cluster: Object) -> float | None:
     """Return the seconds in the Cluster's annotation, or None unless it is a duration that is greater than zero."""
     annotations = (cluster.get("metadata") or {}).get("annotations") or {}
     try:
-        return duration(annotations.get(TIMEOUT_ANNOTATION, "0")) or None
+        return go_seconds(annotations.get(TIMEOUT_ANNOTATION, "0")) or None
     except ValueError:
         return None
 

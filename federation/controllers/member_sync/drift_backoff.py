@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+from cluster.waiting import backoff_delay
+
 IMMEDIATE_CORRECTIONS = 5
 """Number of corrections of one field that are made without delay."""
 FIRST_PAUSE, LONGEST_PAUSE = 2.0, 300.0  # seconds; doubles with each correction
@@ -21,11 +23,7 @@ def after_correction(before: DriftBackoff | None, field: str, now: float) -> Dri
     if before is None or before.field != field or now > before.until + RESET_SECONDS:
         return DriftBackoff(field, 1, now)
     count = before.corrections + 1
-    pause = (
-        0.0
-        if count < IMMEDIATE_CORRECTIONS
-        else min(FIRST_PAUSE * 2.0 ** min(count - IMMEDIATE_CORRECTIONS, 20), LONGEST_PAUSE)
-    )
+    pause = backoff_delay(count - IMMEDIATE_CORRECTIONS + 1, FIRST_PAUSE, LONGEST_PAUSE)
     return DriftBackoff(field, count, now + pause)
 
 

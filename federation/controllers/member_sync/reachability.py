@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable
 
 from cluster.client.rest import ApiClient
+from cluster.waiting import Backoff
 from federation.membership.probe import Prober
 
 log = logging.getLogger(__name__)
@@ -44,7 +45,7 @@ class Reachability:
             self._on_return()
 
     async def _wait_for_response(self) -> None:
-        pause, has_responded = FIRST_PAUSE, asyncio.Event()
+        backoff, has_responded = Backoff(FIRST_PAUSE, LONGEST_PAUSE), asyncio.Event()
         self._hint.clear()
 
         def on_late_response() -> None:
@@ -54,11 +55,10 @@ class Reachability:
         async with Prober() as prober:
             while True:
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(pause):
+                    async with asyncio.timeout(backoff.fail()):
                         await self._hint.wait()
                 self._hint.clear()
                 if has_responded.is_set() or (miss := await prober.probe(self._client, on_late_response)) is None:
                     return
-                if pause == FIRST_PAUSE:
+                if backoff.failures == 1:
                     log.info("cluster %s is unreachable; propagation is paused: %s", self._name, miss.message)
-                pause = min(pause * 2, LONGEST_PAUSE)

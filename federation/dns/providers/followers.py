@@ -21,6 +21,7 @@ import dns.rdatatype
 from cluster.client.metrics import Gauge
 from cluster.clock import monotonic
 from cluster.process.cancellation import propagate_cancellation
+from cluster.waiting import Backoff
 from federation.dns.ownership import wildcard_probe
 from federation.dns.plan import content
 from federation.dns.recordsets import Group, RecordSet, Target, managed_types
@@ -79,7 +80,7 @@ class Followers:
             self._wake.clear()
 
     async def _wait_for_change(self, server: Server, name: str) -> None:
-        pause, types = FIRST_POLL, managed_types(name)
+        backoff, types = Backoff(FIRST_POLL, MAX_POLL), managed_types(name)
         while True:
             group, since = self._expected[name]
             why, shown = await _group(server, name, types)
@@ -100,8 +101,7 @@ class Followers:
                     why or "is it notified, and may it transfer the zone?",
                 )
                 return
-            await asyncio.sleep(pause)
-            pause = min(2 * pause, MAX_POLL)
+            await asyncio.sleep(backoff.fail())
 
 
 async def _group(server: Server, name: str, types: Sequence[str]) -> tuple[str, Group]:

@@ -7,6 +7,7 @@ chain (environment, shared files, instance role).
 
 import asyncio
 import configparser
+import math
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -18,6 +19,7 @@ import botocore.exceptions
 
 from cluster import text_file
 from cluster.clock import monotonic
+from cluster.waiting import backoff_delay
 from federation.dns.providers.provider import ProviderError
 
 PACE = 0.2  # seconds between calls
@@ -77,8 +79,7 @@ class Route53Api:
 
     async def call(self, operation: str, **arguments: Any) -> Any:
         """Call the API. Raises Rejected for a conflicting batch, and ProviderError otherwise."""
-        pause = FIRST_PAUSE
-        for _ in range(TRIES):
+        for attempt in range(1, TRIES + 1):
             await self._wait_for_turn()
             try:
                 return await asyncio.to_thread(self._call, operation, arguments)
@@ -90,8 +91,7 @@ class Route53Api:
                     raise RefusedCall(operation, code, message) from error
             except botocore.exceptions.BotoCoreError as error:
                 raise ProviderError(f"cannot reach Route53: {error}") from error
-            await asyncio.sleep(pause)
-            pause *= 2
+            await asyncio.sleep(backoff_delay(attempt, FIRST_PAUSE, math.inf))
         raise ProviderError(f"Route53 is busy: {operation} was throttled {TRIES} times")
 
     def _call(self, operation: str, arguments: dict[str, Any]) -> Any:

@@ -12,6 +12,7 @@ from cluster.pki.authority import PkiError
 from cluster.pki.catalogue import AuthorityEntry
 from cluster.pki.inspect import CertificateInfo, inspect_certificate
 from cluster.pki.issue import LEAF_LIFETIME
+from cluster.wording import format_columns
 from inventory.model import ClusterSpec
 from provisioner.errors import ProvisionError
 from provisioner.phases.issue_certificates import leaf_files, signer_pem
@@ -138,8 +139,4 @@ def lines(statuses: list[CertificateStatus]) -> list[str]:
             "expired" if status.is_invalid else "expires soon" if status.expires_soon else "due" if status.due else ""
         )
         rows.append((status.name, status.host or "-", left, remark))
-    widths = [max(len(row[column]) for row in rows) for column in range(3)]
-    return [
-        "  ".join([*(cell.ljust(width) for cell, width in zip(row[:3], widths, strict=True)), row[3]]).rstrip()
-        for row in rows
-    ]
+    return format_columns(rows)

@@ -2,11 +2,11 @@
 
 import base64
 import datetime as dt
-import re
 from collections.abc import Sequence
 
 from cryptography import x509
 
+from cluster.durations import parse_duration
 from cluster.pki.authority import PkiError, load_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 from provisioner import kubeconfig
@@ -14,18 +14,13 @@ from provisioner.errors import InventoryError
 from provisioner.state import ClusterHome
 
 MAX_LIFETIME = dt.timedelta(days=365)
-_UNITS = {"d": 86400, "h": 3600, "m": 60, "s": 1}
-_PART = r"([0-9]{1,9})([dhms])"
 
 
 def parse_lifetime(text: str) -> dt.timedelta:
     """Parse a duration such as `8h`, `1h30m` or `30d`. Raises ValueError."""
-    if not re.fullmatch(f"({_PART})+", text):
-        raise ValueError(f'"{text}" is not a duration such as 30m, 8h or 30d')
-    seconds = sum(int(number) * _UNITS[unit] for number, unit in re.findall(_PART, text))
-    if not 0 < seconds <= MAX_LIFETIME.total_seconds():
+    if not dt.timedelta(seconds=1) <= (lifetime := parse_duration(text)) <= MAX_LIFETIME:
         raise ValueError(f"{text} is not between 1s and {MAX_LIFETIME.days}d")
-    return dt.timedelta(seconds=seconds)
+    return lifetime
 
 
 def personal_kubeconfig(

@@ -12,6 +12,7 @@ from cluster.machinery.status_errors import ApiError
 from cluster.node_autoscaler.advisor import Advisor
 from cluster.node_autoscaler.history import History
 from cluster.node_autoscaler.model import Decision, Policy
+from cluster.waiting import Backoff
 from inventory.pools.model import MachineSettings
 from provisioner.actions.autoscaler import on_master, status
 from provisioner.actions.autoscaler.inputs import policy_of, pool_input
@@ -45,7 +46,7 @@ class Leader:
         self._lost: set[str] = set()
         self._not_removed: dict[str, str] = {}
         self._next_search = self._next_catch_up = self._next_attempt = monotonic()
-        self._retry_delay = FIRST_RETRY
+        self._backoff = Backoff(FIRST_RETRY, LAST_RETRY)
 
     async def run(self) -> None:
         if stored := (await status.read_data(self._client)).get("history"):
@@ -145,11 +146,11 @@ class Leader:
         if outcome.not_removed:
             self._postpone()
         else:
-            self._retry_delay = FIRST_RETRY
+            self._backoff.reset()
 
     def _postpone(self) -> float:
         """Delay the next attempt at unfinished work, and return the seconds."""
-        delay, self._retry_delay = self._retry_delay, min(2 * self._retry_delay, LAST_RETRY)
+        delay = self._backoff.fail()
         self._next_attempt = monotonic() + delay
         return delay
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 
-from cluster.wording import pluralize
+from cluster.wording import format_columns, pluralize
 from provisioner.actions.status.advice import Advice, advise, take_over, unacknowledged, volume_warnings
 from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus, Remedy, UnsupportedComponent
 from provisioner.actions.status.packages import package_findings, package_lines
@@ -36,9 +36,7 @@ def status_json(status: ClusterStatus) -> dict[str, object]:
 
 
 def status_lines(status: ClusterStatus) -> list[str]:
-    rows = [_COLUMNS, *(_row(host) for host in status.hosts)]
-    widths = [max(len(row[i]) for row in rows) for i in range(len(_COLUMNS))]
-    table = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
+    table = format_columns([_COLUMNS, *(_row(host) for host in status.hosts)])
     remarks = [f"{host.name}: {remark}" for host in status.hosts for remark in _remarks(status, host)]
     failed_checks = {result.check for result in status.failed_checks} - status.acknowledged.keys()
     failing_next = failed_checks or status.autoscaler_problem or unacknowledged(status, left_behind(status))

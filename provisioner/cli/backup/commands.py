@@ -18,7 +18,7 @@ from cluster.data.backups.schedules import describe_reading_in_place
 from cluster.data.errors import BackupError
 from cluster.machinery.labels import Selector
 from cluster.machinery.status_errors import ApiError
-from cluster.wording import pluralize, printable
+from cluster.wording import format_columns, pluralize, printable
 from provisioner.cli.backup.lost import restore_lost
 from provisioner.cli.backup.release import release
 from provisioner.cli.backup.restore import restore
@@ -132,8 +132,7 @@ def list_(**given: Any) -> None:
     with targeting("cannot list the backups", given) as target:
         backups = target.run(lambda client: list_backups(client, target.namespace, target.repository, target.image))
         rows = [("NAME", "TIME", "CONSISTENCY", "OBJECTS", "CLAIMS", "SIZE", "ORIGIN", "NOTE"), *map(_row, backups)]
-        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+        lines = format_columns(rows)
         target.print_result(*(lines if backups else ["There are no backups."]), backups=msgspec.to_builtins(backups))
 
 

@@ -21,10 +21,11 @@ from cluster.data.backups.holds.holding import Hold
 from cluster.data.backups.holds.parts import release_words
 from cluster.data.backups.isolation.objects import preview_name
 from cluster.data.backups.restore import ExistingData, RestoreRequest, restore_application
-from cluster.data.backups.times import parse_age, parse_time
+from cluster.data.backups.times import parse_time
 from cluster.data.drills.preview import Preview, check_duration, end_preview, start_preview
 from cluster.data.errors import BackupError
 from cluster.data.kinds import SCHEDULES
+from cluster.durations import parse_duration
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
@@ -59,7 +60,7 @@ def _time(_context: click.Context, _parameter: click.Parameter, text: str | None
 
 def _duration(_context: click.Context, _parameter: click.Parameter, text: str | None) -> dt.timedelta | None:
     try:
-        keep = None if text is None else dt.timedelta(0) if text == "0" else parse_age(text)
+        keep = None if text is None else dt.timedelta(0) if text == "0" else parse_duration(text)
         if keep:
             check_duration(keep)
     except (ValueError, BackupError) as error:

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from cluster.clock import monotonic
+from cluster.waiting import backoff_delay
 from provisioner.errors import InventoryError
 from provisioner.execution.fan_out import MAX_CONCURRENT_HOSTS
 from provisioner.machines.cloud.driver import (
@@ -63,7 +64,7 @@ def open_client(token: str = "") -> Any:
 
 def _poll_pause(polls: int) -> float:
     """Return the seconds until an action is read again. Creating a server takes more than a minute."""
-    return float(min(2 ** (polls - 1), 15))
+    return backoff_delay(polls, 1, 15)
 
 
 class _Reserve:

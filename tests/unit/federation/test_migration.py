@@ -7,8 +7,8 @@ import pytest
 
 from cluster.api import resources
 from cluster.machinery.objects import Object
+from cluster.wording import format_columns
 from federation.api.refs import Ref
-from federation.cli.frame import format_columns
 from federation.errors import WrongInputError
 from federation.host.kinds import find_kind
 from federation.host.rebalance import Rebalanced, describe, placed_in, skipped_clusters
@@ -148,7 +148,7 @@ def test_unknown_kind_is_reported() -> None:
 
 
 def test_control_characters_are_escaped() -> None:
-    assert list(format_columns([("NAME", "X"), ("a\x1b[2J", "b")])) == ["NAME       X", "a\\x1b[2J   b"]
+    assert format_columns([("NAME", "X"), ("a\x1b[2J", "b")]) == ["NAME      X", "a\\x1b[2J  b"]
 
 
 def test_reschedule_reports_the_result_and_why_clusters_have_no_replicas() -> None:

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from cluster.durations import go_seconds
 from cluster.ingress.annotations import NGINX, OWN, PARSERS, read_annotations
 from cluster.ingress.destinations import destination_of
 from cluster.ingress.endpoints import endpoints_of
-from cluster.ingress.gateway.http_routes import seconds
 from cluster.ingress.haproxy import quoting
 from cluster.ingress.haproxy.configuration import Line, configure, render_lines
 from cluster.ingress.haproxy.generations import read_errors
@@ -108,7 +108,7 @@ SCANNERS: list[Callable[[str], object]] = [
     lambda text: destination_of(f"http://{text}\0"),
     lambda text: Match(text).normal_path,
     lambda text: read_errors(f"[ALERT] {text}", []),
-    seconds,
+    go_seconds,
     quoting.template,
 ]
 

@@ -16,6 +16,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Forbidden
+from cluster.waiting import Backoff
 from federation.api.refs import Ref
 from federation.api.resources import CLUSTERS
 from federation.controllers.member_sync.context import SyncContext
@@ -97,16 +98,17 @@ class WriteGuard:
 
     async def run(self) -> None:
         """Run until cancelled."""
-        retry = RETRY
+        backoff = Backoff(RETRY, MAX_RETRY)
         while True:
             self._wake.clear()
             try:
                 await self._check()
             except (ApiError, TimeoutError) as error:
                 log.debug("cannot compare cluster %s with the store, retrying: %s", self._context.name, error)
-                pause, retry = retry, min(2 * retry, MAX_RETRY)
+                pause = backoff.fail()
             else:
-                pause, retry = POLL if self._complete or self.hold else MAX_RETRY, RETRY
+                backoff.reset()
+                pause = POLL if self._complete or self.hold else MAX_RETRY
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     await self._wake.wait()

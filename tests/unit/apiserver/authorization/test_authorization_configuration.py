@@ -53,7 +53,7 @@ def test_authorizers_keep_their_order_and_settings(tmp_path: Path) -> None:
     [
         ({"timeout": ...}, "authorizers[0].webhook.timeout: Required value"),
         ({"timeout": "31s"}, "must be > 0s and <= 30s"),
-        ({"timeout": "soon"}, "is not a valid duration"),
+        ({"timeout": "soon"}, "is not a duration"),
         ({"authorizedTTL": "-1s"}, "authorizedTTL: Invalid value"),
         ({"subjectAccessReviewVersion": ...}, "subjectAccessReviewVersion: Required value"),
         ({"subjectAccessReviewVersion": "v2"}, 'Unsupported value: "v2": supported values: "v1", "v1beta1"'),
