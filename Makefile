@@ -32,7 +32,6 @@ export HANSE_TEST_HOME ?= /var/tmp/hanse-test-home
 ifeq ($(filter release,$(MAKECMDGOALS)),)
 export HANSE_CONTAINERD_MIRROR ?= none
 endif
-ON_SCRATCH_DISK := $(BIN)/python -m tests.machines.scratch_disk
 # What `make check` takes from the integration tests.
 RECORDED_TESTS := $(addprefix tests/integration/,apiserver/test_golden_replay.py apiserver/test_upstream_answers.py \
 	compare/test_api.py compare/test_controllers.py)
@@ -49,7 +48,7 @@ UPGRADE ?= --upgrade
 # Always cache bytecode: every process that a test starts imports hundreds of modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help setup apt apt-tests fmt lint type unit programs integration machines story others federated reconfigured recorded smoke static check test all cluster federation bundle release bench compare soak soak-parts lock clean
+.PHONY: help setup apt apt-tests fmt lint type unit programs integration machines story recorded static check test cluster federation bundle release bench compare soak soak-parts lock clean
 
 help:  ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -119,20 +118,8 @@ machines: programs apt-tests  ## Run the story and all quick groups on local mac
 story: setup  ## Create, use, break, restore, upgrade, federate and destroy one cluster (as root)
 	$(RUN_GROUPS) --fixed story
 
-others: programs apt-tests
-	$(RUN_GROUPS) quick-existing-hosts quick-clouds quick-pools
-
-federated: programs apt-tests
-	$(RUN_GROUPS) quick-federated-features quick-federated-members quick-federation-hosts
-
-reconfigured: programs apt-tests
-	$(RUN_GROUPS) quick-configured-hosts quick-released-upgrade
-
 recorded: programs
 	$(WITH_ETCD) $(RUN_TESTS) $(RECORDED_TESTS) -q --timeout=180 -n2 $(BY_FILE)
-
-smoke: setup
-	$(ON_SCRATCH_DISK) $(RUN_TESTS) tests/machines/test_0_story.py -k "created or deployed or destroyed" -q --timeout=600
 
 # Each of these uses one core or waits for downloads, so they run concurrently.
 static: setup
@@ -146,8 +133,6 @@ check: static  ## Run the quick checks: linters, types, unit tests and recorded 
 
 test: setup apt-tests  ## Run the checks, the unit tests, the quick integration tests and the story (as root)
 	$(RUN_GROUPS) --fixed
-
-all: test
 
 cluster: setup  ## Create a cluster on five local machines (NAME=dev NODES=5)
 	$(BIN)/provision cluster $(NAME) --nodes $(NODES)

@@ -380,22 +380,5 @@ SETS = {
     "quick-on-hosts": tuple(name for name, group in QUICK.items() if group.on_hosts),
     "before-release": tuple(dict.fromkeys((*QUICK, *_SIMULATED, *_BEFORE_RELEASE))),
     **PACKAGE_SETS,
-    # Earlier names of groups.
-    "node": ("node-comparison", "node-services"),
-    **dict.fromkeys(("aws", "aws-rejected", "aws-lost", "aws-outage", "providers-duplicating"), ("providers",)),
-    "api-histories-workers": ("api-histories",),
-    **dict.fromkeys(("data-disasters", "protected-histories", "twin-histories"), ("data-histories", "data-safeguards")),
-    "simulated-outages": ("simulated-data",),
-    "simulated-deletions": ("simulated-points",),
-    "simulated-applications": ("simulated-protection",),
-    "interruptions": ("existing-hosts",),
-    "hardening": ("existing-hosts",),
-    "settings": ("configured-hosts", "rollouts"),
-    "teams": ("configured-hosts", "guides"),
-    "upgrades": ("released-upgrade", "rolling-upgrade", "guides"),
-    "federated-hosts": ("federated-members", "federation-hosts", "shop"),
-    "other-systems": ("other-tools", "guest-cluster"),
-    "virtual-machine": ("guest-cluster",),
-    **{f"placement-histories-{quarter}": ("placement-histories",) for quarter in ("second", "third", "fourth")},
 }
-"""Other names that `make soak PART=...` accepts."""
+"""The sets of groups that `make soak PART=...` accepts."""
