@@ -29,10 +29,15 @@ def seen(person: Operator, queries: Iterable[str], minutes: int = 10) -> list[in
 
 
 def wait_for_all_pages(person: Operator) -> None:
-    """Wait until every target has been scraped and its last scrape succeeded."""
+    """
+    Wait until every target has been scraped and its last scrape succeeded.
+
+    The series `up` would not do: that of a job which was removed by a restart keeps its last value for five minutes.
+    """
 
     def are_read() -> bool:
-        known, silent = seen(person, ["up", "up == 0"], 0)
-        return known > 0 and silent == 0
+        page = json.loads(person.kubectl("get", "--raw", "/prometheus/api/v1/targets?state=active"))
+        targets = page["data"]["activeTargets"]
+        return bool(targets) and all(each["health"] == "up" for each in targets)
 
     eventually(are_read, "all pages answer Prometheus", timeout=90)

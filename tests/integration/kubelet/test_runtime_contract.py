@@ -70,7 +70,7 @@ def container_spec(image: Image) -> ContainerSpec:
 
 async def test_sandbox_and_container_lifecycle(runtime: ContainerRuntime, tmp_path: Path) -> None:
     (tmp_path / "c").mkdir()
-    assert all(c.status for c in (await runtime.status()).conditions)
+    assert {"RuntimeReady", "NetworkReady"} <= {c.type for c in (await runtime.status()).conditions if c.status}
     image = await runtime.image_status(SHELL_IMAGE)
     assert image is not None
     sandbox_id = await runtime.run_sandbox(sandbox_spec(tmp_path))

@@ -82,6 +82,7 @@ def node_port_rejection(site):
 
 
 EXTERNAL_IP = ("expose", "service", "kubernetes", "--name=external", "--selector=a=b", "--external-ip=192.0.2.1")
+UNPRIVILEGED = ("run", "unprivileged", f"--image={WEB}")
 PRIVILEGED = ("run", "privileged", f"--image={WEB}", "--privileged")
 
 
@@ -262,8 +263,9 @@ def test_remove_settings(site, bare, registry, issuer):
     assert pinned_images(site) == []
     assert site.user_of(token(site, issuer, "other")) is None
     assert audit_levels(site) == set()
-    assert site.rejection(*PRIVILEGED, "--namespace=kube-public") == node_port_rejection(site) == ""
-    assert "tolerations" in site.kubectl(*PRIVILEGED, "--dry-run=server", "-o", "json")
+    assert "baseline" in site.rejection(*PRIVILEGED)  # the default level, and no namespace is exempt
+    assert site.rejection(*UNPRIVILEGED, "--namespace=kube-public") == node_port_rejection(site) == ""
+    assert "tolerations" in site.kubectl(*UNPRIVILEGED, "--dry-run=server", "-o", "json")
     assert "snapshot-count" not in site.command_line(MASTER, "etcd")
     assert "sync-frequency" not in site.command_line(WORKER, "kubelet")
     node = site.get("node", "n1")
