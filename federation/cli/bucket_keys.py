@@ -24,7 +24,8 @@ from federation.applications.command.keys.servers import identify, server_warnin
 from federation.cli.frame import FEDERATION, JSON, YES, confirm, print_json, report_errors
 from federation.errors import FederateError, UnreachableError
 from federation.host import home as homes
-from federation.host.fleet import Fleet, fleet
+from federation.host.fleet import fleet
+from federation.membership.fleet import Fleet
 
 T = TypeVar("T")
 _OF_CHANGES = ("names", "dry_run", "seconds", "sure", "as_json")

@@ -15,9 +15,10 @@ from federation.api.resources import CLUSTERS
 from federation.cli.frame import FEDERATION, JSON, YES, confirm, print_json, progress_printer, report_errors
 from federation.errors import FederateError, WrongInputError
 from federation.host import home as homes
-from federation.host.fleet import Fleet, fleet
+from federation.host.fleet import fleet
 from federation.host.lifecycle import backup_key, backups
 from federation.host.lifecycle.choose import deployment_of
+from federation.membership.fleet import Fleet
 from federation.membership.ownership.mark import hold_of
 from federation.recovery import run
 from federation.recovery.forecast import Forecast, forecast

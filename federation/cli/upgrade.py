@@ -16,7 +16,8 @@ from federation.host.lifecycle import upgrades
 from federation.host.lifecycle.fleet_upgrade import FleetPlan, plan_fleet, upgrade_fleet
 from federation.host.lifecycle.guard_checks import guard_warnings
 from federation.host.lifecycle.member_upgrade import Pace
-from federation.host.lifecycle.new_defaults.adopt import find_changes, record_after_restart
+from federation.host.lifecycle.new_defaults import find_changes, record_after_restart, require_no_obstacle
+from federation.upgrades.change import Change
 
 _MEMBER_OPTIONS = ("drain_seconds", "soak_seconds", "timeout_seconds", "allow_undrained")
 _SECONDS = click.IntRange(0, 86400)
@@ -98,7 +99,9 @@ def upgrade(
             else:
                 is_skipped = dry_run and not upgrades.needs_upgrade(home, options, report)
                 plan = FleetPlan(None if is_skipped else options, is_federation_last=False)
-            warnings, changes = ([], []) if back else asyncio.run(_check(home, restarts=bool(plan.federation)))
+            warnings, found = ([], []) if back else asyncio.run(_check(home, restarts=bool(plan.federation)))
+            require_no_obstacle(found)
+            changes = [change.text for change in found]
             for warning in () if as_json and dry_run else warnings:
                 report(f"warning: {warning}")
             if dry_run:
@@ -125,12 +128,12 @@ def _check_options(options: upgrades.UpgradeOptions, *, has_members: bool) -> No
             raise WrongInputError("nothing was upgraded", why=why, next_step="Remove it, or add --members.")
 
 
-async def _check(home: homes.Home, *, restarts: bool) -> tuple[list[str], list[str]]:
+async def _check(home: homes.Home, *, restarts: bool) -> tuple[list[str], list[Change]]:
     """Return the warnings and what the new defaults change. An upgrade can repair a federation that is down."""
     try:
         async with fleet(home) as members:
             warnings = await guard_warnings(members, home.require().dns_zone) if restarts else []
-            return warnings, [change.text for change in await find_changes(members)]
+            return warnings, await find_changes(members)
     except (FederateError, ApiError) as error:
         return [f"the federation's objects were not checked: {error}"], []
 

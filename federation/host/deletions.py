@@ -2,15 +2,14 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from cluster.api.resources import SECRETS, Resource
+from cluster.api.resources import SECRETS
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic, utc_now
 from cluster.data.applications.selection import list_all
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, Invalid, NotFound
 from cluster.machinery.timestamps import format_micro_time, format_time, parse_time
@@ -22,7 +21,6 @@ from federation.applications.operations.deletions.record import (
     DELETED_FROM,
     Deletion,
     Ending,
-    Phase,
     deletions_in,
     ending_name,
     ending_of,
@@ -95,14 +93,12 @@ async def restore(
 ) -> Sequence[str]:
     """Undo it, or follow its unfinished restore. Return what was not restored as it was. Raises FederateError."""
     try:
-        try:
-            operation = await _start(federation, DeletionRef(deletion.namespace, deletion.name), cluster, force)
-        except Invalid as error:
-            if "spec.type" not in str(error):
-                raise WrongInputError("nothing was changed", why=str(error), next_step=_LIST) from error
-            return await _restore_without_operation(federation, deletion, report, cluster, force)
+        operation = await _start(federation, DeletionRef(deletion.namespace, deletion.name), cluster, force)
         report(_CONTINUES)
         status = (await _follow(federation, operation, report)).status
+    except Invalid as error:
+        next_step = "Upgrade the federation with `federate upgrade`." if "spec.type" in str(error) else _LIST
+        raise WrongInputError("nothing was changed", why=str(error), next_step=next_step) from error
     except NotFound as error:
         raise _failed(deletion, "it was canceled") from error
     except ApiError as error:
@@ -128,50 +124,20 @@ async def _start(federation: ApiClient, deletion: DeletionRef, cluster: str, for
 
 
 async def _follow(federation: ApiClient, operation: Operation, report: Callable[[str], None]) -> Operation:
-    """Report each change of the operation, and return it after its end."""
-    told, versions = "", _poll(federation, DATA_OPERATIONS, operation.key.name)
-    async with contextlib.aclosing(versions):
-        while not (status := operation.status).result:
-            if (line := _line(status.stage or "Pending", status.message)) != told:
-                report(told := line)
-            operation = operation_of(await anext(versions))
-    return operation
-
-
-async def _poll(federation: ApiClient, resource: Resource, name: str) -> AsyncGenerator[Object, None]:
-    """Yield an object of federation-system again and again, through a restart of the federation. Raises ApiError."""
-    last_answer = monotonic()
-    while True:
+    """Report each change of the operation, and return it after its end. That outlasts a restart of the federation."""
+    told, last_answer = "", monotonic()
+    while not (status := operation.status).result:
+        if (line := _line(status.stage or "Pending", status.message)) != told:
+            report(told := line)
         await asyncio.sleep(POLL_SECONDS)
         try:
-            stored = await federation.get(resource, name, namespace=SYSTEM_NAMESPACE)
+            stored = await federation.get(DATA_OPERATIONS, operation.key.name, namespace=SYSTEM_NAMESPACE)
         except ApiError as error:
             if isinstance(error, NotFound) or monotonic() > last_answer + OUTAGE_SECONDS:
                 raise
         else:
-            last_answer = monotonic()
-            yield stored
-
-
-@for_releases_until("0.4.0")
-async def _restore_without_operation(
-    federation: ApiClient, deletion: Deletion, report: Callable[[str], None], cluster: str, force: bool
-) -> Sequence[str]:
-    """Ask a federation that has no Undelete through the ending, and follow that."""
-    ending = deletion.ending
-    if ending is None or not ending.is_restoring or force or cluster not in ("", ending.cluster):
-        ending = Ending(deletion.name, deletion.namespace, _now(), cluster=cluster, force=force)
-        await _replace_ending(federation, ending)
-    report(_CONTINUES)
-    told, versions = "", _poll(federation, SECRETS, ending_name(deletion.name))
-    async with contextlib.aclosing(versions):
-        while ending.is_restoring:
-            if (line := _line(ending.phase, ending.message)) != told:
-                report(told := line)
-            ending = ending_of(await anext(versions)) or ending
-    if ending.phase != Phase.RESTORED:
-        raise _failed(deletion, DISCARDED if ending.discards else ending.message)
-    return ending.notes
+            operation, last_answer = operation_of(stored), monotonic()
+    return operation
 
 
 async def _replace_ending(federation: ApiClient, ending: Ending) -> None:

@@ -1,8 +1,7 @@
 """Clients for the member clusters, used by operator commands on this host with the federation's credentials."""
 
 import contextlib
-from collections.abc import AsyncIterator, Collection, Mapping
-from dataclasses import dataclass, field
+from collections.abc import AsyncIterator, Collection
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
@@ -10,43 +9,14 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
-from federation.errors import UnreachableError, WrongInputError
+from federation.errors import UnreachableError
 from federation.host.control_plane import client
 from federation.host.home import Home
 from federation.host.services import url
-from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
+from federation.membership.fleet import Fleet, member_not_found_error
+from federation.membership.member_clients import MemberClients, MemberError, secret_name
 
 USER_AGENT = "federate"
-
-
-@dataclass(frozen=True, slots=True)
-class Fleet:
-    federation: ApiClient
-    clusters: Mapping[str, Object]
-    members: Mapping[str, Member]
-    """Members for which a client could be created."""
-    errors: Mapping[str, str] = field(default_factory=dict)
-    """The error for each other member."""
-
-    def member(self, name: str) -> Member:
-        """Return a member's client. Raises WrongInputError if it is unknown, UnreachableError if it is unusable."""
-        if name in self.members:
-            return self.members[name]
-        if name in self.errors:
-            raise UnreachableError(
-                f"cannot connect to cluster {name}",
-                why=self.errors[name],
-                next_step="Check its health with `federate status`.",
-            )
-        raise _member_not_found_error(name)
-
-
-def _member_not_found_error(name: str) -> WrongInputError:
-    return WrongInputError(
-        f"cluster {name} not found",
-        why="it is not a member of this federation",
-        next_step="List the members with `federate status`.",
-    )
 
 
 @contextlib.asynccontextmanager
@@ -62,7 +32,7 @@ async def fleet(home: Home, only: Collection[str] = ()) -> AsyncIterator[Fleet]:
             clusters = {cluster["metadata"]["name"]: cluster for cluster in listed}
             for name in only:
                 if name not in clusters:
-                    raise _member_not_found_error(name)
+                    raise member_not_found_error(name)
             members, errors = {}, {}
             for name in sorted(only or clusters):
                 try:

@@ -18,12 +18,13 @@ from federation.api.records.move_request import Request, Settings
 from federation.applications.operations.moves.command import Command
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.host.control_plane import client
-from federation.host.fleet import Fleet, fleet
+from federation.host.fleet import fleet
 from federation.host.home import Home
 from federation.host.kinds import find_kind, served
 from federation.host.lifecycle.choose import deployment_of
 from federation.host.rebalance import describe, rebalance as reschedule
 from federation.host.repository_password import repository_password
+from federation.membership.fleet import Fleet
 from federation.migration.progress import Unfinished
 from federation.migration.promote import Promoter, Refused
 

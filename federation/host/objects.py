@@ -18,8 +18,8 @@ from federation.apiserver.views.member_request import (
     response_timeout,
 )
 from federation.errors import UnreachableError, WrongInputError
-from federation.host.fleet import Fleet
 from federation.host.kinds import find_kind, served
+from federation.membership.fleet import Fleet
 from federation.membership.member_clients import Member
 from federation.placement.rendering.render import MANAGED
 

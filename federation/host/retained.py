@@ -18,8 +18,8 @@ from federation.applications.members.restores import unmerged_restores
 from federation.applications.operations.moves.record import record_of
 from federation.applications.state.reading import read_states
 from federation.errors import FederateError, UnreachableError, WrongInputError
-from federation.host.fleet import Fleet
 from federation.host.kinds import find_kind, served
+from federation.membership.fleet import Fleet
 from federation.membership.retention.kept_objects import KEPT_FOR
 from federation.membership.retention.kept_volumes import RECLAIM_POLICY, STAYS, release_patch
 from federation.membership.retention.marks import CLAIM, MANAGED, REASON, RETAINABLE_KINDS, RETAINED, SINCE, is_retained

@@ -24,7 +24,6 @@ from cluster.data.applications.writers import (
     value_of,
 )
 from cluster.data.kinds import KEYED_KINDS, kind_of
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, copy_object, name_of
 from federation.member_copies.copies import owns
 
@@ -72,7 +71,6 @@ def _is_programs(entry: Object, is_program: Callable[[str], bool]) -> bool:
     return not is_federation(manager_of(entry)) and is_program(manager_of(entry))
 
 
-@for_releases_until("0.4.0")
 def owned_records(claim: Object) -> dict[str, str]:
     """Return the member's annotations that a template has brought. An apply without them would remove them."""
     annotations = annotations_of(claim)

@@ -10,6 +10,10 @@ from dataclasses import dataclass
 
 from cluster.client.rest import ApiClient
 from cluster.version import version_numbers
+from federation.upgrades import from_0_1, from_0_2, from_0_5
+from federation.upgrades.change import Check
+from federation.upgrades.from_0_4 import converted_claims, deletions
+from federation.upgrades.from_0_6 import exported_services, pod_security, quotas, secret_users, shared_keys, volumes
 
 Conversion = Callable[[ApiClient], Awaitable[None]]
 """
@@ -26,9 +30,33 @@ class Step:
 
     release: str
     conversions: Sequence[Conversion] = ()
+    """The leading controller manager runs them once, before its controllers."""
+    checks: Sequence[Check] = ()
+    """`federate upgrade` prints their changes, and records the settings that they ask for."""
 
 
-STEPS = (Step("0.6.0", conversions=()),)
+STEPS = (
+    Step("0.1.0", conversions=(from_0_1.convert_rollouts,)),
+    Step("0.2.0", checks=(from_0_2.unfinished_moves,)),
+    Step(
+        "0.4.0",
+        conversions=(deletions.convert_restores, deletions.record_deleted_claims),
+        checks=(converted_claims.check,),
+    ),
+    Step("0.5.0", conversions=(from_0_5.move_states,)),
+    Step(
+        "0.6.0",
+        conversions=(),
+        checks=(
+            volumes.check_volumes,
+            secret_users.check_secret_users,
+            quotas.check_quotas,
+            pod_security.privileged_namespaces,
+            exported_services.check,
+            shared_keys.check,
+        ),
+    ),
+)
 
 
 def steps_from(version: str) -> list[Step]:

@@ -134,7 +134,7 @@ _SIMULATED_DATA = {
     "simulated-moves": _simulated(8, "moves_with_data migration", *ONLY_LONG),
     "simulated-data": Group(
         3,
-        (*_named("unit/federation/simulated/", "released_moves fencing warm_standby"), "unit/fencing/test_outages.py"),
+        (*_named("unit/federation/simulated/", "fencing warm_standby"), "unit/fencing/test_outages.py"),
         ("--timeout=600", "-n2", *ONLY_LONG),
         LONG,
     ),
@@ -145,7 +145,7 @@ _HISTORIES = (
     *_named("unit/provisioner/", "kubernetes_upgrade federation_host_histories offsite_histories node_autoscaler"),
     *_named("unit/federation/", "placement_histories rollout_stories rollout_guarantees rollout_histories"),
     *("unit/controller_manager/test_interruptions.py", "unit/node_autoscaler/test_seeded_autoscaling.py"),
-    *_named("unit/federation/simulated/", "platform_histories migration every_kind released_moves rollouts"),
+    *_named("unit/federation/simulated/", "platform_histories migration every_kind rollouts"),
     *_named("unit/federation/simulated/", "notifications service_gateways"),
 )
 """The unit tests that are too slow for `make test`."""

@@ -161,8 +161,6 @@ spec:
                       secretName: {type: string, description: A Secret in the operation's namespace with `RESTIC_PASSWORD` and the S3 keys.}
                   image: {type: string, description: The image with restic.}
                   timeoutSeconds: {type: integer, minimum: 1, maximum: 86400, description: The limit of each wait. Copies have none. The default is 300.}
-                  resumes: {type: string, description: The ID of an earlier release's unfinished move that this operation continues.}
-                  rollback: {type: string, enum: [Rollback, RollbackLeavingData], description: Undo the move in `resumes` instead of finishing it.}
           status:
             type: object
             description: The progress and the result. Written only by the federation.

@@ -125,7 +125,7 @@ spec:
                   inheritedOverrides:
                     type: string
                     maxLength: 253
-                    description: Hash of the overrides that an earlier release applied without stages.
+                    description: Hash of the overrides that all clusters got without stages.
                   revisions:
                     type: array
                     maxItems: 5000
@@ -293,15 +293,14 @@ spec:
                 type: object
                 description: >-
                   For the BackupSchedule of a policy's failover.data, what the members need to know about the application's
-                  data. Its ProtectedApplication has the whole state. Only Hanse 0.5.0 and earlier wrote the fields that
-                  members do not need, such as `holds`, `places` and `standby`.
+                  data. Its ProtectedApplication has the whole state.
+                x-kubernetes-preserve-unknown-fields: true  # until federation/upgrades/from_0_5.py has converted them
                 properties:
                   since: {type: string, description: When a policy began to name the BackupSchedule.}
                   application: {type: string, description: NAMESPACE/NAME of the ProtectedApplication.}
                   returns: {type: array, items: {type: string}, description: CLUSTER/TIME for each former cluster that has joined again.}
                   cluster: {type: string, maxLength: 253, description: The cluster that has the current data.}
                   origin: {type: string, maxLength: 253, description: Marks the backups of the current data.}
-                  serial: {type: integer, description: Counts the origins and the requests.}
                   generation: {type: integer, description: Higher than that of every earlier origin in the repository.}
                   isNew: {type: boolean, description: Whether the application has yet to start for the first time.}
                   takesOver: {type: boolean, description: Whether the repository may know later origins than the federation.}
@@ -311,129 +310,10 @@ spec:
                     items: {type: string}
                     description: The application's claims. Those of a StatefulSet end in -*.
                   foundClaims: {type: array, items: {type: string}, description: The claims that no federated object names.}
-                  spawnedClaims: {type: array, items: {type: string}, description: The claims that a program has added.}
-                  spawnedPods: {type: array, items: {type: string}, description: The Pods without an owner that a restore deletes.}
-                  unusedClaims: {type: array, items: {type: string}, description: The claims that have never had a volume.}
                   hasOnlyOwnClaims: {type: boolean, description: Whether the namespace has no other claims in the cluster.}
-                  isStateless: {type: boolean, description: Whether a failover has nothing to restore.}
-                  group: {type: object, x-kubernetes-preserve-unknown-fields: true, description: What the other namespaces of its group need to know.}
-                  claimNodes: {type: object, additionalProperties: {type: string}, description: The node of each claim's volume.}
-                  claimOwners: {type: object, x-kubernetes-preserve-unknown-fields: true, description: The federated object that has each claim.}
-                  deleted:
-                    type: array
-                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
-                    description: The claims that a user has deleted, and that a backup or a copy may still have.
-                  operated: {type: array, items: {type: string}, description: The custom resources that have had Pods.}
-                  podOwners: {type: array, items: {type: string}, description: The owners of their Pods.}
-                  wasServing: {type: boolean, description: Whether a workload had a ready Pod when the cluster was last read.}
-                  deadNodes:
-                    type: array
-                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
-                    description: The nodes that the application needs, and that are not ready.
-                  missingNodes:
-                    type: array
-                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
-                    description: The nodes with its claims that are not ready, and that it has kept running without.
-                  outage: {type: object, x-kubernetes-preserve-unknown-fields: true, description: Why the application does not run.}
-                  places:
-                    type: array
-                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
-                    description: Where a failover could continue from, the best first.
-                  backup:
-                    type: object
-                    x-kubernetes-preserve-unknown-fields: true
-                    description: The last known backup that the current data continues.
-                  backupTime: {type: string, format: date-time, description: 'Its time, or an earlier one if a clock was ahead.'}
-                  backupSeen: {type: string, format: date-time, description: When the federation learned of it.}
-                  repository: {type: string, description: The URL of its repository.}
-                  maxAgeSeconds: {type: integer, description: The policy's limit.}
-                  standby:
-                    type: object
-                    description: The warm standby.
-                    required: [origin]
-                    properties:
-                      origin: {type: string, maxLength: 253}
-                      cluster: {type: string, maxLength: 253}
-                      time: {type: string, format: date-time, description: When its last complete copy was taken.}
-                      message: {type: string, description: 'Why it has no copy, or why the last update failed.'}
-                      contents: {type: object, additionalProperties: {type: string}, description: The identity of each claim in the copy.}
-                      earlier: {type: object, additionalProperties: {type: string}, description: The time of each claim whose files are older.}
-                      obstacle: {type: string, description: Why the application could not start from the copy now.}
-                      until: {type: string, format: date-time, description: The copy has no later write.}
-                      copy: {type: string, maxLength: 100, description: Its name in `status.currentCopies` of the Cluster with the data.}
-                      suspected: {type: object, additionalProperties: {type: string}, description: The recovery point from before each claim looked emptied.}
-                  points:
-                    type: array
-                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
-                    description: The earlier copies and the backups that the application can go back to, oldest first.
-                  unlistedBackups: {type: integer, description: How many more backups the repository has.}
-                  images: {type: object, additionalProperties: {type: string}, description: The images of each workload.}
-                  imageChanges:
-                    type: array
-                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
-                    description: When a workload's images changed, and what they were before.
-                  imagesSince: {type: string, format: date-time, description: All later changes are listed.}
-                  replicated: {type: array, items: {type: string}, description: The claims that the application replicates itself.}
-                  replicas:
-                    type: array
-                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
-                    description: The standbys that run a replica, and whether it is fresh.
-                  drills:
-                    type: array
-                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
-                    description: The results of each standby's drills.
-                  measurements:
-                    type: object
-                    x-kubernetes-preserve-unknown-fields: true
-                    description: The policy's objectives, and the measured loss and recovery time.
-                  request:
-                    type: object
-                    x-kubernetes-preserve-unknown-fields: true
-                    description: A DataOperation that has to be created.
-                  stopped: {type: boolean, description: Whether the application's workloads are stopped.}
+                  podOwners: {type: array, items: {type: string}, description: The owners of the Pods of custom resources.}
                   finalBackup: {type: string, maxLength: 253, description: Asks for a backup of the stopped application.}
                   isIncomplete: {type: boolean, description: Whether a restore has begun to replace the current claims.}
-                  unmerged:
-                    type: array
-                    description: Claims that may have writes that the application lacks.
-                    items:
-                      type: object
-                      required: [cluster]
-                      properties:
-                        cluster: {type: string, maxLength: 253}
-                        since: {type: string, format: date-time}
-                        until: {type: string, format: date-time, description: When they were first seen unused.}
-                        hasLeft: {type: boolean, description: Whether the cluster has left the federation.}
-                        times: {type: object, additionalProperties: {type: string}, description: The claims whose writes began at another time.}
-                        rejoined: {type: string, format: date-time, description: When it became a member again.}
-                        claims: {type: array, items: {type: string}}
-                  holds: &holds
-                    type: array
-                    description: What holds or would prevent a failover.
-                    items:
-                      type: object
-                      required: [reason, message]
-                      properties:
-                        reason: {type: string}
-                        message: {type: string}
-                        command: {type: string}
-                        until: {type: string, format: date-time}
-                  warnings: {<<: *holds, description: What would weaken a failover.}
-                  moving: {type: string, maxLength: 1024, description: The value of the annotation moving while it has an effect.}
-                  handled: {type: array, items: {type: string}, description: Digests of the values that the annotations have had.}
-                  operation:
-                    type: object
-                    description: The unfinished DataOperation that may act on the data.
-                    required: [name, uid]
-                    properties:
-                      name: {type: string, maxLength: 253}
-                      uid: {type: string, maxLength: 253}
-                      switches: {type: integer, description: Counts the times that it has changed the origin.}
-                      type: {type: string}
-                      stage: {type: string}
-                      message: {type: string}
-                      isVoid: {type: boolean, description: Whether it is from before a restore of the federation's store.}
-                      namespace: {type: string, maxLength: 63, description: Its namespace if it acts on a group.}
                   restore:
                     type: object
                     description: An unfinished restore.
@@ -450,36 +330,8 @@ spec:
                       withoutClaims: {type: boolean, description: Whether only saved objects are restored.}
                       promotes: {type: boolean, description: Whether the cluster's replica provides the other claims.}
                       unmerged: {type: boolean, description: Whether the claims that it sets aside have writes that the backup lacks.}
-                  staleClaims: {type: array, items: {type: string}, description: 'The claims that a failover has older files of, until all replicas may start.'}
-                  restored:
-                    type: object
-                    description: The failover with which the current data began.
-                    required: [backup, backupTime, ageSeconds, previousCluster, time]
-                    properties:
-                      backup: {type: string, maxLength: 512}
-                      backupTime: {type: string, format: date-time}
-                      ageSeconds: {type: integer, description: The backup's age at the last contact.}
-                      previousCluster: {type: string, maxLength: 253}
-                      time: {type: string, format: date-time}
-                      previousData: {type: string, maxLength: 512, description: The backup that has the files that were replaced.}
-                      lastContact: {type: string, format: date-time}
-                      lossless: {type: boolean, description: Whether the backup was taken after the application had stopped.}
-                      lostSince: {type: string, format: date-time, description: All earlier writes are in the backup.}
-                      deletedClaims: {type: array, items: {type: string}, description: The claims that came back although a user had deleted them.}
-                      omittedClaims: {type: array, items: {type: string}, description: The claims of the chosen backup that were not restored.}
-                      emptyClaims: {type: array, items: {type: string}, description: The claims that the backup lacked.}
-                      replicaTime: {type: string, format: date-time, description: When the promoted replica was last fresh.}
-                      copyTime: {type: string, format: date-time, description: Set if the data began with the warm standby's copy.}
-                      lostClaims: {type: array, items: {type: string}, description: Set if only these claims lack writes.}
-                      hasNoClaims: {type: boolean, description: Whether the namespace had no claims.}
-                      isInPlace: {type: boolean, description: Whether the application stayed in its cluster.}
-                      replacedCopy: {type: string, description: "The standby's last copy of the earlier data, if updates may replace it."}
-                      requestedTime: {type: string, format: date-time, description: The time that a restore was asked to go back to.}
-                      undo: {type: string, description: The command that brings back the replaced data.}
                   dataIn: {type: string, maxLength: 1024, description: The last handled value of the annotation data-in.}
                   restoreIn: {type: string, maxLength: 1024, description: The last handled value of the annotation restore-in.}
-                  rejected: {type: string, description: Why the last DataOperation had no effect.}
-                  message: {type: string, maxLength: 4096}
               follows:
                 type: object
                 description: The BackupSchedule whose data the object stays with.

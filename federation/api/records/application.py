@@ -17,7 +17,7 @@ _FACTS = frozenset(
         *("cluster", "origin", "serial", "generation", "isNew", "takesOver", "replaces", "isIncomplete", "proof"),
         *("operation", "restored", "staleClaims", "unmerged", "deleted", "claimOwners", "spawnedClaims", "replicas"),
         *("backup", "backupTime", "backupSeen", "repository", "images", "imageChanges", "imagesSince"),
-        *("foundClaims", "podOwners", "operated", "dataIn", "restoreIn", "moving", "handled"),
+        *("foundClaims", "podOwners", "operated", "dataIn", "restoreIn", "handled"),
     }
 )
 """The fields of DataState that record the past, or that a failover needs when their member can no longer be read."""
@@ -33,15 +33,21 @@ class StoredPart(NamedTuple):
     handovers: int = 0
 
     def as_json(self, schedule: Key) -> Object:
-        fields = self.state.as_json()
         return {
             "namespace": schedule.namespace,
             "schedule": schedule.name,
             "since": self.since,
             "handovers": self.handovers,
-            "facts": {name: value for name, value in fields.items() if name in _FACTS},
-            "readings": {name: value for name, value in fields.items() if name not in _FACTS},
+            **facts_and_readings(self.state.as_json()),
         }
+
+
+def facts_and_readings(state: Object) -> Object:
+    """Divide the fields of a DataState as an entry stores them."""
+    return {
+        "facts": {name: value for name, value in state.items() if name in _FACTS},
+        "readings": {name: value for name, value in state.items() if name not in _FACTS},
+    }
 
 
 def parts_in(application: Object) -> Iterator[tuple[Key, StoredPart]]:
@@ -63,8 +69,7 @@ def current_part(candidates: Iterable[StoredPart], placed: PlacedData) -> Stored
     """
     Return the entry that counts for a BackupSchedule, if any.
 
-    An entry of an earlier schedule with the same name does not count. Neither does one that the Placement has
-    overtaken, which happens when a host with an earlier release leads the federation during its upgrade.
+    An entry of an earlier schedule with the same name does not count, nor does one that the Placement has overtaken.
     """
     valid = (each for each in candidates if each.since == placed.since and each.state.generation >= placed.generation)
     return max(valid, key=lambda each: each.handovers, default=None)

@@ -1,10 +1,7 @@
 """The typed form of the spec of a Move. Pure."""
 
-from typing import Annotated
-
 import msgspec
 
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.names import dns_label, dns_subdomain
 from cluster.machinery.objects import Object, kind_name
 from federation.api.records.operation import Operation
@@ -78,9 +75,6 @@ class Settings(Stored, frozen=True):
     image: str = ""
     timeout_seconds: int = 300
     """The limit of each wait. Copies have none."""
-    resumes: Annotated[str, for_releases_until("0.2.0")] = ""
-    rollback: Annotated[str, for_releases_until("0.2.0")] = ""
-    """Like `spec.cancel`, which would end the operation before it has taken the move over."""
 
 
 def request_of(operation: Operation) -> Request:

@@ -1,10 +1,7 @@
 """The part of an application's state that its members need, in the Placement of its BackupSchedule. Pure."""
 
-from typing import Annotated
-
 import msgspec
 
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Key, Object
 from federation.api.records.state import DataState, Restore
 from federation.api.stored import Stored
@@ -14,7 +11,7 @@ class PlacedData(Stored, frozen=True):
     """
     `spec.data` of a BackupSchedule's Placement. A field that DataState also has is a copy of that one.
 
-    Until Hanse 0.5.0, `spec.data` had the whole DataState. A state that no ProtectedApplication has begins with it.
+    A state that no ProtectedApplication has begins with it.
     """
 
     since: str = ""
@@ -40,7 +37,6 @@ class PlacedData(Stored, frozen=True):
     is_incomplete: bool = False
     data_in: str = ""
     restore_in: str = ""
-    moving: Annotated[str, for_releases_until("0.2.0")] = ""
 
     @property
     def application_key(self) -> Key | None:

@@ -18,7 +18,6 @@ class Reason(StrEnum):
     BACKUPS_EXIST = "BackupsExist"
     REPOSITORY_NOT_READ = "RepositoryNotRead"
     READING_REPOSITORY = "ReadingRepository"
-    MOVE_UNFINISHED = "MoveUnfinished"
     MOVE_STUCK = "MoveStuck"
     CANNOT_LOG_IN = "CannotLogIn"
     DATA_DELETED = "DataDeleted"

@@ -3,13 +3,12 @@
 import hashlib
 from typing import NamedTuple
 
-import msgspec
 from msgspec.structs import replace
 
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Key, Object
 from federation.api.records.operation import Type
 from federation.api.records.state import DataState, Part
+from federation.api.resources import DATA_OPERATIONS
 
 STOPPED_IN = "federation.hanse.io/stopped-in"
 """On a workload: the clusters in which it runs no Pods, separated by commas, or `*`."""
@@ -17,8 +16,8 @@ DATA_IN = "federation.hanse.io/data-in"
 """On a BackupSchedule: `CLUSTER` or `CLUSTER/TEXT`. Each value creates a DataOperation of the type Declare, once."""
 RESTORE_IN = "federation.hanse.io/restore-in"
 """The same for the type Restore."""
-MOVING = for_releases_until("0.2.0")("federation.hanse.io/moving")
-"""On a BackupSchedule: the ID of an earlier release's unfinished move, during which no restore begins."""
+AUTOMATIC = "federation.hanse.io/automatic"
+"""Label of the operations that the federation created for a loss or an annotation."""
 _REMEMBERED = 1000
 _MAX_LENGTH = 1024
 
@@ -31,23 +30,16 @@ class Request(NamedTuple):
     type: Type
     replaces: str
     cluster: str = ""
-    force: bool = False
     group: tuple[Part, ...] = ()
 
-
-@for_releases_until("0.5.0")
-def stored_requests(schedule: Key, data: Object) -> list[Request]:
-    """
-    Return what an earlier release's `spec.data` still asks for. A failover that is needed is requested again anyway.
-
-    Hanse 0.2.0 ordered the restore that an annotation had asked for without an operation.
-    """
-    if (asked := data.get("request")) and asked["type"] != Type.FAILOVER:
-        fields = asked["name"], Type(asked["type"]), asked["replaces"], asked.get("cluster", "")
-        return [Request(schedule, *fields, force=asked.get("force", False))]
-    if (restore := data.get("restore") or {}).get("requested") and "serial" in data and "operation" not in data:
-        return [requested(msgspec.convert(data, DataState), schedule, Type.RESTORE, restore["cluster"])[1]]
-    return []
+    @property
+    def manifest(self) -> Object:
+        spec: Object = {"type": self.type.value, "schedule": self.schedule.name, "replaces": [self.replaces]}
+        spec |= {"to": self.cluster} if self.cluster else {}
+        spec |= {"group": [part.as_json() for part in self.group]} if self.group else {}
+        metadata = {"name": self.name, "namespace": self.schedule.namespace, "labels": {AUTOMATIC: "true"}}
+        head = {"apiVersion": DATA_OPERATIONS.api_version, "kind": DATA_OPERATIONS.kind}
+        return {**head, "metadata": metadata, "spec": spec}
 
 
 def annotation(template: Object, key: str) -> str:
@@ -56,7 +48,7 @@ def annotation(template: Object, key: str) -> str:
 
 def without_requests(state: DataState, schedule: Object) -> DataState:
     """Treat the annotations of a new schedule as handled. They come from an exported manifest."""
-    for key in (DATA_IN, RESTORE_IN, MOVING):
+    for key in (DATA_IN, RESTORE_IN):
         state = _remembering(state, key, annotation(schedule, key))
     return state
 
@@ -64,18 +56,15 @@ def without_requests(state: DataState, schedule: Object) -> DataState:
 def with_requests(state: DataState, key: Key, schedule: Object) -> tuple[DataState, list[Request]]:
     """Return a request for each value that an annotation has never had, and the state that remembers it."""
     state = _remembering(_remembering(state, DATA_IN, state.data_in), RESTORE_IN, state.restore_in)
-    moving, requests = annotation(schedule, MOVING)[:_MAX_LENGTH], []
-    if moving != state.moving:
-        is_new = _digest(MOVING, moving) not in state.handled
-        state = replace(_remembering(state, MOVING, moving), moving=moving if is_new else "")
+    requests = []
     for name, field, kind in ((DATA_IN, "data_in", Type.DECLARE), (RESTORE_IN, "restore_in", Type.RESTORE)):
         value = annotation(schedule, name)[:_MAX_LENGTH]
         if value and _digest(name, value) not in state.handled:
-            cluster, _, text = value.partition("/")
+            cluster = value.partition("/")[0]
             state, request = requested(_remembering(state, name, value), key, kind, cluster or value)
-            requests.append(request._replace(force=kind == Type.DECLARE and bool(text) and text == state.moving))
+            requests.append(request)
         state = replace(state, **{field: value})
-    return replace(state, message=state.why_paused), requests
+    return replace(state, message=""), requests
 
 
 def requested(

@@ -1,7 +1,6 @@
 """What the federation records about each namespace of an application that fails over with its data. Pure."""
 
 from enum import StrEnum
-from typing import Annotated
 
 import msgspec
 
@@ -472,23 +471,14 @@ class DataState(Stored, frozen=True):
     data_in: str = ""
     restore_in: str = ""
     """The current values of the two annotations."""
-    moving: Annotated[str, for_releases_until("0.2.0")] = ""
-    """The unfinished move of an earlier release."""
     handled: tuple[str, ...] = ()
-    """Digests of the values that these three annotations have had."""
+    """Digests of the values that these annotations have had."""
     rejected: str = ""
     """Why the last DataOperation had no effect."""
     message: str = ""
-    """Why no cluster has the data, or that a move has paused the failover."""
+    """Why no cluster has the data."""
     holds: tuple[Problem, ...] = ()
     warnings: tuple[Problem, ...] = ()
-
-    @property
-    @for_releases_until("0.2.0")
-    def why_paused(self) -> str:
-        """Why no operation may act on the data. The command that moves it waits for exactly this message."""
-        advice = "if `federate migrate move` was interrupted, run it again"
-        return self.moving and f"failover is paused until move {self.moving} ends; {advice}"
 
     @property
     def recovery_place(self) -> Place:

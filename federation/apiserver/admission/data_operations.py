@@ -16,7 +16,7 @@ from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.records.operation import Type, operation_of
-from federation.api.records.requests import DATA_IN, MOVING, RESTORE_IN
+from federation.api.records.requests import DATA_IN, RESTORE_IN
 from federation.api.resources import (
     CLUSTER_PROPAGATION_POLICIES,
     CLUSTERS,
@@ -54,7 +54,7 @@ class DataOperations(Plugin):
         elif kind in _POLICIES:
             await self._check_group(request)
         elif kind == SCHEDULES.qualified:
-            keys = (DATA_IN, RESTORE_IN, MOVING)
+            keys = (DATA_IN, RESTORE_IN)
             if new and old and any(annotation_of(new, key) != annotation_of(old, key) for key in keys):
                 await self._require(request, request.namespace, TO_REPLACE_DATA)
         elif request.subresource:

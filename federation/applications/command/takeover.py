@@ -31,7 +31,6 @@ from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PROPAGATION_P
 from federation.applications.command.authors import Authors, Kinds, read_authors
 from federation.applications.command.contents import Contents, is_tools_own, long_running, names_class, sort_contents
 from federation.applications.command.definitions import Definitions, plan_definitions
-from federation.applications.command.earlier_takeovers import Repairs, plan_repairs
 from federation.applications.command.options import Options, rejected
 from federation.applications.command.privileges import describe, namespace_template, privileged_objects
 from federation.applications.command.releases import Releases, outside_objects, read_releases, record_kind
@@ -61,7 +60,6 @@ class Takeover:
     authors: Authors = field(repr=False)
     contents: Contents = field(repr=False)
     releases: Releases
-    repairs: Repairs
     definitions: Definitions = field(default_factory=Definitions)
     promotions: Sequence[Promotion] = ()
     outside: Sequence[Object] = field(default=(), repr=False)
@@ -88,11 +86,6 @@ class Takeover:
             yield f"Define {', '.join(local)} at the federation."
         for standby, names in self.definitions.names_by_standby().items():
             yield f"Define {', '.join(names)} in {standby}. An operator outside the namespace is not copied."
-        if self.repairs.returned:
-            titles = self.titles(self.repairs.returned)
-            yield f"Return these objects to the members, because no person declared them: {titles}."
-        if self.repairs.claims:
-            yield f"Correct the field managers of {self.titles(self.repairs.claims)}."
 
     def changes_since(self, confirmed: "Takeover") -> list[str]:
         """Return the objects that the confirmed plan lacked, had in another list, or had with other privileges."""
@@ -105,7 +98,6 @@ class Takeover:
             "taken": [*self.taken, *self.definitions.local, *(obj for _, obj in self.definitions.missing)],
             "staying": [obj for obj in contents.staying if obj["kind"] != "Job"],
             "outside": self.outside,
-            "returned": self.repairs.returned,
         }
         listed = {(describe(obj, namespace), name) for name, objects in lists.items() for obj in objects}
         listed |= {(kind_of(obj), "saved") for obj in contents.saved if is_custom(obj)}
@@ -116,7 +108,6 @@ class Takeover:
     async def execute(self, report: Callable[[str], None]) -> None:
         """Raises Refused after a rollback, Unfinished or ApiError."""
         federation, records = self.promoter.federation, self.releases.records
-        await self.repairs.execute(federation)
         if await allow_privileged_pods(federation, name_of(self.namespace), [self.namespace]):
             report(f"Namespace {name_of(self.namespace)} now has the Pod Security level privileged in every member.")
         for definition in self.definitions.local:
@@ -201,10 +192,7 @@ async def plan_takeover(
     authors = await read_authors(member, kinds, name, [*application.objects, *application.pods])
     released = {(kind_of(obj), name_of(obj)) for obj in releases.current if key_of(obj).namespace == name}
     authors = replace(authors, released=released).with_workloads(long_running(application.objects), workloads)
-    repairs = await plan_repairs(federation, known, authors, application.objects)
-    objects = repairs.as_returned(application.objects)
     federated = set(map(name_of, await list_all(federation, SECRETS, name)))
-    federated -= {name_of(obj) for obj in repairs.returned if kind_of(obj) == SECRETS.kind}
     namespace, dropped = namespace_template(application.namespace, privileged=options.privileged)
     running = [*application.objects, *application.pods]
     if options.privileged and not level_of(namespace) and any(map(needs_privileged_level, running)):
@@ -222,13 +210,12 @@ async def plan_takeover(
         standbys={each: client for each, client in clusters.items() if client and each != cluster},
         namespace=namespace,
         authors=authors,
-        contents=sort_contents(objects, authors, federated),
+        contents=sort_contents(application.objects, authors, federated),
         releases=releases,
-        repairs=repairs,
         limits=limits,
     )
     takeover = await _with_promotions(takeover, application, list(clusters), priority)
-    takeover = await _with_definitions(takeover, objects, known)
+    takeover = await _with_definitions(takeover, application.objects, known)
     return await _checked(takeover, is_trusted=options.privileged)
 
 

@@ -78,7 +78,7 @@ class ApplicationController:
             for (key, old), state in zip(placed.items(), states, strict=True)
         }
         status = self._status(home, after)
-        for request in (*data.earlier_requests(schedules), *requests):
+        for request in requests:
             await self._operations.create(request)
         if stored is None or status != stored.get("status"):
             await self._store.write(home, stored, status)

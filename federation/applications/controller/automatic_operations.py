@@ -3,17 +3,15 @@
 import contextlib
 
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Key, Object, labels_of, name_of
+from cluster.machinery.objects import Key, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, NotFound, Timeout
 from cluster.waiting import Wait
 from federation.api.records.operation import Type
-from federation.api.records.requests import Request
+from federation.api.records.requests import AUTOMATIC, Request
 from federation.api.records.state import DataState
 from federation.api.resources import DATA_OPERATIONS
 from federation.caches.operation_index import OperationIndex
 
-AUTOMATIC = "federation.hanse.io/automatic"
-"""Label of the operations that the federation created for a loss or an annotation."""
 KEPT = 20
 """The number of those that are kept for each BackupSchedule after their end."""
 _WATCH_SECONDS, _POLL_SECONDS = 10.0, 0.02
@@ -29,7 +27,7 @@ class AutomaticOperations:
         """Create the operation unless it exists. Wait until the index has it, or the next decision would ask again."""
         namespace, wait = request.schedule.namespace, Wait(_WATCH_SECONDS, _POLL_SECONDS)
         with contextlib.suppress(AlreadyExists):
-            await self._client.create(DATA_OPERATIONS, _operation(request))
+            await self._client.create(DATA_OPERATIONS, request.manifest)
         while request.name not in map(name_of, self._index.stored_in(namespace)):
             if not await wait.pause():
                 raise Timeout(f"the watch has not reported DataOperation {namespace}/{request.name}")
@@ -50,11 +48,3 @@ class AutomaticOperations:
                 spec, patch = operation["spec"], {"spec": {"cancel": "Rollback"}}
                 if spec["type"] == Type.RESTORE and "cancel" not in spec and operation not in ended:
                     await self._client.patch(DATA_OPERATIONS, name_of(operation), patch, namespace=schedule.namespace)
-
-
-def _operation(request: Request) -> Object:
-    spec: Object = {"type": request.type.value, "schedule": request.schedule.name, "replaces": [request.replaces]}
-    spec |= ({"to": request.cluster} if request.cluster else {}) | ({"force": True} if request.force else {})
-    spec |= {"group": [part.as_json() for part in request.group]} if request.group else {}
-    metadata = {"name": request.name, "namespace": request.schedule.namespace, "labels": {AUTOMATIC: "true"}}
-    return {"apiVersion": DATA_OPERATIONS.api_version, "kind": DATA_OPERATIONS.kind, "metadata": metadata, "spec": spec}

@@ -66,6 +66,6 @@ def parts_to_fail_over(parts: Sequence[Known]) -> list[int]:
     placed = {index: part for index, part in enumerate(parts) if part.state.cluster and not is_left_out(*part)}
     down = [part for part in placed.values() if needs_failover(*part) and not waits_for_node(*part)]
     must_wait = any(part.situation.operations for part in down) or any(
-        state.why_paused or situation.acting or situation.evidence.is_alive for state, situation in placed.values()
+        situation.acting or situation.evidence.is_alive for _, situation in placed.values()
     )
     return list(placed) if down and not must_wait else []

@@ -8,11 +8,10 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.timestamps import format_time
 from cluster.problems import Problem
 from federation.api.records.reasons import Reason
-from federation.api.records.state import ClaimOwner, DataState, DeletedClaim, Restored
+from federation.api.records.state import DataState, DeletedClaim, Restored
 from federation.applications.decisions.situation import Situation
 from federation.placement.volumes.patterns import matches
 
@@ -25,8 +24,7 @@ def with_deleted_claims(state: DataState, situation: Situation) -> DataState:
     ownership, source = situation.ownership, situation.source(state)
     if state.claim_owners is None and source is None:
         return state
-    added = _kept_deletions(state, situation) if state.claim_owners is None else _new_deletions(state, situation)
-    entries = {(each.name, each.contents): each for each in (*added, *state.deleted)}
+    entries = {(each.name, each.contents): each for each in (*_new_deletions(state, situation), *state.deleted)}
     saved, deleted = set(state.saved_contents()), []
     for key, entry in sorted(entries.items()):
         is_wanted = entry.name in ownership.owners and entry.owner.uid not in ownership.pending
@@ -49,14 +47,6 @@ def _new_deletions(state: DataState, situation: Situation) -> Iterator[DeletedCl
         owner, is_scaled_away = (state.claim_owners or {}).get(name), name in ownership.scaled_away
         if owner is not None and (is_scaled_away or name in ownership.deleted):
             yield DeletedClaim(name, identity, owner, now, is_gone=is_scaled_away or owner.deletes_claim)
-
-
-@for_releases_until("0.4.0")
-def _kept_deletions(state: DataState, situation: Situation) -> Iterator[DeletedClaim]:
-    """Yield the claims of the kept deletions from before the state had the owners."""
-    for name, identity in state.saved_contents():
-        if matches(name, situation.deleted_claims):
-            yield DeletedClaim(name, identity, ClaimOwner("", "", "", ""), format_time(situation.now))
 
 
 def _with_acceptance(state: DataState, situation: Situation) -> DataState:

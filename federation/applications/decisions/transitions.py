@@ -220,12 +220,12 @@ def _switched(state: DataState, operation: Operation, switch: Switch, situation:
         return _with_unmerged(state, left if has_left_writes else (), restored.lost_since if before.cluster else "")
     has_left_writes = switch.leaves_writes or (switch.proof.may_leave_writes and not before.is_stateless)
     is_copy = operation.spec.type == Type.MOVE and not (move.get("leaveData") or has_left_writes)
-    if is_copy and not move.get("resumes"):
+    if is_copy:
         return replace(state, replaces=before.replaces)
     # Nothing shows that these claims continue a backup.
     replaces = before.backup.origin if before.backup else lines[0].origin if lines else before.replaces or ""
     state = replace(state, backup=None, backup_time="", takes_over=True, replaces=replaces)
-    return _with_unmerged(state, () if is_copy or before.why_paused else left - {switch.cluster}, "")
+    return _with_unmerged(state, left - {switch.cluster}, "")
 
 
 def _with_unmerged(state: DataState, clusters: Iterable[str], since: str) -> DataState:

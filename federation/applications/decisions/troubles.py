@@ -130,8 +130,6 @@ def _login_risks(situation: Situation) -> Iterator[Problem]:
 
 def _source_risks(state: DataState, situation: Situation, listed: Sequence[Place]) -> Iterator[Problem]:
     cluster, restore = state.cluster, situation.command("restore")
-    if state.why_paused:
-        yield Problem(Reason.MOVE_UNFINISHED, state.message)
     if situation.login_problem is not None:
         yield from _login_risks(situation)
     elif cluster in situation.suspended:

@@ -147,7 +147,7 @@ class Context:
                 DATA_OPERATIONS, owner.name, patch, namespace=owner.namespace or self.operation.namespace
             )
 
-    async def lock_data(self, schedules: Collection[str], *, checks_origins: bool = True) -> None:
+    async def lock_data(self, schedules: Collection[str]) -> None:
         """
         Become the only operation on the data of these BackupSchedules, until it ends.
 
@@ -160,7 +160,7 @@ class Context:
                 raise Refusal(f"no policy names a BackupSchedule {schedule} in failover.data")
             if state.operation.uid != self.operation.uid:
                 raise Refusal(f"DataOperation {state.operation.name} has not finished")
-            if checks_origins and state.origin not in self.operation.spec.replaces:
+            if state.origin not in self.operation.spec.replaces:
                 raise Refusal(f"spec.replaces does not name the current data of {schedule}, which is {state.origin}")
 
 

@@ -226,8 +226,6 @@ class Decider:
         others = {peer.key: "" if peer.is_left_out and self.is_automatic else peer.cluster for peer in situation.peers}
         if not self.operation.part_namespace and (why := why_splits(self.operation, state.cluster, others)):
             return why
-        if state.why_paused and not (spec.type == Type.DECLARE and spec.force):
-            return f"move {state.moving} has not finished"
         if self.is_automatic:
             return "" if state.cluster else "no cluster has the data"
         if spec.target and spec.target not in situation.selected:

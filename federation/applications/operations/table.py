@@ -6,7 +6,6 @@ from enum import Enum, auto
 
 from msgspec.structs import replace
 
-from cluster.earlier_releases import for_releases_until
 from federation.api.records.operation import Result, Stage, Status, Type
 from federation.api.records.orders import Order
 
@@ -16,8 +15,6 @@ class Event(Enum):
     FAILED = auto()
     CANCEL = auto()
     """Someone has set `spec.cancel` or deleted the operation. A stage without this event runs to its end."""
-    RESUMED = for_releases_until("0.4.0")(auto())
-    """The step has found the record of an earlier release, and has saved its stage."""
     SOURCE_READY = auto()
     """The source can take a last backup."""
     SOURCE_LOST = auto()
@@ -36,8 +33,8 @@ class Outcome:
 
 
 DONE = Outcome(Event.DONE)
-Row = Mapping[Event, Stage | Result | None]
-"""The next stage or the result after each event. None keeps the stage that the step has saved."""
+Row = Mapping[Event, Stage | Result]
+"""The next stage or the result after each event."""
 
 _REJECT: Row = {Event.FAILED: Result.REJECTED, Event.CANCEL: Result.REJECTED}
 _UNDO: Row = {Event.FAILED: Stage.UNDOING, Event.CANCEL: Stage.UNDOING}
@@ -70,7 +67,7 @@ TABLE: Mapping[Type, Mapping[Stage, Row]] = {
         Stage.STARTING: {Event.DONE: Result.SUCCEEDED, Event.FAILED: Result.FAILED, Event.CANCEL: Result.CANCELED},
     },
     Type.UNDELETE: {
-        Stage.PLANNING: {Event.DONE: Stage.WAITING, Event.RESUMED: None, **_REJECT},
+        Stage.PLANNING: {Event.DONE: Stage.WAITING, **_REJECT},
         Stage.WAITING: {Event.DONE: Stage.PREPARING, **_REJECT},
         Stage.PREPARING: {Event.DONE: Stage.RESTORING, **_GIVE_UP},
         Stage.RESTORING: {Event.DONE: Stage.SWITCHING, **_GIVE_UP},
@@ -78,7 +75,7 @@ TABLE: Mapping[Type, Mapping[Stage, Row]] = {
         Stage.FINISHING: {Event.DONE: Result.SUCCEEDED, Event.FAILED: Result.FAILED},
     },
     Type.MOVE: {
-        Stage.PLANNING: {Event.DONE: Stage.CLEARING, Event.RESUMED: None, **_REJECT},
+        Stage.PLANNING: {Event.DONE: Stage.CLEARING, **_REJECT},
         Stage.CLEARING: {Event.DONE: Stage.PREPARING, **_UNDO},
         Stage.PREPARING: {Event.DONE: Stage.COPYING, **_UNDO},
         Stage.COPYING: {Event.DONE: Stage.STOPPING, **_UNDO},
@@ -93,8 +90,7 @@ TABLE: Mapping[Type, Mapping[Stage, Row]] = {
 
 def advanced(kind: Type, status: Status, outcome: Outcome, now: str) -> Status:
     """Return the status after a step. An operation that has ended orders nothing."""
-    stage = Stage.PLANNING if outcome.event is Event.RESUMED else status.stage or Stage.PLANNING
-    following = TABLE[kind][stage][outcome.event]
+    following = TABLE[kind][status.stage or Stage.PLANNING][outcome.event]
     failure = status.failure or (outcome.message if outcome.event in (Event.FAILED, Event.CANCEL) else "")
     status = replace(status, message=outcome.message, failure=failure, attempts=0, holds=())
     ended = {"order": Order()} if isinstance(following, Result) else {}
@@ -103,4 +99,4 @@ def advanced(kind: Type, status: Status, outcome: Outcome, now: str) -> Status:
     if isinstance(following, Result):
         message = outcome.message or failure
         return replace(status, stage=None, result=following, message=message, completion_time=now, order=Order())
-    return replace(status, stage=following or status.stage)
+    return replace(status, stage=following)

@@ -1,7 +1,7 @@
 """Finds the state of each BackupSchedule and the application that it belongs to, and reports what has to be decided."""
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -12,7 +12,6 @@ from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Key, Object, key_of
 from federation.api.records.application import StoredPart, first_state
 from federation.api.records.placed_data import placed_data
-from federation.api.records.requests import Request, stored_requests
 from federation.api.records.state import DataState
 from federation.api.refs import Ref, ref_of, ref_of_template
 from federation.applications.decisions.groups import linked
@@ -187,16 +186,6 @@ class ApplicationStates:
     def counts(self, schedule: Key, part: StoredPart) -> bool:
         """Return whether an entry has the current state of its BackupSchedule."""
         return self.stored_part(schedule) is part
-
-    def earlier_requests(self, schedules: Iterable[Key]) -> list[Request]:
-        """Return what an earlier release has asked for in the Placements from which the states begin."""
-        placements = {key: self.store.get(schedule_ref(key)) for key in schedules if not self.is_adopted(key)}
-        return [
-            each
-            for key, stored in placements.items()
-            if stored
-            for each in stored_requests(key, stored["spec"]["data"])
-        ]
 
     def is_adopted(self, schedule: Key) -> bool:
         record = self.store.record(schedule_ref(schedule))

@@ -2,26 +2,22 @@
 
 import asyncio
 import contextlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 
 from cluster.api.resources import NAMESPACES
-from cluster.api.storage.claims import annotation, class_of_claim, has_chosen_class
-from cluster.api.storage.classes import INSTANT_CLASS, STORAGE_CLASSES, default_class
+from cluster.api.storage.claims import annotation, class_of_claim
+from cluster.api.storage.classes import INSTANT_CLASS
 from cluster.client.rest import ApiClient
-from cluster.data.applications.contents import contents_of
 from cluster.data.applications.conversion import CONVERTED_CLASSES, REPLACED_CLASS, converted_classes
 from cluster.data.applications.selection import list_all
 from cluster.data.kinds import CLAIMS
-from cluster.earlier_releases import for_releases_until
-from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
+from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.records.state import DataState
 from federation.applications.decisions.situation import Situation
 from federation.applications.members.access import READ_TIMEOUT
 from federation.applications.upkeep.job import STANDBY_SECONDS, Job
 from federation.placement.not_propagated import is_propagated
-from federation.placement.rendering.overrides import override
-from federation.placement.volumes.patterns import as_pattern, matches
 
 
 class RecordConversions(Job):
@@ -35,9 +31,8 @@ class RecordConversions(Job):
     async def run(self, state: DataState, situation: Situation) -> float:
         async with asyncio.timeout(READ_TIMEOUT):
             listed = await list_all(self.member, CLAIMS, self.key.namespace)
-            claims = {name_of(claim): claim for claim in listed if class_of_claim(claim) == INSTANT_CLASS}
-            classes = {annotation(claim, REPLACED_CLASS) or "" for claim in claims.values()}
-            classes |= await self._unmarked_classes(claims, situation)
+            claims = [claim for claim in listed if class_of_claim(claim) == INSTANT_CLASS]
+            classes = {annotation(claim, REPLACED_CLASS) or "" for claim in claims}
             if classes := classes - {"", INSTANT_CLASS}:
                 await self._record(classes, situation)
         return STANDBY_SECONDS
@@ -50,38 +45,6 @@ class RecordConversions(Job):
                     with contextlib.suppress(NotFound):
                         member = self.tools.members.client(cluster)
                         await _add_classes(member, self.key.namespace, converted_classes(namespace))
-
-    @for_releases_until("0.4.0")
-    async def _unmarked_classes(self, claims: Mapping[str, Object], situation: Situation) -> set[str]:
-        """Return what the manifests of these claims name. A conversion by 0.4.0 has left no other trace."""
-        manifests = self._manifests()
-        claims = {name: claim for name, claim in claims.items() if annotation(claim, REPLACED_CLASS) is None}
-        own = [manifests.get(name) or manifests[as_pattern(name)] for name in claims if matches(name, manifests)]
-        classes = set(map(class_of_claim, own))
-        # The takeover gave a template the class of its converted claim, and an operator's claim has no template.
-        was_copied = any(contents_of(claim).ancestors for claim in claims.values())
-        if not all(map(has_chosen_class, own)) or (was_copied and _is_from_earlier_protect(situation.schedule)):
-            classes.add(name_of(default_class(await list_all(self.member, STORAGE_CLASSES)) or {}))
-        return classes
-
-    def _manifests(self) -> dict[str, Object]:
-        """Return the manifest of each pattern of claims, with the overrides for this cluster."""
-        data, manifests = self.data, {}
-        for group, kind in (("apps", "StatefulSet"), ("", CLAIMS.kind)):
-            for template in data.templates.list_kind(group, kind, self.key.namespace):
-                policies = data.index.overrides_for(template)
-                result = override(template, data.fleet.members[self.cluster], policies, self.cluster)
-                if kind == CLAIMS.kind and not result.fault:
-                    manifests[name_of(template)] = result.obj
-                for claim in () if result.fault else result.obj["spec"].get("volumeClaimTemplates") or ():
-                    manifests[f"{name_of(claim)}-{name_of(template)}-*"] = claim
-        return manifests
-
-
-@for_releases_until("0.4.0")
-def _is_from_earlier_protect(schedule: Object) -> bool:
-    is_own = "federation.hanse.io/protection" in labels_of(schedule)
-    return is_own and "federation.hanse.io/protection-basis" not in annotations_of(schedule)
 
 
 async def _add_classes(client: ApiClient, name: str, classes: set[str]) -> Object:

@@ -16,7 +16,6 @@ from cluster.api.storage.local_volumes import has_btrfs
 from cluster.client.rest import PatchType
 from cluster.data.applications.carrying.table import CLAIM_RECORDS, DATA_SOURCES
 from cluster.data.kinds import CLAIMS
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.shapes import Shape
 from cluster.machinery.status_errors import ApiError, Conflict, Forbidden, Invalid, NotFound
@@ -137,9 +136,13 @@ class Writer:
         held = {"apiVersion": wanted["apiVersion"], "kind": wanted["kind"], "metadata": metadata}
         await self._api.apply(resource, with_value(held, path, max(count, least)), manager=HANDED_OVER)
 
-    @for_releases_until("0.4.0")
     async def _hand_over_records(self, resource: Resource, live: Object) -> None:
-        """Keep a claim's identity, which the federation owns if it took the claim over with that annotation."""
+        """
+        Give the annotations with a claim's identity to another field manager, so that no apply removes them.
+
+        The federation owns them in a member's claim that Hanse 0.4.0 took over. No migration can precede the first
+        write to that claim, because the member may be away during the upgrade.
+        """
         if records := owned_records(live):
             metadata = {name: live["metadata"][name] for name in _IDENTITY} | {"annotations": records}
             held = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata}

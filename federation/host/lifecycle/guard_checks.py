@@ -25,8 +25,8 @@ from federation.dns.probes.exposure import ingress_exposure
 from federation.dns.probes.reports import probes_over_limits
 from federation.dns.probes.targets import APPLICATION_PROBES, NETWORKS, PROBES, listed_networks, plan_probes, probes_of
 from federation.host.dashboard import ROLE as DASHBOARD_ROLE
-from federation.host.fleet import Fleet
 from federation.membership.agents import FOLLOWS_SERVERS, is_pull, lease_name
+from federation.membership.fleet import Fleet
 from federation.multicluster.gateway.topology import CLIENT_NAMESPACES, why_clients_need_gateways
 from federation.multicluster.kinds import CLUSTER_LABEL, EXPORTS, IMPORTED, NETWORK, THROUGH_GATEWAY
 from federation.multicluster.port_limits import exports_over_limits

@@ -2,7 +2,6 @@
 
 from msgspec.structs import replace
 
-from cluster.earlier_releases import for_releases_until
 from federation.placement.rollout.gates import at_stage
 from federation.placement.rollout.inputs import RolloutInputs
 from federation.placement.rollout.phases import FAILED_PHASES, Phase, Trigger
@@ -31,7 +30,7 @@ def restarted(rollout: Rollout, inputs: RolloutInputs) -> Rollout:
 
 def has_lost_its_stages(rollout: Rollout, inputs: RolloutInputs) -> bool:
     """Return whether the revision has yet to pass stages of a policy that no longer applies."""
-    return bool(rollout.stage) and not inputs.stages and inputs.policy_lost and _is_same_attempt(rollout, inputs)
+    return bool(rollout.stage) and not inputs.stages and inputs.policy_lost and rollout.attempt == inputs.attempt
 
 
 def with_failure_noted(rollout: Rollout, inputs: RolloutInputs) -> Rollout:
@@ -40,19 +39,9 @@ def with_failure_noted(rollout: Rollout, inputs: RolloutInputs) -> Rollout:
     return replace(rollout, failed_with=_circumstances(inputs) | rollout.failed_with)
 
 
-def _is_same_attempt(rollout: Rollout, inputs: RolloutInputs) -> bool:
-    return rollout.attempt == inputs.attempt if rollout.attempt else _has_same_cause(rollout, inputs)
-
-
-@for_releases_until("0.1.0")
-def _has_same_cause(rollout: Rollout, inputs: RolloutInputs) -> bool:
-    """Compare a rollout that was stored without its attempt."""
-    return rollout.cause == inputs.relations.cause
-
-
 def _stays_failed(rollout: Rollout, inputs: RolloutInputs) -> bool:
     """Other overrides or configuration may repair a revision, but only stages can try that safely."""
-    if not _is_same_attempt(rollout, inputs):
+    if rollout.attempt != inputs.attempt:
         return False
     repaired = any(rollout.failed_with.get(name, value) != value for name, value in _circumstances(inputs).items())
     return not (repaired and inputs.stages)

@@ -1,12 +1,10 @@
 """The state of a rollout, as it is stored in `Placement.spec.rollout`. Pure."""
 
 from collections.abc import Mapping
-from typing import Annotated
 
 from msgspec import field
 from msgspec.structs import asdict, replace
 
-from cluster.earlier_releases import for_releases_until
 from federation.api.stored import Stored
 from federation.placement.rollout.phases import Phase, State, Trigger, next_phase
 
@@ -107,10 +105,10 @@ class Rollout(Stored, frozen=True):
     """When the deadline of the current stage began to run, or when the rollout failed. RFC 3339."""
     ready_since: str = ""
     """When the current stage began to soak. RFC 3339."""
-    inherited: Annotated[int | None, for_releases_until("0.1.0")] = field(default=None, name="inheritedGeneration")
-    """A template generation whose partition is passed on unchanged, because an earlier release placed it so."""
-    inherited_overrides: Annotated[str, for_releases_until("0.1.0")] = ""
-    """The hash of the overrides that an earlier release applied without stages. They start no rollout."""
+    inherited: int | None = field(default=None, name="inheritedGeneration")
+    """A template generation whose partition is passed on unchanged. Translating it would restart Pods."""
+    inherited_overrides: str = ""
+    """The hash of the overrides that all clusters got without stages. They start no rollout."""
     policy: str = ""
     """The policy that defines the stages."""
     attempt: str = ""

@@ -13,8 +13,8 @@ from cluster.machinery.status_errors import NotFound
 from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
 from federation.applications.state.reading import read_data_state, read_states
 from federation.host.data import operate
-from federation.host.fleet import Fleet
 from federation.host.retained import list_retained
+from federation.membership.fleet import Fleet
 from federation.problems.find import Observed, find_problems
 from tests.fakes import virtual_time
 from tests.federations.simulated import stack

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from cluster.api.resources import NAMESPACES
+from cluster.api.resources import CONFIG_MAPS, NAMESPACES
 from cluster.apiserver.app import Apiserver
 from cluster.apiserver.flags import options
 from cluster.client.kubeconfig import ClientConfig
@@ -33,6 +33,7 @@ from federation.apiserver.profile import profile
 from federation.controller_manager import __main__ as manager
 from federation.membership import agents
 from federation.membership.join import join, wait_ready
+from federation.upgrades import store_version
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities
 from tests.federations.simulated.settling import tracking
@@ -302,3 +303,8 @@ async def real_member(**settings: Any) -> AsyncIterator[ApiClient]:
     starting = control_plane.running(control_plane.Settings(secure_port=0, **settings), with_parts=True)
     async with own_task(starting) as plane, ApiClient.from_kubeconfig(plane.kubeconfig) as client:
         yield client
+
+
+async def forget_version(federation: ApiClient) -> None:
+    """Make the store look like that of Hanse 0.6.0 or earlier, so that the next controller manager converts it."""
+    await federation.delete(CONFIG_MAPS, store_version.NAME, namespace=SYSTEM_NAMESPACE)

@@ -11,10 +11,10 @@ from cluster.client.discovery import preferred_resources
 from cluster.machinery.objects import annotations_of
 from cluster.testing import control_plane
 from federation.api.resources import CLUSTERS, OVERRIDE_POLICIES, PLACEMENTS
-from federation.host.lifecycle.new_defaults import exported_services
 from federation.multicluster.kinds import ALLOW, EXPORTS, UNENCRYPTED
 from federation.multicluster.member import DEFINITIONS
 from federation.placement.rollout.requests import APPROVE
+from federation.upgrades.from_0_6 import exported_services
 from tests.federations.simulated.rollout_fleet import stage, staged, workload
 from tests.federations.templates import stateful_set
 from tests.integration.federation.members import config_map, deployment

@@ -12,7 +12,7 @@ from cluster.machinery.objects import Key
 from cluster.problems import Problem
 from federation.api.records.operation import Operation, Result, Safeguard, Spec, Stage, Status, Type
 from federation.api.records.orders import Order, Switch
-from federation.api.records.requests import DATA_IN, MOVING, RESTORE_IN, stored_requests
+from federation.api.records.requests import DATA_IN, RESTORE_IN
 from federation.api.records.state import (
     DataState,
     Line,
@@ -43,6 +43,7 @@ from federation.placement.plans import Assignment
 from federation.placement.record import PlacedTemplate, Record
 from federation.placement.volumes.patterns import application_claims, declared_by, may_have_data, required_claims
 from federation.recovery.content import comparable
+from federation.upgrades.from_0_5 import pending_request
 from tests.federations.templates import stateful_set
 from tests.integration.federation.members import deployment
 
@@ -133,14 +134,6 @@ def test_each_value_of_an_annotation_is_requested_once(key):
         state, asked = decided(state, situation(schedule=schedule({key: value})))
         requests += [request.cluster for request in asked]
     assert requests == ["west", "north", "west"]
-
-
-def test_move_of_an_earlier_release_pauses_failovers_once():
-    moving = situation("east", schedule=schedule({MOVING: "1"}))
-    paused, requests = decided(IN_EAST, moving)
-    assert (requests, "paused" in paused.message) == ([], True)
-    assert decided(paused, situation(schedule=schedule({MOVING: "1", DATA_IN: "west/1"})))[1][0].force
-    assert decided(decided(paused, situation())[0], moving)[1][0].type == Type.FAILOVER
 
 
 def test_switch_takes_effect_once_and_not_after_a_restore_of_the_store():
@@ -408,7 +401,7 @@ def test_state_of_an_earlier_release_continues():
     stored |= {"restore": drill, "restored": {**restored, "previousData": "replaced-1"}}
     before = msgspec.convert(stored, DataState)
     assert (before.as_json(), "replaced-1" in summary(before)["message"]) == (stored, True)
-    [request] = stored_requests(Key("shop", "db"), stored)
+    request = pending_request(Key("shop", "db"), stored)
     state, requests = decided(before, situation(schedule=schedule({DATA_IN: "north", RESTORE_IN: "west"})))
     assert (state.origin, state.backup.name, request.type, request.cluster) == ("east-1", "noon", "Restore", "west")
     assert requests == decided(state, situation(schedule=schedule({DATA_IN: "north"})))[1] == []

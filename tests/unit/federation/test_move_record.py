@@ -10,16 +10,15 @@ RECORD = MoveRecord("1", Request("east", "west", "shop"), (), Templates(), Claim
 
 
 def test_record_is_read_as_written():
-    assert decode_record(RECORD.encode(), "ConfigMap move-shop") == RECORD
+    assert decode_record(RECORD.encode(), "DataOperation move") == RECORD
 
 
 def test_newer_record_names_the_version_that_can_resume_the_move():
     newer = RECORD.encode() | {"format": 99, "hanse": "9.0.0"}
     with pytest.raises(Refused, match=r"Use Hanse 9\.0\.0 or newer"):
-        decode_record(newer, "ConfigMap move-shop")
+        decode_record(newer, "DataOperation move")
 
 
-@pytest.mark.parametrize("text", ["", "[]", "{}"])
-def test_other_text_is_rejected(text):
-    with pytest.raises(Refused, match="ConfigMap move-shop is not the record of a move"):
-        decode_record(text, "ConfigMap move-shop")
+def test_other_content_is_rejected():
+    with pytest.raises(Refused, match="DataOperation move is not the record of a move"):
+        decode_record({}, "DataOperation move")

@@ -1,14 +1,17 @@
 """Rollouts that release 6a492dfa stored in each phase continue, and replace no Pod that was not due."""
 
 import asyncio
+import copy
 import json
 from pathlib import Path
 
 import pytest
 
+from federation.api.refs import ref_of, ref_of_template
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.placement.record import record_of, spec_of
 from federation.placement.rollout.requests import APPROVE
+from federation.upgrades.from_0_1 import missing_fields
 from tests.unit.federation.rollout_simulation import KINDS, SET, Member, Pod, Simulation, simulate
 
 STORED = json.loads(Path(__file__).with_name("rollouts_6a492dfa.json").read_text())
@@ -17,7 +20,11 @@ RESOURCES = {resource.qualified: resource for resource in (*KINDS.values(), CLUS
 
 
 def load(world: Simulation, moment: str) -> None:
-    for qualified, objects in STORED[moment]["store"].items():
+    store = copy.deepcopy(STORED[moment]["store"])
+    templates = {ref_of(obj): obj for objects in store.values() for obj in objects}
+    for placement in store[PLACEMENTS.qualified]:
+        placement["spec"]["rollout"] |= missing_fields(placement, templates[ref_of_template(placement)])
+    for qualified, objects in store.items():
         for obj in objects:
             stored = world.api.put(RESOURCES[qualified], obj)
             stored["metadata"]["generation"] = obj["metadata"]["generation"]

@@ -6,6 +6,7 @@ from cluster.api.resources import CONFIG_MAPS
 from federation.api.refs import placement_key, ref_of
 from federation.api.resources import PLACEMENTS
 from federation.placement.rollout.requests import PAUSE, RETRY
+from federation.upgrades.from_0_1 import missing_fields
 from tests.long_runs import LONG
 from tests.unit.federation.rollout_simulation import (
     APPROVED,
@@ -282,7 +283,10 @@ def test_a_placement_of_an_earlier_release_changes_no_copy(kind: str) -> None:
         strategy = {"updateStrategy": {"rollingUpdate": {"partition": 2}}} if kind == SET else {}
         await deploy(world, 3, kind, **strategy)
         stored = world.api.of(PLACEMENTS).stored[placement_key(ref_of(world.stored(kind)))]
-        world.api.put(PLACEMENTS, {**stored, "spec": {k: v for k, v in stored["spec"].items() if k != "rollout"}})
+        earlier = {**stored, "spec": {k: v for k, v in stored["spec"].items() if k != "rollout"}}
+        if fields := missing_fields(earlier, world.stored(kind)):
+            earlier["spec"]["rollout"] = fields
+        world.api.put(PLACEMENTS, earlier)
         await world.settle(10)
         assert world.rollout(kind)["phase"] == "Complete"
         for name in NAMES:

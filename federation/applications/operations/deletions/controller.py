@@ -22,7 +22,6 @@ from federation.api.records.operation import Operation, operation_of
 from federation.api.refs import ref_of
 from federation.api.resources import DATA_OPERATIONS
 from federation.applications.members.access import FAILURES, Members, describe_failure
-from federation.applications.operations.deletions.earlier_requests import create_operation_for
 from federation.applications.operations.deletions.endings import with_entries, write_ending
 from federation.applications.operations.deletions.record import (
     DELETED_FROM,
@@ -32,7 +31,7 @@ from federation.applications.operations.deletions.record import (
     Ending,
     Entry,
     Phase,
-    Role,
+    deleted_claims_in,
     deletions_in,
     ending_name,
     ending_of,
@@ -82,13 +81,7 @@ class DeletionController:
         await self._controller.run()
 
     def deleted_claims(self, schedule: Key) -> Mapping[str, Sequence[str]]:
-        """Return the patterns of an application's deleted claims by origin. It is empty unless a deletion is kept."""
-        claims: dict[str, list[str]] = {}
-        for deletion in (each for each in self._deletions_of(schedule.namespace) if each.is_kept):
-            for entry in (entry for entry in deletion.entries if entry.role != Role.OTHER):
-                for application in (each for each in entry.applications if each.schedule == schedule.name):
-                    claims.setdefault(application.origin, []).extend(entry.destroys)
-        return claims
+        return deleted_claims_in(self._deletions_of(schedule.namespace), schedule)
 
     def awaited_claims(self, schedule: Key, cluster: str) -> set[str]:
         """Return the claims that a restore has brought back in another cluster, and that must not be created empty."""
@@ -149,7 +142,7 @@ class DeletionController:
         waits += [await self._discard_if_expired(deletion) for deletion in idle if deletion.name not in busy]
         for stored in secrets:
             if (ending := ending_of(stored)) and ending.is_restoring:
-                await self._record_progress(ending, stored, is_busy=ending.name in busy)
+                await self._record_progress(ending, stored)
             elif ending and ending.name not in busy:
                 waits.append(await self._finish(ending, stored))
         for operation in operations:
@@ -210,16 +203,12 @@ class DeletionController:
             await write_ending(self._client, ending, stored)
         return CLEAN_SECONDS
 
-    async def _record_progress(self, ending: Ending, stored: Object, *, is_busy: bool) -> None:
+    async def _record_progress(self, ending: Ending, stored: Object) -> None:
         """Write the operation's message into the ending. If the operation has failed, the deletion can expire again."""
-        if not ending.operation and is_busy:
-            return
-        name = ending.operation or await create_operation_for(self._client, ending)
-        found = await get_or_none(self._client, DATA_OPERATIONS, name, SYSTEM_NAMESPACE)
+        found = await get_or_none(self._client, DATA_OPERATIONS, ending.operation, SYSTEM_NAMESPACE)
         status = operation_of(found).status if found else None
         following = replace(
             ending,
-            operation=name,
             phase=Phase.FAILED if status is None or status.result else ending.phase,
             message=status.message if status else "it was canceled",
         )

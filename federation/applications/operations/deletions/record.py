@@ -12,14 +12,12 @@ import datetime as dt
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from enum import StrEnum
-from typing import Annotated
 
 import msgspec
 
 from cluster.api.resources import Resource
 from cluster.data.kinds import KEYED_KINDS
-from cluster.earlier_releases import for_releases_until
-from cluster.machinery.objects import Object, annotations_of, labels_of
+from cluster.machinery.objects import Key, Object, annotations_of, labels_of
 from cluster.machinery.timestamps import parse_time
 from cluster.wording import pluralize
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -33,7 +31,7 @@ DELETED_FROM = "federation.hanse.io/deleted-from"
 TOGETHER = dt.timedelta(minutes=10)
 """Objects that are deleted within this time of each other are one deletion."""
 _ENTRY = "federation.hanse.io/deleted-object"
-_ENDING_TYPE = "federation.hanse.io/deletion"
+ENDING_TYPE = "federation.hanse.io/deletion"
 
 
 class Role(StrEnum):
@@ -115,10 +113,6 @@ class Phase(StrEnum):
     DISCARDING = "Discarding"
     FAILED = "Failed"
     """The deletion is still kept."""
-    # The stages of a restore that had no DataOperation.
-    VOLUMES = for_releases_until("0.4.0")("Volumes")
-    OBJECTS = for_releases_until("0.4.0")("Objects")
-    DATA = for_releases_until("0.4.0")("Data")
 
 
 class Ending(Stored, frozen=True):
@@ -142,8 +136,6 @@ class Ending(Stored, frozen=True):
     cluster: str = ""
     force: bool = False
     """As in the operation's spec. With either, the restore does not insist on the kept volumes."""
-    notes: Annotated[tuple[str, ...], for_releases_until("0.4.0")] = ()
-    refusals: Annotated[tuple[str, ...], for_releases_until("0.4.0")] = ()
 
     @property
     def is_over(self) -> bool:
@@ -229,11 +221,11 @@ def ending_secret(ending: Ending, stored: Object | None = None) -> Object:
     metadata = {"name": ending_name(ending.name), "namespace": SYSTEM_NAMESPACE, "labels": labels}
     data = {"request": base64.b64encode(msgspec.json.encode(ending)).decode()}
     head = {"apiVersion": "v1", "kind": "Secret", "metadata": stored["metadata"] if stored else metadata}
-    return {**head, "type": _ENDING_TYPE, "data": data}
+    return {**head, "type": ENDING_TYPE, "data": data}
 
 
 def ending_of(secret: Object) -> Ending | None:
-    if secret.get("type") != _ENDING_TYPE:
+    if secret.get("type") != ENDING_TYPE:
         return None
     return msgspec.json.decode(base64.b64decode(secret["data"]["request"]), type=Ending)
 
@@ -261,6 +253,16 @@ def deletions_in(secrets: Iterable[Object]) -> list[Deletion]:
 
     found = [Deletion(name, tuple(entries), expiry(entries), endings.get(name)) for name, entries in groups.items()]
     return sorted(found, key=lambda deletion: deletion.main.time)
+
+
+def deleted_claims_in(deletions: Iterable[Deletion], schedule: Key) -> dict[str, list[str]]:
+    """Return the patterns of an application's deleted claims by origin. It is empty unless a deletion is kept."""
+    claims: dict[str, list[str]] = {}
+    for deletion in (each for each in deletions if each.is_kept and each.namespace == schedule.namespace):
+        for entry in (entry for entry in deletion.entries if entry.role != Role.OTHER):
+            for application in (each for each in entry.applications if each.schedule == schedule.name):
+                claims.setdefault(application.origin, []).extend(entry.destroys)
+    return claims
 
 
 def _grouped(entries: Sequence[Entry], fixed_names: Collection[str]) -> Iterator[tuple[str, list[Entry]]]:

@@ -15,7 +15,6 @@ from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.records.operation import DeletionRef, Stage
 from federation.applications.members.access import Members
 from federation.applications.operations.context import Context, Refusal, Step
-from federation.applications.operations.deletions.earlier_requests import operation_name_for, reached_stage
 from federation.applications.operations.deletions.endings import (
     DISCARDED,
     NOT_KEPT,
@@ -34,7 +33,7 @@ from federation.applications.operations.deletions.record import (
     entry_of,
 )
 from federation.applications.operations.deletions.restoring import Restoring
-from federation.applications.operations.table import DONE, Event, Outcome
+from federation.applications.operations.table import DONE, Outcome
 from federation.applications.state.data import ApplicationData
 from federation.membership.retention.kept_objects import unpacked
 
@@ -72,16 +71,13 @@ class _Steps:
             earlier, spec = deletion.ending, self._context.operation.spec
             if not deletion.is_kept:
                 raise Refusal(NOT_KEPT)
-            if earlier and (earlier.operation or operation_name_for(earlier)) == self._name and earlier.is_restoring:
-                return replace(earlier, operation=self._name)
+            if earlier and earlier.operation == self._name and earlier.is_restoring:
+                return earlier
             ending = Ending(self._ref.name, self._ref.namespace, format_micro_time(utc_now()), operation=self._name)
             ending = replace(ending, cluster=spec.target, force=spec.force)
             return replace(ending, entries=earlier.entries, applications=earlier.applications) if earlier else ending
 
-        ending = await self._update_ending(locked)
-        if stage := reached_stage(ending):
-            await self._context.save(stage=stage, notes=ending.notes, failure=_failure(ending.refusals))
-            return Outcome(Event.RESUMED)
+        await self._update_ending(locked)
         return DONE
 
     async def wait_for_entries(self) -> Outcome:
@@ -116,7 +112,7 @@ class _Steps:
         if status.failure:
             raise Refusal(status.failure)
         await self._update_ending(
-            lambda deletion: replace(self._own_ending(deletion), phase=Phase.RESTORED, message="", notes=status.notes)
+            lambda deletion: replace(self._own_ending(deletion), phase=Phase.RESTORED, message="")
         )
         return DONE
 
@@ -140,13 +136,13 @@ class _Steps:
             raise Refusal("another restore of the deletion has begun")
         return deletion.ending
 
-    async def _update_ending(self, change: Callable[[Deletion], Ending]) -> Ending:
+    async def _update_ending(self, change: Callable[[Deletion], Ending]) -> None:
         while True:
             deletion, secrets = await self._read()
             with contextlib.suppress(AlreadyExists, Conflict):
                 if (ending := change(deletion)) != deletion.ending:
                     await write_ending(self._client, ending, secrets.get(ending_name(ending.name)))
-                return ending
+                return
 
     async def _restoring(self) -> Restoring:
         (deletion, secrets), operation = await self._read(), self._context.operation

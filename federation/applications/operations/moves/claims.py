@@ -69,7 +69,7 @@ async def require_copies(target: Site, record: MoveRecord) -> None:
     copies = await target.claims()
     for name in record.claims.copied:
         is_present = name in copies and not copies[name]["metadata"].get("deletionTimestamp")
-        if not is_present or not (record.journal_stage or annotations_of(copies[name]).get(UNFINISHED) == record.id):
+        if not is_present or annotations_of(copies[name]).get(UNFINISHED) != record.id:
             raise Refused(
                 f"claim {name} in {target.name} was deleted during the move. "
                 f"Roll back with --leave-data to continue with the files in {record.request.source}"

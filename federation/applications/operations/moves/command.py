@@ -15,7 +15,6 @@ from cluster.clock import monotonic
 from cluster.data.applications.selection import list_all
 from cluster.data.buckets.shared_keys import risk_of_lending
 from cluster.data.repositories.repository import CA, Bucket, Repository
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -33,11 +32,9 @@ from federation.api.records.operation import Operation, Result, Stage, Status, T
 from federation.api.records.state import Part
 from federation.api.resources import DATA_OPERATIONS
 from federation.applications.members.site import Site
-from federation.applications.operations.moves import journal
 from federation.applications.operations.moves.findings import Findings
 from federation.applications.operations.moves.groups import parts_to_move
 from federation.applications.operations.moves.plan import Plan, plan_move
-from federation.applications.operations.moves.planning import require_undoable
 from federation.applications.operations.moves.record import MoveRecord, record_of
 from federation.applications.operations.moves.services import check_services
 from federation.applications.operations.moves.staging import STAGING
@@ -57,22 +54,19 @@ _ERRORS = 3
 """The failed attempts of one stage after which the command stops following."""
 
 
-def _next_step(request: Request, stage: Stage | None, *, is_operation: bool = True) -> str:
+def _next_step(request: Request, stage: Stage | None) -> str:
     state = "" if request.keeps_running or stage is None else _STATES.get(stage, "")
-    state += "The federation continues by itself. " if is_operation else ""
+    state += "The federation continues by itself. "
     rollback = f"`federate migrate move {request.subject} --rollback`"
     if stage in _ROLLING_BACK:
-        verb = "Follow" if is_operation else "Finish"
-        return f"{state}{verb} the rollback with {rollback}. If {request.target} is lost, add --leave-data."
+        return f"{state}Follow the rollback with {rollback}. If {request.target} is lost, add --leave-data."
     undo = "" if stage == Stage.FINISHING else f", or undo it with {rollback}"
-    return f"{state}{'Follow' if is_operation else 'Resume'} the move with `{request.command}`{undo}."
+    return f"{state}Follow the move with `{request.command}`{undo}."
 
 
-def _other_move(request: Request, stage: Stage | None, *, is_operation: bool = True) -> FederateError:
+def _other_move(request: Request, stage: Stage | None) -> FederateError:
     why = f"namespace {request.namespace} has an unfinished move"
-    return FederateError(
-        "nothing was changed", why=why, next_step=_next_step(request, stage, is_operation=is_operation)
-    )
+    return FederateError("nothing was changed", why=why, next_step=_next_step(request, stage))
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,8 +89,6 @@ class Command:
                 raise _other_move(request_of(operation), stage)
             self.report(f"Resuming the move at the stage {stage or Stage.PLANNING}.")
             await self._store_credentials(operation)
-        elif record := await journal.read(self.federation, request.namespace):
-            operation = await self._take_over(record, dry_run=dry_run)
         else:
             source, target = (Site(name, request.namespace, self.connect) for name in (request.source, request.target))
             plan = await plan_move(self.federation, request, source, target)
@@ -114,9 +106,7 @@ class Command:
                 return _summary([each.record for each in plans], findings)
             if plan.findings.blockers:
                 raise Refused("; ".join(plan.findings.blockers))
-            return await self._finish(
-                await self._create(request, self.settings, plan.record.templates.origins, group), findings
-            )
+            return await self._finish(await self._create(plan.record.templates.origins, group), findings)
         return await self._finish(operation, {"blockers": [], "warnings": []})
 
     async def _lent_keys(self, namespaces: Sequence[str]) -> list[str]:
@@ -150,50 +140,26 @@ class Command:
     async def roll_back(self) -> dict[str, Any]:
         cancel = ROLLBACK_LEAVING_DATA if self.request.leave_data else ROLLBACK
         if (operation := await self._unfinished()) is None:
-            operation = await self._take_over_to_undo(cancel)
-        elif request_of(operation).subject != self.request.subject:
-            raise _other_move(request_of(operation), operation.status.stage)
-        else:
-            self._require_undoable(request_of(operation), operation.status.stage)
-            await self._store_credentials(operation)
-            namespace, name = operation.key
-            await self.federation.patch(DATA_OPERATIONS, name, {"spec": {"cancel": cancel}}, namespace=namespace)
-        operation = await self._follow(operation, "the move was not rolled back")
-        if operation.status.result == Result.REJECTED and settings_of(operation).resumes:
-            raise Refused(operation.status.message)
-        if operation.status.result == Result.SUCCEEDED:
-            advice = "To undo a finished move, swap --from and --to."
-            raise FederateError("the move was not rolled back", why="it has just finished", next_step=advice)
-        objects = [str(ref) for record in _records_of(operation) for ref in record.objects]
-        return {"objects": objects, "rolledBack": True, "operation": "/".join(operation.key)}
-
-    def _require_undoable(self, request: Request, stage: Stage | None, *, is_operation: bool = True) -> None:
-        try:
-            require_undoable(stage, request.target)
-        except Refused as error:
-            advice = _next_step(request, stage, is_operation=is_operation)
-            raise FederateError("the move was not rolled back", why=str(error), next_step=advice) from error
-
-    @for_releases_until("0.2.0")
-    async def _take_over(self, record: MoveRecord, *, dry_run: bool) -> Operation:
-        is_same = record.request == replace(self.request, privileged=False)
-        if dry_run or not is_same or record.journal_stage in _ROLLING_BACK:
-            raise _other_move(record.request, record.journal_stage, is_operation=False)
-        self.report(f"Resuming the move at the stage {record.journal_stage}.")
-        return await self._create(self.request, replace(self.settings, resumes=record.id))
-
-    @for_releases_until("0.2.0")
-    async def _take_over_to_undo(self, cancel: str) -> Operation:
-        if (record := await journal.read(self.federation, self.request.namespace)) is None:
             raise WrongInputError(
                 "nothing was rolled back",
                 why=f"namespace {self.request.namespace} has no unfinished move",
                 next_step="To undo a finished move, swap --from and --to.",
             )
-        if record.request.subject != self.request.subject:
-            raise _other_move(record.request, record.journal_stage, is_operation=False)
-        self._require_undoable(record.request, record.journal_stage, is_operation=False)
-        return await self._create(record.request, replace(self.settings, resumes=record.id, rollback=cancel))
+        request, stage = request_of(operation), operation.status.stage
+        if request.subject != self.request.subject:
+            raise _other_move(request, stage)
+        if stage == Stage.FINISHING:
+            why = f"the application already runs in {request.target}: finish the move, and then move it back"
+            raise FederateError("the move was not rolled back", why=why, next_step=_next_step(request, stage))
+        await self._store_credentials(operation)
+        namespace, name = operation.key
+        await self.federation.patch(DATA_OPERATIONS, name, {"spec": {"cancel": cancel}}, namespace=namespace)
+        operation = await self._follow(operation, "the move was not rolled back")
+        if operation.status.result == Result.SUCCEEDED:
+            advice = "To undo a finished move, swap --from and --to."
+            raise FederateError("the move was not rolled back", why="it has just finished", next_step=advice)
+        objects = [str(ref) for record in _records_of(operation) for ref in record.objects]
+        return {"objects": objects, "rolledBack": True, "operation": "/".join(operation.key)}
 
     async def _unfinished(self) -> Operation | None:
         try:
@@ -207,13 +173,11 @@ class Command:
             (move for move in moves if self.request.namespace in move.namespaces and not move.status.result), None
         )
 
-    async def _create(
-        self, request: Request, settings: Settings, replaces: tuple[str, ...] = (), group: Sequence[Part] = ()
-    ) -> Operation:
-        name = f"move-{secrets.token_hex(4)}"
+    async def _create(self, replaces: tuple[str, ...], group: Sequence[Part]) -> Operation:
+        name, settings = f"move-{secrets.token_hex(4)}", self.settings
         if self.repository:
             settings = replace(settings, repository=RepositoryRef(str(self.repository.location), name))
-        spec = spec_of(request, settings) | ({"replaces": list(replaces)} if replaces else {})
+        spec = spec_of(self.request, settings) | ({"replaces": list(replaces)} if replaces else {})
         spec |= {"group": [part.as_json() for part in group]} if group else {}
         body = {"metadata": {"name": name, "namespace": SYSTEM_NAMESPACE}, "spec": spec}
         operation = operation_of(await self.federation.create(DATA_OPERATIONS, body))

@@ -6,7 +6,6 @@ from cluster.data.kinds import SCHEDULES
 from federation.api.records.orders import Stop, Switch
 from federation.api.records.state import Proof
 from federation.api.refs import Ref
-from federation.applications.operations.moves import journal
 from federation.applications.operations.moves.policies import Move, Mover, PolicyChange, refs_of, subject_of
 from federation.applications.operations.moves.state import MoveState
 from federation.applications.operations.switching import switch, wait_for_fence
@@ -42,9 +41,6 @@ class FederatedObjects:
     async def stop_in(self, cluster: str, only: Iterable[Ref] | None = None) -> None:
         """Stop the workloads in this cluster, and in no other."""
         refs = list(self._templates.stopped if only is None else only)
-        if self._record.journal_stage:
-            await journal.stop_in(self._federation, refs, cluster)
-            return
         stops = {(stop.group, stop.kind, stop.name): stop for stop in self._context.operation.status.order.stopped}
         stops |= {(ref.group, ref.kind, ref.name): Stop(ref.kind, ref.name, (cluster,), ref.group) for ref in refs}
         await self._context.order(stopped=tuple(stops.values()))

@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from cluster.data.kinds import WORKLOADS
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import Ref, ref_of
@@ -93,7 +92,7 @@ class Mover:
         application = application_name(ref_of(templates[0]))
         changes: dict[str, PolicyChange] = {}
         for template in templates:
-            for change in await self._policies(template, application, source, target):
+            for change in await self._policies(template, application):
                 changes.setdefault(_key(change.pinned), change)
         refs = [ref for planned in changes.values() for ref in planned.refs]
         # After an interrupted move, the workloads may already be in the target.
@@ -135,7 +134,7 @@ class Mover:
             raise Refused(f'the federation has no {resource.qualified} "{name}" in namespace {namespace}') from None
         return {"apiVersion": resource.api_version, "kind": resource.kind, **obj}
 
-    async def _policies(self, template: Object, application: str, source: str, target: str) -> list[PolicyChange]:
+    async def _policies(self, template: Object, application: str) -> list[PolicyChange]:
         """Return the policies of the object's migration, or a new policy for this object only."""
         ref = ref_of(template)
         placed = await read_placement(self.federation, ref)
@@ -147,7 +146,7 @@ class Mover:
         if policy is not None and is_pin(policy):
             label = f"{MIGRATION}={policy['metadata']['labels'][MIGRATION]}"
             all_of_it = await self.federation.list(PROPAGATION_POLICIES, namespace=ref.namespace, label_selector=label)
-            return [await self._policy_change(item, source, target) for item in all_of_it.get("items") or ()]
+            return [await self._policy_change(item) for item in all_of_it.get("items") or ()]
         if placed.record.evicting:
             raise Refused(f"{ref} is already moving: wait until its Placement has no evictions")
         clusters = {assignment.cluster for assignment in placed.record.clusters}
@@ -157,7 +156,7 @@ class Mover:
         derived = derive_policy(policy, name, application, template, clusters)
         return [PolicyChange(None, derived, (ref,), pod_template(template) is not None)]
 
-    async def _policy_change(self, policy: Object, source: str, target: str) -> PolicyChange:
+    async def _policy_change(self, policy: Object) -> PolicyChange:
         namespace = policy["metadata"]["namespace"]
         if not all(selector.get("name") for selector in policy["spec"]["resourceSelectors"]):
             raise Refused(f"{title_of(policy)} has the label {MIGRATION}, so each of its selectors needs a name")
@@ -170,8 +169,6 @@ class Mover:
         refs = tuple(entry.ref for entry in placed if entry.record is not None)
         typed = {"apiVersion": PROPAGATION_POLICIES.api_version, "kind": PROPAGATION_POLICIES.kind, **policy}
         typed["metadata"] = {key: policy["metadata"][key] for key in ("name", "namespace", "labels")}
-        if _was_retargeted(policy, placed, source, target):  # a rollback must reach the source
-            typed = retarget_policy(typed, target, source, both=False)
         # Both promotion and move keep workloads and other objects in separate policies.
         return PolicyChange(typed, typed, refs, any(map(is_workload, refs)))
 
@@ -245,10 +242,3 @@ def subject_of(policies: Sequence[PolicyChange]) -> str:
 
 def _key(policy: Object) -> str:
     return f"{policy['metadata']['namespace']}/{policy['metadata']['name']}"
-
-
-@for_releases_until("0.2.0")
-def _was_retargeted(policy: Object, placed: Sequence[Placed], source: str, target: str) -> bool:
-    """Return whether an interrupted command has already pointed the policy to the target."""
-    clusters = clusters_of(policy)
-    return target in clusters and source not in clusters and any(entry.holds(source) for entry in placed)

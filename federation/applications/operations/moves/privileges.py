@@ -61,15 +61,11 @@ async def check(
 
 async def require_planned(target: Site, record: MoveRecord, objects: MemberObjects) -> None:
     """Raise Refused if a privileged object is not in the plan. The source could have added one before its stop."""
-
-    def is_planned(obj: Object) -> bool:
-        return ref_of(obj) in record.objects if record.privileged is None else _description(obj) in record.privileged
-
     # With --privileged, an operator may create its custom resources until the stop.
     checked = [obj for obj in objects.all if not record.request.privileged or _can_grant(obj)]
-    if not all(map(is_planned, checked)):
+    if not all(_description(obj) in record.privileged for obj in checked):
         for obj in await _privileged(target, record.request, checked):
-            if not is_planned(obj):
+            if _description(obj) not in record.privileged:
                 raise Refused(f"{_title(obj)} is privileged, and was created or changed during the move")
 
 

@@ -1,16 +1,13 @@
 """The record of a Move's plan and progress, which is in its `status.move`. Pure."""
 
-from typing import Annotated, Any
-
 import msgspec
 
 from cluster import stored_formats
 from cluster.data.applications.claim_groups import ClaimGroup
 from cluster.data.copies.restic.volumes import ClaimSnapshot
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from federation.api.records.move_request import Request
-from federation.api.records.operation import Operation, Stage
+from federation.api.records.operation import Operation
 from federation.api.refs import Ref
 from federation.api.stored import Stored
 from federation.applications.operations.moves.policies import PolicyChange
@@ -60,8 +57,8 @@ class MoveRecord(Stored, frozen=True):
     """All workloads that stop, whether they are federated or not."""
     awaited: tuple[Ref, ...] = ()
     """Those that were ready in the source."""
-    privileged: tuple[str, ...] | None = ()
-    """The descriptions of the privileged objects that may move. None if the release that planned did not check."""
+    privileged: tuple[str, ...] = ()
+    """The descriptions of the privileged objects that may move."""
     has_stopped: bool = False
     has_handed_over: bool = False
     """From here on, the target may have newer data than the source."""
@@ -77,8 +74,6 @@ class MoveRecord(Stored, frozen=True):
     """The last lines of progress."""
     logged: int = 0
     """Counts all lines."""
-    journal_stage: Annotated[Stage | None, for_releases_until("0.2.0")] = None
-    """The stage at which the operation took the move over from a ConfigMap. See journal.py."""
     has_ended: bool = False
     """The record has outlived its move. The data may have moved again since, so no stage may be repeated."""
 
@@ -86,10 +81,9 @@ class MoveRecord(Stored, frozen=True):
         return stored_formats.with_version_header(stored_formats.MOVE, self.as_json())
 
 
-def decode_record(content: Any, location: str) -> MoveRecord:
-    """Read an object, or its JSON text. Raises Refused."""
+def decode_record(content: Object, location: str) -> MoveRecord:
+    """Return the record in an operation's `status.move`. Raises Refused."""
     try:
-        content = msgspec.json.decode(content, type=dict[str, Any]) if isinstance(content, str) else content
         return msgspec.convert(stored_formats.migrate_to_current(stored_formats.MOVE, content, location), MoveRecord)
     except stored_formats.NewerFormatError as error:
         raise Refused(str(error)) from error

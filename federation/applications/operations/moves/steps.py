@@ -38,7 +38,6 @@ from federation.applications.operations.context import Context, Refusal, Step
 from federation.applications.operations.moves import (
     claims,
     instant_copies,
-    journal,
     member_objects,
     planning,
     privileges,
@@ -143,8 +142,6 @@ class _Move:
     ) -> Outcome:
         """Run a step. After a Refusal, the table rolls the move back, or repeats a step that is past that point."""
         await self._require_current_store()
-        if self._is_first_step and self._record.journal_stage:
-            await journal.delete(self._context.federation, self._record)
         stage = self._context.operation.status.stage
         try:
             if self._is_first_step and stage in _BEFORE_HANDOVER:
@@ -196,7 +193,7 @@ class _Move:
     async def _has_outlived_its_move(self) -> bool:
         """Return whether the claims show that the move has ended. Its record may be from a backup of the federation."""
         record = self._record
-        if record.journal_stage or not (record.has_handed_over and record.claims.groups):
+        if not (record.has_handed_over and record.claims.groups):
             return False
         for site in (self._source, self._target):
             if not await self._state.is_reachable(site) or await claims.is_unfinished(site, record):
@@ -205,8 +202,6 @@ class _Move:
 
     async def _end(self) -> None:
         await self.release()
-        if self._record.journal_stage:
-            await journal.stop_in(self._context.federation, self._record.templates.stopped, None)
         for site in (self._source, self._target):
             if self._record.claims.groups and await self._state.is_reachable(site):
                 await claims.mark(site, self._record, claims.UNFINISHED, present=False)
@@ -526,7 +521,7 @@ class _Move:
 
     @property
     def _leaves_data(self) -> bool:
-        return (self._context.operation.spec.cancel or self._state.settings.rollback) == ROLLBACK_LEAVING_DATA
+        return self._context.operation.spec.cancel == ROLLBACK_LEAVING_DATA
 
     async def _has_silent_writer(self, site: Site) -> bool:
         return bool((await site.workloads()).why_unreadable(self._record.claims.copied))

@@ -7,7 +7,6 @@ from dataclasses import replace
 import orjson
 from msgspec import structs
 
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from federation.controllers.placement.ordinal_moves import has_ordinal_ranges
 from federation.controllers.placement.rollouts.disruption_budgets import is_duplicated
@@ -40,7 +39,6 @@ class Update:
             rollout = structs.replace(rollout, stable=target)
         text = "" if self._strategy.is_configuration else rollout.contents.get(target) or text_of(content)
         rollout = structs.replace(rollout, target=target).with_contents({**rollout.contents, target: text})
-        rollout = structs.replace(rollout, inherited_overrides=self._inherited_overrides())
         self._ranges = self._ordinals(rollout)
         assigned = [self._as_ordered(assignment) for assignment in record.clusters]
         entries = self._entries(rollout, assigned)
@@ -52,7 +50,7 @@ class Update:
         ]
         inherited = rollout.inherited_overrides
         self._overrides = "" if record.overrides_hash == inherited else record.overrides_hash or "none"
-        self.own_cause = self._cause(target, self._overrides)
+        self.own_cause = digest_of(target, self._overrides, self._strategy.partition, self._requests.retry)
 
     @property
     def holds_ordinals(self) -> bool:
@@ -81,24 +79,13 @@ class Update:
         if inputs.stages and not rollout.proven and rollout.stable != rollout.target:
             rollout = structs.replace(rollout, proven=(digest_of(rollout.stable, self._overrides),))
         rollout = advance(rollout if self.old else structs.replace(rollout, cause=relations.cause), inputs)
-        rollout = structs.replace(rollout, inherited=self._inherited())
+        if rollout.inherited != observer.record.generation:
+            rollout = structs.replace(rollout, inherited=None)
         copies = {copy.cluster: copy for copy in self.copies}
         entries = tuple(self._with_settings(rollout, entry, copies.get(entry.cluster)) for entry in rollout.clusters)
         used = {rollout.target, rollout.stable, *(v.revision for entry in entries for v in (entry.runs, entry.good))}
         revisions = tuple(revision for revision in rollout.revisions if revision.name in used)
         return structs.replace(rollout, clusters=entries, revisions=revisions)
-
-    def _cause(self, revision: str, overrides: str) -> str:
-        return digest_of(revision, overrides, self._strategy.partition, self._requests.retry)
-
-    @for_releases_until("0.1.0")
-    def _inherited_overrides(self) -> str:
-        """An earlier release left these overrides out of the cause. Adding them would restart the stages."""
-        if self._before is None or (old := self.old) is None or self._strategy.replaces_pods:
-            return ""
-        if all(entry.overrides is None for entry in old.clusters) and old.cause.startswith(self._cause(old.target, "")):
-            return self._before.overrides_hash
-        return old.inherited_overrides
 
     def _entries(self, rollout: Rollout, assigned: Sequence[Assignment]) -> dict[str, ClusterRollout]:
         """Return the entries of the clusters with a copy. A new cluster starts at the last good revision."""
@@ -142,7 +129,7 @@ class Update:
         return content
 
     def _with_overrides(self, rollout: Rollout, assignment: Assignment, version: Version) -> Version:
-        """Record the current overrides in a version that comes from an earlier release or from a recovery."""
+        """Record the current overrides in a version that has none yet, as after a recovery."""
         if version.overrides is not None:
             return version
         return self._version(rollout, assignment, version.revision) or version
@@ -176,15 +163,6 @@ class Update:
         total = max(replicas_of(self._template), sum(assignment.replicas or 0 for assignment in record.clusters))
         unassigned = max(0, total - sum(self._as_ordered(assignment).running or 0 for assignment in record.clusters))
         return self._strategy.workload(total, divided=True, unassigned=unassigned)
-
-    @for_releases_until("0.1.0")
-    def _inherited(self) -> int | None:
-        """An earlier release gave each cluster the whole partition. Translating it now would restart Pods."""
-        generation = self._observer.record.generation
-        if not self._strategy.has_ordinals or self._before is None or not self._before.clusters:
-            return None
-        inherited = self._before.generation if self.old is None else self.old.inherited
-        return generation if inherited == generation else None
 
     def _with_settings(self, rollout: Rollout, entry: ClusterRollout, copy: Copy | None) -> ClusterRollout:
         if copy is None:  # the copy is being evicted, and nothing is written to it

@@ -18,13 +18,14 @@ from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTER_REMEDIES, CLUSTERS
 from federation.dns.providers.choose import EMBEDDED
 from federation.errors import FederateError, WrongInputError
-from federation.host.fleet import Fleet, fleet
+from federation.host.fleet import fleet
 from federation.host.home import Home
 from federation.host.lifecycle.moving.checks import require_safe_outage
 from federation.host.members import member_dns_settings
 from federation.membership import member_dns
 from federation.membership.agents import is_pull
 from federation.membership.corefile import MemberDnsError
+from federation.membership.fleet import Fleet
 from federation.membership.health import PROBE_INTERVAL, UNREACHABLE_AFTER
 from federation.membership.invite import publish_servers
 from federation.membership.remedies import SUSPEND

@@ -15,8 +15,8 @@ from cluster.machinery.objects import name_of
 from federation.api.records.operation import Safeguard
 from federation.api.records.requests import DATA_IN, RESTORE_IN
 from federation.api.resources import CLUSTERS, KIND_RULES
-from federation.host.fleet import Fleet
 from federation.host.retained import choose_all, delete_retained, list_retained
+from federation.membership.fleet import Fleet
 from federation.membership.join import join
 from federation.membership.leave import leave
 from federation.membership.ownership.claim import Claim

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -15,12 +16,14 @@ from cluster.data.applications.selection import list_all
 from cluster.data.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.status_errors import Forbidden, Invalid
-from federation.api.resources import PLACEMENTS, PROPAGATION_POLICIES
+from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
 from federation.applications.command.options import Options
 from federation.applications.description.settings import BASIS
 from federation.applications.upkeep.conversions import RecordConversions
 from federation.errors import WrongInputError
+from federation.membership.fleet import Fleet
 from federation.membership.storage_classes import provide_class
+from federation.upgrades.from_0_4 import converted_claims
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import MOVED, NAMES, starting_application
@@ -83,6 +86,15 @@ async def convert(app, *, marks=True):
     await command.protect(Options(namespace=NAMESPACE, bucket=BUCKET, convert=True, drills=False), 600)
 
 
+async def mark_conversions(app):
+    """Do what `federate upgrade` does for the claims that 0.4.0 has converted."""
+    members = {name: SimpleNamespace(client=client) for name, client in app.history.commands.members.items()}
+    fleet = Fleet(app.api, {name_of(each): each for each in await list_all(app.api, CLUSTERS)}, members)
+    for change in await converted_claims.check(fleet):
+        await change.record()
+    assert await converted_claims.check(fleet) == []
+
+
 async def is_warm_with(app, *claims):
     """Wait until the standby's copy has exactly these claims, and require that every object is applied."""
 
@@ -119,7 +131,8 @@ async def test_an_unchanged_chart_gets_instant_copies_in_both_sites(tmp_path, st
         if is_federated:
             await protect(app.history, drills=False)
         await convert(app, marks=marks)
-        if not marks:  # the federation finds a conversion by 0.4.0 after its upgrade, and no command waits for that
+        if not marks:
+            await mark_conversions(app)
             await app.until(lambda _: converted_classes(app.east.member.get(NAMESPACES, NAMESPACE)))
         await upgrade(app, chart("files", "a", replicas=2, storage_class=storage_class))
         before = await is_warm_with(app, CLAIM, "data-db-1", "files", "a")
@@ -161,6 +174,7 @@ async def test_a_plain_claim_that_an_earlier_release_has_converted_can_name_eith
 
         await convert(app, marks=False)
         await app.api.patch(SCHEDULES, NAMESPACE, {"metadata": {"annotations": {BASIS: None}}}, namespace=NAMESPACE)
+        await mark_conversions(app)
         await asyncio.sleep(65)
         assert converted_classes(app.west.member.get(NAMESPACES, NAMESPACE)) == {"local"}
 

@@ -31,8 +31,8 @@ from federation.controllers.dns.probe_results import ProbeResults
 from federation.controllers.dns.prober import Prober
 from federation.dns.probes.reports import MAX_FAILURES, failures_in, lease_of, probes_over_limits
 from federation.dns.probes.targets import Probe, probes_of
-from federation.host.fleet import Fleet
 from federation.host.lifecycle.guard_checks import guard_warnings
+from federation.membership.fleet import Fleet
 from federation.multicluster.gateway.settings import KEY, Peer, peers_of
 from federation.multicluster.gateway.topology import links_to
 from federation.multicluster.kinds import EXPORTS

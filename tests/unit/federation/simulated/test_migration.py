@@ -178,23 +178,17 @@ async def test_cluster_scoped_object_is_promoted_and_stays_in_place(world: World
         await Mover(world.federation).plan([(roles, "looks")], "default", "east", "west", leave_data=False)
 
 
-@pytest.mark.parametrize(
-    "interrupted", [pytest.param("not", marks=long_run), "in this release", "in an earlier release"]
-)
-async def test_move_is_rolled_back_if_the_target_is_not_ready(world: World, stack, interrupted: str) -> None:
+@pytest.mark.parametrize("is_interrupted", [pytest.param(False, marks=long_run), True])
+async def test_move_is_rolled_back_if_the_target_is_not_ready(world: World, stack, is_interrupted: bool) -> None:
     await shop(world, "stuck")
     await world.promoter().execute(await world.promoter().plan(WEB, "stuck"), 40)
     running, before = await pods(world.east, "stuck"), await policies(world, "stuck")
     await cordon(world.west, unschedulable=True)
-    if interrupted == "in this release":
+    if is_interrupted:
         with pytest.raises(TimeoutError):
             await killed_after(2, world.mover("stuck", 3).move())
         await stack.stop_manager()
         await stack.start_manager()
-    elif interrupted == "in an earlier release":
-        patch = {"spec": {"placement": {"clusterAffinity": {"clusterNames": ["west"]}}}}
-        await world.federation.patch(PROPAGATION_POLICIES, "deployment-web", patch, namespace="stuck")
-        await asyncio.sleep(2)
     with pytest.raises(FederateError, match=r"(?s)was rolled back.*not ready in west"):
         await world.mover("stuck", 3).move()
     assert await policies(world, "stuck") == before

@@ -12,11 +12,11 @@ from cluster.client.rest import get_or_none
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTER_REMEDIES, CLUSTERS
 from federation.errors import FederateError, WrongInputError
-from federation.host.fleet import Fleet
 from federation.host.lifecycle.guard_checks import guard_warnings
 from federation.host.lifecycle.moving import checks
 from federation.host.lifecycle.moving.members import REMEDY, prepare_members, resume_failovers
 from federation.membership import agents
+from federation.membership.fleet import Fleet
 from tests.federations.simulated.installed import agent
 from tests.federations.simulated.stack import real_member
 from tests.integration.federation.members import config_map

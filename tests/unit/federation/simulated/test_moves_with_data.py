@@ -26,8 +26,8 @@ from federation.applications.operations.moves.member_objects import is_left_behi
 from federation.controller_manager.maintenance.old_claims import has_moved_all_writes
 from federation.controllers.member_sync import deletion_brake
 from federation.errors import FederateError
-from federation.host.fleet import Fleet
 from federation.host.retained import choose_all, delete_retained, list_retained
+from federation.membership.fleet import Fleet
 from federation.membership.retention.marks import RETAINED, is_retained
 from federation.migration.promote import Refused
 from federation.placement.tenancy.allowed_clusters import NAMES
@@ -526,7 +526,6 @@ async def test_an_operation_stays_within_its_namespace_and_its_allowed_clusters(
         (what | {"repository": {"url": str(sites.folder), "secretName": "keys"}}, "that is not in S3"),
         (what | {"namespace": "default"}, "act on another namespace"),
         ({"objects": ["services/db"]}, "not a built-in workload"),
-        (what | {"resumes": "1"}, "can take over"),
         (what | {"privileged": True}, "applies only to a namespace"),
         (what, "west is not an allowed cluster"),
         (what | {"withData": False, "leaveData": True}, "west is not an allowed cluster"),

@@ -6,8 +6,8 @@ from unittest import mock
 from cluster.api.pod_security import ENFORCE, level_of
 from cluster.api.resources import DEPLOYMENTS, NAMESPACES
 from federation.apiserver.profile import profile
-from federation.host.fleet import Fleet
-from federation.host.lifecycle.new_defaults.pod_security import privileged_namespaces
+from federation.membership.fleet import Fleet
+from federation.upgrades.from_0_6.pod_security import privileged_namespaces
 from tests.federations.simulated import stack as stacks
 from tests.integration.federation.members import deployment
 

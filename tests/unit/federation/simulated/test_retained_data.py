@@ -9,8 +9,8 @@ from cluster.client.rest import ApiClient
 from cluster.data.kinds import RESTORES, SET_ASIDE_BY, definitions
 from federation.api.resources import DATA_OPERATIONS
 from federation.applications.members.restores import FAILOVER
-from federation.host.fleet import Fleet
 from federation.host.retained import choose_all, delete_retained, list_retained
+from federation.membership.fleet import Fleet
 from federation.membership.retention.marks import REASON, RETAINED, is_managed, is_retained
 from federation.membership.retention.protect import remove_copy
 from federation.membership.retention.unmerged import UNMERGED

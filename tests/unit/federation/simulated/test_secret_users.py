@@ -10,8 +10,8 @@ from cluster.client.rest import get_or_none
 from cluster.data.applications.selection import list_all
 from cluster.machinery.objects import name_of
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
-from federation.host.fleet import Fleet
-from federation.host.lifecycle.new_defaults.adopt import find_changes, record_changes
+from federation.host.lifecycle.new_defaults import find_changes, record_changes
+from federation.membership.fleet import Fleet
 from federation.placement.secret_uses import NEEDED_IN, named_secrets
 from tests.federations.simulated.placement import deployment, only, policy
 from tests.federations.templates import DEFINITIONS, stateful_set, widget_definition

@@ -16,9 +16,8 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Object, annotations_of, key_of
 from cluster.machinery.status_errors import Forbidden, Invalid
 from federation.api.resources import CLUSTERS
-from federation.host.fleet import Fleet
 from federation.host.lifecycle.guard_checks import guard_warnings
-from federation.host.lifecycle.new_defaults import exported_services
+from federation.membership.fleet import Fleet
 from federation.membership.leave import leave
 from federation.multicluster.gateway import controller, topology
 from federation.multicluster.gateway.certificates import AUTHORITY
@@ -39,6 +38,7 @@ from federation.multicluster.kinds import (
 )
 from federation.multicluster.writing import delete
 from federation.placement.tenancy.allowed_clusters import NAMES
+from federation.upgrades.from_0_6 import exported_services
 from tests.federations.simulated.exports import PORT, Lab, Member, with_namespace
 from tests.federations.simulated.settling import settle
 from tests.federations.simulated.stack import Stack, running_apiserver

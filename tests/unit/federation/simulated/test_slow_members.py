@@ -9,8 +9,8 @@ from cluster.machinery.status_errors import Forbidden
 from federation.api.resources import CLUSTERS
 from federation.apiserver.__main__ import federation_flags
 from federation.apiserver.views.member_request import TIMEOUT_ANNOTATION
-from federation.host.fleet import Fleet
 from federation.host.objects import Query, get
+from federation.membership.fleet import Fleet
 from federation.membership.member_clients import Member
 from tests.fakes.member.generated import pods
 from tests.federations.simulated.stack import running_apiserver

@@ -340,7 +340,7 @@ async def test_a_releases_definitions_reach_the_standby_and_its_uninstall_is_und
 
 
 @in_member()
-async def test_what_an_earlier_release_has_taken_over_is_returned_or_corrected(sites):
+async def test_what_an_earlier_release_has_taken_over_fails_over_whole(sites):
     history, api, east, west = sites.history, sites.api, sites.east, sites.west
     files = manifests.claim("files")
     await install(history, [files, manifests.deployment("web", claims=["files"])])
@@ -366,12 +366,6 @@ async def test_what_an_earlier_release_has_taken_over_is_returned_or_corrected(s
     await asyncio.sleep(20)
     assert contents_of(sites.read(east, CLAIMS, "files")).id == "converted", "the upgrade keeps the claim's identity"
 
-    lines = await protect(history, bucket=None)
-
-    assert "  Return these objects to the members, because no person declared them: ConfigMap cursor." in lines
-    assert await sites.federated(CONFIG_MAPS) == ["empty"]
-    assert "volumeName" not in str(await api.get(CLAIMS, "files", namespace=NAMESPACE))
-    assert not any(line.startswith(("  Return", "  Correct")) for line in await protect(history, bucket=None))
     for name in ("cursor", "empty"):
         await sites.write(east, CONFIG_MAPS, name, data={"position": "101"})
     await asyncio.sleep(40)

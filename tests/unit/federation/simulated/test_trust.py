@@ -16,8 +16,8 @@ from cluster.data.kinds import SCHEDULES, SESSION
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.controllers.certificates.certified_hosts import CertifiedHosts
-from federation.host.fleet import Fleet
 from federation.host.lifecycle.guard_checks import guard_warnings
+from federation.membership.fleet import Fleet
 from federation.membership.leave import expel
 from federation.migration.exposure import list_exposed, renew_certificates
 from federation.placement.secret_uses import NEEDED_IN

@@ -1,32 +1,26 @@
-"""Lets an existing federation adopt the defaults of this release, and records the exceptions that it needs."""
+"""Runs the checks of federation/upgrades/steps.py for `federate upgrade`, and records their settings."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterable
 
 from cluster.machinery.status_errors import ApiError
-from federation.errors import FederateError, UnreachableError
-from federation.host.fleet import Fleet, fleet
+from federation.errors import FederateError, UnreachableError, WrongInputError
+from federation.host.fleet import fleet
 from federation.host.home import Home
-from federation.host.lifecycle.new_defaults import exported_services, shared_keys
-from federation.host.lifecycle.new_defaults.change import Change, Check
-from federation.host.lifecycle.new_defaults.pod_security import privileged_namespaces
-from federation.host.lifecycle.new_defaults.quotas import check_quotas
-from federation.host.lifecycle.new_defaults.secret_users import check_secret_users
-from federation.host.lifecycle.new_defaults.volumes import check_volumes
-
-CHECKS: Sequence[Check] = (
-    check_volumes,
-    check_secret_users,
-    check_quotas,
-    privileged_namespaces,
-    exported_services.check,
-    shared_keys.check,
-)
+from federation.membership.fleet import Fleet
+from federation.upgrades.change import Change
+from federation.upgrades.steps import STEPS
 
 
 async def find_changes(members: Fleet) -> list[Change]:
     """Run all checks. Raises ApiError."""
-    return [change for check in CHECKS for change in await check(members)]
+    return [change for step in STEPS for check in step.checks for change in await check(members)]
+
+
+def require_no_obstacle(changes: Iterable[Change]) -> None:
+    """Raise WrongInputError if a check has found something that must end before the upgrade."""
+    if obstacles := [change.text for change in changes if change.is_obstacle]:
+        raise WrongInputError("nothing was upgraded", why=" ".join(obstacles), next_step="Then run the command again.")
 
 
 async def record_changes(members: Fleet, *, is_upgraded: bool) -> list[str]:

@@ -5,9 +5,9 @@ from functools import partial
 from cluster.api import resources
 from cluster.data.applications.selection import list_all
 from cluster.machinery.objects import annotations_of, key_of
-from federation.host.fleet import Fleet
-from federation.host.lifecycle.new_defaults.change import Change
+from federation.membership.fleet import Fleet
 from federation.placement.tenancy.quota_shares import CLUSTER, SCOPE
+from federation.upgrades.change import Change
 
 _QUOTAS = resources.named("resourcequotas")
 

@@ -1,6 +1,7 @@
 """Reads the objects that several checks need."""
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TypeVar
 
@@ -9,10 +10,10 @@ from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
 from cluster.data.applications.selection import list_all
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import ApiError
+from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.refs import Ref, ref_of, ref_of_template
 from federation.api.resources import CLUSTER_PLACEMENTS, PLACEMENTS
-from federation.host.fleet import Fleet
+from federation.membership.fleet import Fleet
 from federation.placement.record import Record, record_of
 
 MEMBER_SECONDS = 60.0
@@ -23,15 +24,25 @@ async def placed_templates(federation: ApiClient) -> dict[Ref, tuple[Object, Rec
     """Return each template that has a Placement, with that. Raises ApiError."""
     placements = await list_kinds(federation, (PLACEMENTS, CLUSTER_PLACEMENTS))
     records = {ref_of_template(placement): record_of(placement) for placement in placements}
-    placed = {ref[:2] for ref in records}
-    kinds = (kind for kind in (await preferred_resources(federation))[0] if (kind.group, kind.kind) in placed)
-    templates = {ref_of(obj): obj for obj in await list_kinds(federation, kinds)}
+    templates = await templates_of(federation, placements)
     return {ref: (templates[ref], records[ref]) for ref in sorted(records) if ref in templates}
 
 
+async def templates_of(federation: ApiClient, placements: Iterable[Object]) -> dict[Ref, Object]:
+    """Return all objects of the kinds that these Placements are for. Raises ApiError."""
+    if not (placed := {ref_of_template(placement)[:2] for placement in placements}):
+        return {}
+    kinds = (kind for kind in (await preferred_resources(federation))[0] if (kind.group, kind.kind) in placed)
+    return {ref_of(obj): obj for obj in await list_kinds(federation, kinds)}
+
+
 async def list_kinds(client: ApiClient, kinds: Iterable[Resource]) -> list[Object]:
-    """Raises ApiError."""
-    return [obj for kind in kinds for obj in await list_all(client, kind)]
+    """Return the objects of those kinds that are served, which depends on the release. Raises ApiError."""
+    objects = []
+    for kind in kinds:
+        with contextlib.suppress(NotFound):
+            objects += await list_all(client, kind)
+    return objects
 
 
 async def from_members(fleet: Fleet, read: Callable[[ApiClient], Awaitable[T]]) -> dict[str, T]:

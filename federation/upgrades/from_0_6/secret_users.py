@@ -13,9 +13,7 @@ from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.wording import pluralize
 from federation.api.refs import Ref, ref_of
 from federation.caches.effective_policy import REBALANCE, rebalance_request
-from federation.host.fleet import Fleet
-from federation.host.lifecycle.new_defaults.change import Change
-from federation.host.lifecycle.new_defaults.reading import from_members, list_kinds, placed_templates
+from federation.membership.fleet import Fleet
 from federation.membership.retention.marks import is_managed
 from federation.placement.confined_secrets import is_key
 from federation.placement.dependencies import dependencies_of
@@ -30,6 +28,8 @@ from federation.placement.secret_uses import (
     named_secrets,
     needed_in,
 )
+from federation.upgrades.change import Change
+from federation.upgrades.reading import from_members, list_kinds, placed_templates
 
 _USERS = {(kind.group, kind.kind) for kind in (*WORKLOADS, resources.PODS)} | {
     ("", "PersistentVolume"),

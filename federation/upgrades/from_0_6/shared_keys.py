@@ -1,8 +1,8 @@
 """Names the namespaces that share a bucket key. Only the bucket's owner can create narrower ones."""
 
 from federation.applications.command.keys.holders import namespaces_with, read_holders, sharing_warnings
-from federation.host.fleet import Fleet
-from federation.host.lifecycle.new_defaults.change import Change
+from federation.membership.fleet import Fleet
+from federation.upgrades.change import Change
 
 
 async def check(fleet: Fleet) -> list[Change]:

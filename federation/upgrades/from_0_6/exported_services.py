@@ -18,8 +18,7 @@ from cluster.data.kinds import SESSION
 from cluster.machinery.objects import Key, Object, annotations_of, key_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.waiting import Wait
-from federation.host.fleet import Fleet
-from federation.host.lifecycle.new_defaults.change import Change
+from federation.membership.fleet import Fleet
 from federation.multicluster.gateway.manifest import NETWORK_POLICIES
 from federation.multicluster.gateway.policies import may_block_at_exporter, may_block_at_importer
 from federation.multicluster.gateway.topology import Topology, unsupported_ports
@@ -37,6 +36,7 @@ from federation.multicluster.kinds import (
 from federation.multicluster.merge import Export, is_tcp
 from federation.multicluster.pod_networks import PodNetwork, PodNetworks
 from federation.placement.members import member_of
+from federation.upgrades.change import Change
 
 GATEWAY_SECONDS = 180.0
 MEMBER_SECONDS = 20.0

@@ -1,9 +1,9 @@
-"""One line of an upgrade's plan for new defaults."""
+"""One line of an upgrade's plan for what the new release treats differently."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-from federation.host.fleet import Fleet
+from federation.membership.fleet import Fleet
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,12 +21,15 @@ class Change:
     Otherwise the earlier API server stores the setting, and drops fields that it does not know. A label, an annotation
     or an existing field works.
     """
+    is_obstacle: bool = False
+    """The upgrade must not begin. The text says what to do first."""
 
 
 Check = Callable[[Fleet], Awaitable[list[Change]]]
 """
-Finds what one default would break. It only reads, and raises ApiError if it cannot read the federation.
+Finds what the new release would break, where that needs the members or a line in the plan.
 
-It runs before and after the restart of every upgrade. So it must return only what works today and has no explicit
-setting yet, and must expect the kinds and fields of an earlier release.
+It only reads, and raises ApiError if it cannot read the federation. It runs before and after the restart of every
+upgrade, because a member may have been away. So it must return only what works today and has no explicit setting yet,
+and must expect the kinds and fields of an earlier release.
 """

@@ -14,9 +14,9 @@ from cluster.data.kinds import SCHEDULES, WORKLOADS
 from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import GROUP
-from federation.host.fleet import Fleet
-from federation.host.lifecycle.new_defaults.change import Change
+from federation.membership.fleet import Fleet
 from federation.placement.not_propagated import is_propagated
+from federation.upgrades.change import Change
 
 
 async def privileged_namespaces(members: Fleet) -> list[Change]:

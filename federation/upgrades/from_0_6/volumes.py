@@ -12,9 +12,7 @@ from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import Object, annotations_of, name_of
 from federation.api.refs import Ref, placement_key
 from federation.api.resources import PLACEMENTS
-from federation.host.fleet import Fleet
-from federation.host.lifecycle.new_defaults.change import Change
-from federation.host.lifecycle.new_defaults.reading import from_members, placed_templates
+from federation.membership.fleet import Fleet
 from federation.membership.retention.marks import SINCE
 from federation.placement.dependencies import dependencies_of
 from federation.placement.record import Record
@@ -23,6 +21,8 @@ from federation.placement.volumes.patterns import matches
 from federation.placement.volumes.running import running_homes
 from federation.placement.volumes.usage import Usage, outlasts_deletion, usage_of
 from federation.placement.workloads import JOB
+from federation.upgrades.change import Change
+from federation.upgrades.reading import from_members, placed_templates
 
 Claims = Mapping[str, Sequence[Object]]
 """A workload's claims in each member that answers."""
