@@ -14,6 +14,7 @@ from cluster.data.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
 from federation.api.records.placed_data import data_in
 from federation.api.resources import CLUSTER_OVERRIDE_POLICIES, OVERRIDE_POLICIES, PLACEMENTS
+from federation.applications.description.objects import PROTECTION
 from federation.membership.fleet import Fleet
 from federation.placement.members import member_of
 from federation.placement.policies import override_policy_of, overrides_for
@@ -21,7 +22,9 @@ from federation.placement.rendering.overrides import override
 from federation.placement.volumes.patterns import as_pattern
 from federation.upgrades.change import Change
 from federation.upgrades.reading import from_members, list_kinds
+from federation.upgrades.store_version import read_version
 
+_SINCE_0_5 = "federation.hanse.io/protection-basis"
 _STATEFUL_SETS = resources.named("statefulsets.apps")
 
 
@@ -36,7 +39,7 @@ async def check(fleet: Fleet) -> list[Change]:
         if not (claims := [claim for claim in listed if key_of(claim).namespace == namespace]):
             continue
         member, manifests = fleet.members[cluster].client, await _manifests(fleet, namespace, cluster)
-        is_taken_over = any(map(_is_from_protect_of_0_4, await list_all(fleet.federation, SCHEDULES, namespace)))
+        is_taken_over = await _is_from_protect_of_0_4(fleet.federation, namespace)
         for claim in claims:
             if (former := _former_class(claim, manifests, default, is_taken_over)) not in ("", INSTANT_CLASS):
                 patch = {"metadata": {"annotations": {REPLACED_CLASS: former}}}
@@ -61,9 +64,10 @@ def _former_class(claim: Object, manifests: Mapping[str, Object], default: str, 
     return default if is_taken_over and contents_of(claim).ancestors else ""
 
 
-def _is_from_protect_of_0_4(schedule: Object) -> bool:
-    is_own = "federation.hanse.io/protection" in labels_of(schedule)
-    return is_own and "federation.hanse.io/protection-basis" not in annotations_of(schedule)
+async def _is_from_protect_of_0_4(federation: ApiClient, namespace: str) -> bool:
+    """Return whether 0.4.0 has written the schedule. That shows only until the store is converted."""
+    schedules = [] if (await read_version(federation)).version else await list_all(federation, SCHEDULES, namespace)
+    return any(PROTECTION in labels_of(each) and _SINCE_0_5 not in annotations_of(each) for each in schedules)
 
 
 async def _manifests(fleet: Fleet, namespace: str, cluster: str) -> dict[str, Object]:

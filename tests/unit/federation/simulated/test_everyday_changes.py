@@ -30,6 +30,7 @@ from tests.federations.simulated.data_history import MOVED, NAMES, starting_appl
 from tests.federations.simulated.data_protection import BUCKET, install, lasting_pods, protect, protector
 from tests.federations.simulated.data_scenarios import Application, protected_scenario, scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
+from tests.federations.simulated.stack import forget_version
 from tests.federations.simulated.staged_application import put
 from tests.long_runs import long_run
 
@@ -88,6 +89,7 @@ async def convert(app, *, marks=True):
 
 async def mark_conversions(app):
     """Do what `federate upgrade` does for the claims that 0.4.0 has converted."""
+    await forget_version(app.api)
     members = {name: SimpleNamespace(client=client) for name, client in app.history.commands.members.items()}
     fleet = Fleet(app.api, {name_of(each): each for each in await list_all(app.api, CLUSTERS)}, members)
     for change in await converted_claims.check(fleet):

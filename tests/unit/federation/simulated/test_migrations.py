@@ -5,11 +5,16 @@ import json
 
 import pytest
 
-from cluster.api.resources import CONFIG_MAPS
+from cluster.api.resources import CONFIG_MAPS, SECRETS
 from cluster.client.rest import get_or_none
+from cluster.data.kinds import CLAIMS, SCHEDULES
+from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.version import VERSION
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.resources import PLACEMENTS, placement_name
+from federation.applications.operations.deletions.record import Application, Entry, Role, entry_secret
+from federation.applications.state.reading import read_data_state, read_schedule_placement
 from federation.controller_manager.default_roles import CLUSTER_ROLES, DEFAULT_ROLES
 from federation.errors import WrongInputError
 from federation.host.lifecycle.new_defaults import find_changes, require_no_obstacle
@@ -17,7 +22,7 @@ from federation.membership.fleet import Fleet
 from federation.upgrades import steps
 from federation.upgrades.convert import convert_store
 from federation.upgrades.store_version import StoreVersion, read_version, write_version
-from tests.federations.simulated.stack import running_apiserver
+from tests.federations.simulated.stack import forget_version, running_apiserver
 
 
 @pytest.fixture
@@ -76,3 +81,27 @@ async def test_an_unfinished_move_of_0_2_0_stops_the_upgrade(server):
     await server.api.create(CONFIG_MAPS, journal, namespace=SYSTEM_NAMESPACE)
     with pytest.raises(WrongInputError, match=r"Finish it with `federate migrate move .*--to west --with-data`"):
         require_no_obstacle(await find_changes(Fleet(server.api, {}, {})))
+
+
+async def test_the_state_of_0_4_0_learns_of_its_kept_deletion_and_moves_to_a_protected_application(server):
+    api, schedule = server.api, Key("default", "db")
+    backup = {"name": "noon", "time": "2026-01-01T12:00:00Z", "contents": {"files": "1", "logs": "2"}}
+    data = {"cluster": "east", "origin": "east-1", "serial": 3, "backup": backup}
+    template = {"apiVersion": SCHEDULES.api_version, "kind": SCHEDULES.kind, "namespace": "default", "name": "db"}
+    spec = {"template": template, "data": data | {"holds": [{"reason": "MoveUnfinished", "message": ""}]}}
+    name = placement_name(SCHEDULES.group, SCHEDULES.kind, "db")
+    await api.create(PLACEMENTS, {"metadata": {"name": name}, "spec": spec}, namespace="default")
+    claim = ("u", "v1", CLAIMS.kind, CLAIMS.plural, "files", "default", "n", backup["time"], Role.DATA)
+    entry = Entry(*claim, applications=(Application("db", 60, origin="east-1"),), destroys=("files",))
+    await api.create(SECRETS, entry_secret(entry, {}))
+
+    await convert_store(api, None)
+    state = await read_data_state(api, schedule)
+
+    assert (state.cluster, state.serial, state.backup.name, state.holds) == ("east", 3, "noon", ())
+    assert [(each.name, each.contents) for each in state.deleted] == [("files", "1")]
+    placement = await read_schedule_placement(api, schedule)
+    assert placement["spec"]["data"].keys() == {"cluster", "origin", "since", "application"}
+    await forget_version(api)
+    await convert_store(api, None)
+    assert (await read_schedule_placement(api, schedule), await read_data_state(api, schedule)) == (placement, state)
