@@ -1,28 +1,26 @@
-"""A federation that version 0.2.0 installed on three hosts is upgraded, and then changes its hosts. Runs in order."""
+"""A federation that a release installed on three hosts is upgraded, and then changes its hosts. Runs in order."""
 
 import pathlib
 import shutil
 
 import pytest
 
-from tests.allowed_skips import NO_HISTORY
-from tests.machines.conftest import ROOT, Operator, long_run, run
+from cluster.version import VERSION
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.upgrades import store_version
+from tests.machines.conftest import Operator, long_run, run
 from tests.machines.hosted_federation import ZONE, Federation, staying_available
-from tests.packages import call, installed
+from tests.machines.released_clusters import programs_of
 
 pytestmark = [long_run, pytest.mark.timeout(900)]
-RELEASED = "46a73a25"
+RELEASED = {"from_0_2": "46a73a25", "from_0_6": "bd17b73f"}
 NAME = "released"
 
 
-@pytest.fixture(scope="module")
-def old(operator, tmp_path_factory):
-    if run(["git", "-C", str(ROOT), "cat-file", "-e", RELEASED]).code:
-        pytest.skip(NO_HISTORY)
-    work, home = tmp_path_factory.mktemp("released"), pathlib.Path(f"{operator.home}-federation")
-    call("git", "archive", "--prefix=source/", f"--output={work / 'source.tar'}", RELEASED, cwd=ROOT)
-    call("tar", "-xf", "source.tar", cwd=work)
-    federate = installed(work / "venv", f"{work / 'source'}[operator]") / "federate"
+@pytest.fixture(scope="module", params=RELEASED)
+def old(operator, tmp_path_factory, request):
+    federate = programs_of(RELEASED[request.param], tmp_path_factory.mktemp("released")) / "federate"
+    home = pathlib.Path(f"{operator.home}-federation")
     federation = Federation(Operator(home, operator.kubectl_binary), NAME)
     for folder in (home, operator.home / "cache"):
         folder.mkdir(exist_ok=True)
@@ -42,6 +40,8 @@ def old(operator, tmp_path_factory):
 def test_it_is_upgraded_and_then_replaces_a_host(old):
     [released] = {host["release"] for host in old.hosts()}
     old.federate("upgrade")
+    record = old.kubectl("get", "configmap", store_version.NAME, f"--namespace={SYSTEM_NAMESPACE}")
+    assert record["data"]["version"] == VERSION
     with staying_available(old):
         old.must("kill", "NAME", f"{NAME}-2")
         old.must("nodes", "replace", "NAME", f"{NAME}-2", "--dead")
