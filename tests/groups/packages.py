@@ -94,6 +94,7 @@ _GROUPS = {
     "federation/multicluster/": "quick-histories federation federated-features",
     "federation/placement/": "quick-histories properties placement-histories federation-histories rollouts",
     "federation/problems/": "quick-histories quick-federation",
+    "federation/upgrades/": "simulated-upgrades federation-released upgrade-of-protection upgrade-with-data",
     "federation/tunnel/": "quick-federation streams federated-members",
     "inventory/": "quick-provisioner properties operator-histories existing-hosts configured-hosts",
     "playbooks/": (

@@ -266,7 +266,7 @@ POOL = {
     "instant-backups": _machines(2, "8_instant_copies"),
     "federation-take-over": _machines(8, "8_federation_take_over"),
     "federation-rebuild": _machines(10, "8_federation_rebuild"),
-    "federation-released": _machines(10, "8_federation_released"),
+    "federation-released": _machines(20, "8_federation_released"),
     "shop": _machines(3, "8_shop"),
     "operator-histories-on-hosts": _machines(10, "8_operator_histories"),
     # Tests that exist only in the pool.
@@ -302,7 +302,7 @@ POOL = {
     "namespace-groups": _soak(16, "groups", on_hosts=True),
     "operator-fencing": _soak(5, "operator_fencing", on_hosts=True),
     "upgrade-with-data": _soak(20, "upgrade_with_data", on_hosts=True),
-    "upgrade-of-protection": _soak(12, "upgrade_of_protection", on_hosts=True),
+    "upgrade-of-protection": _soak(20, "upgrade_of_protection", on_hosts=True),
     "upgrade-to-replicas": _soak(15, "upgrade_to_replicas", on_hosts=True),
     "moving-volumes": _soak(5, "moving_volumes", on_hosts=True),
     "volume-space": _soak(10, "btrfs_space", "copy_streams"),
