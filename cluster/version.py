@@ -9,6 +9,8 @@ import re
 VERSION = "0.7.0"
 PREVIOUS = "0.6.0"
 """The oldest release whose hosts, members and agents this one works with. Older ones must be upgraded first."""
+VERSION_FIELD, NODE_ANNOTATION = "hanseVersion", "hanse.io/version"
+"""Where programs report their version: an API server in its page /version, and a kubelet on its Node."""
 
 
 def version_numbers(version: str) -> tuple[int, ...]:

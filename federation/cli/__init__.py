@@ -35,7 +35,7 @@ COMMANDS = {
     "stop": LazyCommand(f"{_CONTROL_PLANE}:stop", "Stop the federation's services.", _OPERATE),
     "destroy": LazyCommand(f"{_CONTROL_PLANE}:destroy", "Delete a federation and its data.", _OPERATE),
     "kubeconfig": LazyCommand("federation.cli.kubeconfig:kubeconfig", "Print the administrator's kubeconfig.", _USE),
-    "ui": LazyCommand(f"{_CONTROL_PLANE}:board", "Print the dashboard URL and a read-only token.", _USE),
+    "ui": LazyCommand(f"{_CONTROL_PLANE}:ui", "Print the dashboard URL and a read-only token.", _USE),
     "grafana": LazyCommand(
         "federation.cli.grafana:grafana", "Write a Grafana data source and dashboards for all member clusters.", _USE
     ),
@@ -86,11 +86,10 @@ COMMANDS = {
         "Compare a restored or empty store with the members, and resume writing to them.",
         _RESTORE,
     ),
-    "board": LazyCommand(f"{_CONTROL_PLANE}:board"),
 }
 
 
-_NAMED = ("backup", "board", "destroy", "grafana", "init", "kubeconfig", "restore", "status", "stop", "ui", "upgrade")
+_NAMED = ("backup", "destroy", "grafana", "init", "kubeconfig", "restore", "status", "stop", "ui", "upgrade")
 """The commands whose first argument is the federation."""
 
 

@@ -18,7 +18,7 @@ from cluster.problems import exit_code
 from cluster.shell_quoting import export_command
 from cluster.wording import format_columns, pluralize
 from federation.applications.status.text import status_lines
-from federation.cli.frame import JSON, age, print_json, progress_printer, report_errors
+from federation.cli.frame import JSON, age, check_federation, print_json, progress_printer, report_errors
 from federation.dns.providers.choose import PROVIDERS
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.host import control_plane, home as homes, hosts as hosts_of_its_own, members
@@ -322,6 +322,7 @@ def status(
         raise click.UsageError("--until needs --acknowledge, which excludes --check and --details")
     with report_errors(as_json):
         home = homes.select_home(name)
+        check_federation(name)
         if findings:
             _acknowledge(home, findings, until.date() if until else None, as_json)
             return
@@ -378,7 +379,7 @@ def format_status(report: dict[str, Any], now: dt.datetime, *, details: bool = F
     else:
         services = [f"{name} {f'pid {pid}' if pid else 'not running'}" for name, pid in report["services"].items()]
         yield f"Services: {', '.join(services)}"
-    rows = [("CLUSTER", "PHASE", "VERSION", "NODES", "FOR")]
+    rows = [("CLUSTER", "PHASE", "VERSION", "NODES", "FOR", "HANSE")]
     for cluster in report["clusters"]:
         nodes = cluster["nodes"]
         known = cluster["phase"] not in ("Unreachable", "Pending")
@@ -391,13 +392,15 @@ def format_status(report: dict[str, Any], now: dt.datetime, *, details: bool = F
                 *(["Drained"] if cluster.get("drained") else []),
             ]
         )
-        rows.append((cluster["name"], phase, cluster["version"], ready, age(cluster["since"], now)))
+        agent = f"agent {cluster['agentVersion']}" if cluster["agentVersion"] else ""
+        hanse = ", ".join(filter(None, (cluster["hanseVersion"], agent)))
+        rows.append((cluster["name"], phase, cluster["version"], ready, age(cluster["since"], now), hanse))
     yield from format_columns(rows)
     yield from (f"Warning: {entry['blocked']}." for entry in report["clusters"] if entry.get("blocked"))
     for entry in report["clusters"]:
         if entry.get("maintenance"):
             yield f"The maintenance of {entry['name']} {entry['maintenance']}."
-    for fault in filter(None, (entry.get("credentials") for entry in report["clusters"])):
+    for fault in filter(None, (entry.get(key) for entry in report["clusters"] for key in ("credentials", "outdated"))):
         yield f"{fault['message'][0].upper()}{fault['message'][1:]}. To repair that, run `{fault['command']}`."
     for hold in report.get("holds") or ():
         yield f"The failover of {hold['cluster']} is held: {hold['message']}. To release it, run `{hold['command']}`."
@@ -427,7 +430,7 @@ def format_status(report: dict[str, Any], now: dt.datetime, *, details: bool = F
 @click.argument("name", required=False)
 @click.option("--hours", type=click.IntRange(1, 24), default=8, show_default=True, help="Token lifetime in hours.")
 @JSON
-def board(name: str | None, hours: int, as_json: bool) -> None:
+def ui(name: str | None, hours: int, as_json: bool) -> None:
     """Print the dashboard URL and a read-only token."""
 
     with report_errors(as_json):

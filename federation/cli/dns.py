@@ -8,7 +8,6 @@ from typing import Any
 import click
 
 from cluster.cli_support.options import dns_provider_options
-from cluster.earlier_releases import for_releases_until
 from federation.cli.frame import FEDERATION, JSON, print_json, report_errors
 from federation.dns.edits import is_within, values_of
 from federation.dns.providers.choose import EMBEDDED, PROVIDERS, ProviderOptions
@@ -22,13 +21,7 @@ def dns() -> None:
     """Inspect the federation's DNS records and delegate its zone."""
 
 
-@for_releases_until("0.2.0")
-@dns.command("plan", hidden=True)
-@FEDERATION
-@JSON
-def dns_plan(federation: str | None, as_json: bool) -> None:
-    """Show pending changes to the DNS zone and the reason for each. Changes nothing."""
-
+def _print_pending(federation: str | None, as_json: bool) -> None:
     with report_errors(as_json):
         steps = asyncio.run(planned(homes.select_home(federation)))
         if as_json:
@@ -48,8 +41,7 @@ def dns_plan(federation: str | None, as_json: bool) -> None:
 @click.option("--pending", is_flag=True, help="Show the pending changes to the zone, and the reason for each, instead.")
 @FEDERATION
 @JSON
-@click.pass_context
-def dns_status(context: click.Context, name: str | None, pending: bool, federation: str | None, as_json: bool) -> None:
+def dns_status(name: str | None, pending: bool, federation: str | None, as_json: bool) -> None:
     """
     List the DNS records with their targets and errors. Changes nothing.
 
@@ -58,7 +50,7 @@ def dns_status(context: click.Context, name: str | None, pending: bool, federati
     if pending and name:
         raise click.UsageError("--pending takes no NAME")
     if pending:
-        context.invoke(dns_plan, federation=federation, as_json=as_json)
+        _print_pending(federation, as_json)
         return
     with report_errors(as_json):
         home = homes.select_home(federation)

@@ -8,6 +8,7 @@ interrupted by Ctrl-C, 1 any other error.
 import asyncio
 import contextlib
 import datetime as dt
+import functools
 import json
 import sys
 from collections.abc import Callable, Iterator
@@ -21,8 +22,30 @@ from cluster.machinery.timestamps import parse_time
 from federation.errors import FederateError
 
 JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON, for scripts.")
-FEDERATION = click.option("--federation", default=None, help="Federation name, if this host has more than one.")
 YES = click.option("--yes", "sure", is_flag=True, help="Skip the confirmation prompt.")
+
+
+def check_federation(name: str | None) -> None:
+    """Raise WrongInputError if the federation is too old for this `federate`."""
+    from federation.host.versions import require_supported_federation  # imported late, so that --help stays fast
+
+    asyncio.run(require_supported_federation(name))
+
+
+def _with_federation(command: Callable[..., None]) -> Callable[..., None]:
+    """Give a command the option --federation, and check that federation's version before the command runs."""
+
+    @click.option("--federation", default=None, help="Federation name, if this host has more than one.")
+    @functools.wraps(command)
+    def checked(*arguments: Any, **options: Any) -> None:
+        with report_errors(options.get("as_json", False)):
+            check_federation(options["federation"])
+        command(*arguments, **options)
+
+    return checked
+
+
+FEDERATION = _with_federation
 
 
 def progress_printer(as_json: bool) -> Callable[[str], None]:

@@ -5,14 +5,10 @@ import dataclasses
 
 import click
 
-from cluster.earlier_releases import for_releases_until
 from cluster.wording import format_columns
 from federation.cli.frame import FEDERATION, JSON, print_json, report_errors
 from federation.errors import WrongInputError
 from federation.host import home as homes, service_gateways
-
-_ACTIONS = for_releases_until("0.3.0")(("enable", "disable", "status"))
-"""The hidden aliases, which come before the members."""
 
 
 @click.command("service-gateway")
@@ -59,35 +55,20 @@ def service_gateway(
         settings["addresses"] = [address.lower() for address in addresses if address] or None
     if image is not None:
         settings["image"] = image or None
-    action, clusters = _action(clusters, disable=disable, has_settings=bool(settings))
+    if not clusters and (disable or settings):
+        raise click.UsageError("Missing argument 'CLUSTER...'.")
+    if disable and settings:
+        raise click.UsageError("The gateway's settings apply only when you enable it.")
     with report_errors(as_json):
-        if action == "status":
+        if not clusters:
             _print_states(homes.select_home(federation), as_json)
             return
         if settings.get("addresses") and len(clusters) > 1:
             raise WrongInputError(
                 "nothing was changed", why="members cannot share an --address", next_step="Name one member at a time."
             )
-        enabled = action == "enable"
-        asyncio.run(service_gateways.configure(homes.select_home(federation), clusters, settings if enabled else None))
-        _print_change(clusters, as_json, enabled=enabled)
-
-
-def _action(words: tuple[str, ...], *, disable: bool, has_settings: bool) -> tuple[str, tuple[str, ...]]:
-    """Return one of `_ACTIONS` and the members."""
-    if disable:
-        action, clusters = "disable", words
-    elif words and words[0] in _ACTIONS:
-        action, clusters = words[0], words[1:]
-    else:
-        action, clusters = "enable" if words or has_settings else "status", words
-    if action == "status" and clusters:
-        raise click.UsageError(f"Got unexpected extra argument ({clusters[0]})")
-    if action != "status" and not clusters:
-        raise click.UsageError("Missing argument 'CLUSTER...'.")
-    if action != "enable" and has_settings:
-        raise click.UsageError("The gateway's settings apply only when you enable it.")
-    return action, clusters
+        asyncio.run(service_gateways.configure(homes.select_home(federation), clusters, None if disable else settings))
+        _print_change(clusters, as_json, enabled=not disable)
 
 
 def _print_change(clusters: tuple[str, ...], as_json: bool, *, enabled: bool) -> None:

@@ -8,7 +8,7 @@ from click.core import ParameterSource
 from cluster.cli_support.options import ASK_BECOME_PASS
 from cluster.cli_support.upgrade_options import IGNORE_REMOVED_APIS, KUBERNETES
 from cluster.machinery.status_errors import ApiError
-from federation.cli.frame import JSON, print_json, progress_printer, report_errors
+from federation.cli.frame import JSON, YES, confirm, print_json, progress_printer, report_errors
 from federation.errors import FederateError, WrongInputError
 from federation.host import home as homes
 from federation.host.fleet import fleet
@@ -17,6 +17,7 @@ from federation.host.lifecycle.fleet_upgrade import FleetPlan, plan_fleet, upgra
 from federation.host.lifecycle.guard_checks import guard_warnings
 from federation.host.lifecycle.member_upgrade import Pace
 from federation.host.lifecycle.new_defaults import find_changes, record_after_restart, require_no_obstacle
+from federation.host.versions import version_warnings
 from federation.upgrades.change import Change
 
 _MEMBER_OPTIONS = ("drain_seconds", "soak_seconds", "timeout_seconds", "allow_undrained")
@@ -59,6 +60,7 @@ _SECONDS = click.IntRange(0, 86400)
 @click.option("--allow-undrained", is_flag=True, help="Upgrade a member even if it is the only one that serves a name.")
 @click.option("--dry-run", is_flag=True, help="Run the checks and print the order without changing anything.")
 @ASK_BECOME_PASS
+@YES
 @JSON
 def upgrade(
     name: str | None,
@@ -74,6 +76,7 @@ def upgrade(
     allow_undrained: bool,
     dry_run: bool,
     ask_become_pass: bool,
+    sure: bool,
     as_json: bool,
 ) -> None:
     """
@@ -99,14 +102,16 @@ def upgrade(
             else:
                 is_skipped = dry_run and not upgrades.needs_upgrade(home, options, report)
                 plan = FleetPlan(None if is_skipped else options, is_federation_last=False)
-            warnings, found = ([], []) if back else asyncio.run(_check(home, restarts=bool(plan.federation)))
+            behind, warnings, found = ([], [], []) if back else asyncio.run(_check(home, bool(plan.federation)))
             require_no_obstacle(found)
-            changes = [change.text for change in found]
+            warnings, changes = [*behind, *warnings], [change.text for change in found]
             for warning in () if as_json and dry_run else warnings:
                 report(f"warning: {warning}")
             if dry_run:
                 _print_plan(home.name, plan, warnings, changes, as_json)
                 return
+            if behind and not (sure or as_json):
+                confirm(f"Upgrade federation {home.name} nevertheless?")
             for change in changes:
                 report(f"new default: {change}")
             done = upgrade_fleet(home, plan, report)
@@ -114,7 +119,7 @@ def upgrade(
             for change in (each for each in recorded if each not in changes):
                 changes.append(change)
                 report(f"new default: {change}")
-            _print_result(home.name, plan, done, changes if done.backup else recorded, as_json)
+            _print_result(home.name, plan, done, warnings, changes if done.backup else recorded, as_json)
 
 
 def _check_options(options: upgrades.UpgradeOptions, *, has_members: bool) -> None:
@@ -128,14 +133,20 @@ def _check_options(options: upgrades.UpgradeOptions, *, has_members: bool) -> No
             raise WrongInputError("nothing was upgraded", why=why, next_step="Remove it, or add --members.")
 
 
-async def _check(home: homes.Home, *, restarts: bool) -> tuple[list[str], list[Change]]:
-    """Return the warnings and what the new defaults change. An upgrade can repair a federation that is down."""
+async def _check(home: homes.Home, restarts: bool) -> tuple[list[str], list[str], list[Change]]:
+    """
+    Return the warnings about versions, the other warnings, and what the new defaults change.
+
+    An error is only a warning, because an upgrade can repair a federation that is down.
+    """
+    behind: list[str] = []
     try:
         async with fleet(home) as members:
+            behind = await version_warnings(members) if restarts else []
             warnings = await guard_warnings(members, home.require().dns_zone) if restarts else []
-            return warnings, await find_changes(members)
+            return behind, warnings, await find_changes(members)
     except (FederateError, ApiError) as error:
-        return [f"the federation's objects were not checked: {error}"], []
+        return behind, [f"the federation's objects and its members' versions were not all checked: {error}"], []
 
 
 def _print_plan(name: str, plan: FleetPlan, warnings: list[str], changes: list[str], as_json: bool) -> None:
@@ -151,12 +162,13 @@ def _print_plan(name: str, plan: FleetPlan, warnings: list[str], changes: list[s
         click.echo(line)
 
 
-def _print_result(name: str, plan: FleetPlan, done: upgrades.Upgraded, changes: list[str], as_json: bool) -> None:
+def _print_result(
+    name: str, plan: FleetPlan, done: upgrades.Upgraded, warnings: list[str], changes: list[str], as_json: bool
+) -> None:
     if as_json:
         fields = {"backup": str(done.backup or ""), "restarted": list(done.restarted), "release": done.release}
-        print_json(
-            {"federation": name, **fields, "members": plan.members, "skipped": plan.skipped, "new_defaults": changes}
-        )
+        members = {"members": plan.members, "skipped": plan.skipped}
+        print_json({"federation": name, **fields, **members, "warnings": warnings, "new_defaults": changes})
         return
     if done.backup:
         click.echo(f"Federation {name} was backed up to {done.backup}")

@@ -58,7 +58,7 @@ class DefaultNamespaceController:
         cluster, namespace = self._clusters.get(key), self._namespaces.get(Key("", DEFAULT))
         if cluster is None or phase_of(cluster) != READY:
             return None
-        if self._members.why_read_only(key.name):
+        if self._members.why_held(key.name):
             return Requeue(RETRY_SECONDS)
         is_wanted = level_of(namespace) == PRIVILEGED and may_use(namespace, cluster)
         try:

@@ -21,15 +21,15 @@ from cluster.machinery.timestamps import format_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.controllers.member_sync.deletion_brake import DELETIONS_WAIT
-from federation.membership import facts, health
+from federation.membership import facts, health, versions
 from federation.membership.access import USER_AGENT, keep_access
-from federation.membership.agents import EXCUSE, HEARTBEAT, is_pull, lease_name
+from federation.membership.agents import EXCUSE, HEARTBEAT, is_pull, lease_name, version_in
 from federation.membership.cluster_status import status_of
 from federation.membership.health import CREDENTIALS_MISSING, PROBE_INTERVAL, Health, Isolation, Miss, isolation_of
 from federation.membership.heartbeats import Heartbeats, excuse_in, is_late
 from federation.membership.isolation.evidence import Evidence
 from federation.membership.isolation.holds import confirmed_start, is_confirmed_lost, is_isolated_from
-from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
+from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name, tunnel_config
 from federation.membership.peer_probes import peer_votes
 from federation.membership.probe import Prober
 from federation.membership.remedies import restarts_only_services
@@ -228,11 +228,27 @@ class ClusterStatusController:
             reported = bundle_in(cluster.get("status") or {})
             if reported and reported != (known := bundle_in(cluster["spec"])) and succeeds(reported, known):
                 tasks.create_task(self._accept_bundle(cluster, reported), name=f"CAs of {name}")
-        elif current.phase == health.READY and self._clock() >= self._due.get(name, 0.0):
+            if (heartbeat := self._heartbeat(name)) is None or version_in(heartbeat):
+                return
+        if current.phase == health.READY and self._clock() >= self._due.get(name, 0.0):
             self._due[name] = self._clock() + FACTS_INTERVAL
-            task = self._collectors.get(name)
+            task, collect = self._collectors.get(name), self._read_version if is_pull(cluster) else self._collect_facts
             if task is None or task.done():
-                self._collectors[name] = tasks.create_task(self._collect_facts(name, cluster), name=f"facts of {name}")
+                self._collectors[name] = tasks.create_task(collect(name, cluster), name=f"facts of {name}")
+
+    def _heartbeat(self, name: str) -> Object | None:
+        return self.leases.get(Key(SYSTEM_NAMESPACE, lease_name(name)))
+
+    async def _read_version(self, name: str, cluster: Object) -> None:
+        """Record a pull-mode member's version, which an agent of 0.6.0 does not report. It needs the agent's tunnel."""
+        try:
+            config = tunnel_config(cluster, self._client.config)
+            async with asyncio.timeout(FACTS_SECONDS), ApiClient(config, user_agent=USER_AGENT) as member:
+                version = await versions.member_version(member, cluster)
+            if version != (cluster.get("status") or {}).get(versions.MEMBER, ""):
+                await self._client.patch(CLUSTERS, name, {"status": {versions.MEMBER: version}}, subresource="status")
+        except (TimeoutError, ApiError) as error:
+            log.info("cannot read the version of cluster %s: %s", name, str(error) or "no response")
 
     def _member(self, cluster: Object) -> Member:
         """Raises MemberError."""
@@ -277,7 +293,7 @@ class ClusterStatusController:
 
     def _check_heartbeat(self, name: str, *, arriving: bool) -> None:
         before, now = self._health.get(name, Health()), self._clock()
-        lease = self.leases.get(Key(SYSTEM_NAMESPACE, lease_name(name)))
+        lease = self._heartbeat(name)
         received = self._heartbeats.observe(name, lease, now, utc_now())
         excused = self._excuses.observe(name, lease, now, utc_now())
         if lease is not None and excused is not None and (excuse := excuse_in(lease)):
@@ -366,6 +382,8 @@ class ClusterStatusController:
             missing_evidence=self._evidence.missing,
             more=self._agent_conditions(before) if is_pull(cluster) else self.more_conditions(name),
         )
+        if agent := versions.agent_version(cluster, self._heartbeat(name)):
+            wanted[versions.AGENT] = agent
         if wanted == before or {**before, "lastProbeTime": None} == {**wanted, "lastProbeTime": None}:
             return True
         try:

@@ -15,9 +15,9 @@ from cluster.api.resources import LEASES, Resource
 from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
-from cluster.earlier_releases import for_releases_until
+from cluster.data.applications.selection import list_all
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.status_errors import ApiError
 from cluster.pki.authority import PkiError
 from cluster.problems import Problem, most_urgent_first, reported_fields
 from cluster.waiting import Wait
@@ -44,6 +44,7 @@ from federation.membership.ownership.mark import HOLD_CONDITION
 from federation.membership.remedies import is_drained
 from federation.membership.taints import as_text
 from federation.membership.turns import describe_turn, turn_of
+from federation.membership.versions import AGENT, MEMBER, upgrade_problem
 from federation.placement.status.holds import holds_of
 from federation.problems.find import CERTIFICATES, Observed, find_problems
 
@@ -253,7 +254,7 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
         async with asyncio.timeout(10), client(home) as api:
             clusters, placements, wide, records, certificates = await asyncio.gather(
                 *(_list(api, kind) for kind in ("Cluster", "Placement", "ClusterPlacement", "DNSRecordSet")),
-                _certificates(api),
+                list_all(api, CERTIFICATES),
             )
             deletions, data = await read_deletions(api), await read_states(api, placements)
             silent = silent_controller(await get_or_none(api, LEASES, LEASE_NAME, SYSTEM_NAMESPACE), utc_now())
@@ -311,15 +312,6 @@ async def stop_warnings(home: Home) -> list[str]:
     ]
 
 
-_KIND_NOT_SERVED = for_releases_until("0.1.0")(NotFound)
-
-
-async def _certificates(api: ApiClient) -> list[Object]:
-    with contextlib.suppress(_KIND_NOT_SERVED):
-        return list((await api.list(CERTIFICATES))["items"])
-    return []
-
-
 async def _list(api: ApiClient, kind: str) -> list[Object]:
     [definition] = [crd for crd in definitions() if crd["spec"]["names"]["kind"] == kind]
     spec = definition["spec"]
@@ -332,7 +324,7 @@ async def _list(api: ApiClient, kind: str) -> list[Object]:
 
 def _cluster(cluster: Object) -> dict[str, Any]:
     spec, status = cluster.get("spec") or {}, cluster.get("status") or {}
-    login = credential_problem(cluster)
+    login, old = credential_problem(cluster), upgrade_problem(cluster)
     return {
         "name": cluster["metadata"]["name"],
         "phase": status.get("phase") or "Pending",
@@ -341,6 +333,9 @@ def _cluster(cluster: Object) -> dict[str, Any]:
         "maintenance": describe_turn(turn) if (turn := turn_of(cluster)) else "",
         "taints": [as_text(taint) for taint in spec.get("taints") or ()],
         "version": status.get("kubernetesVersion") or "",
+        "hanseVersion": status.get(MEMBER) or "",
+        "agentVersion": status.get(AGENT) or "",
+        "outdated": old and {"reason": old.reason, "message": old.message, "command": old.command},
         "region": status.get("region") or "",
         "nodes": status.get("nodes") or {},
         "lastProbe": status.get("lastProbeTime") or "",

@@ -141,8 +141,7 @@ async def _create(federation: ApiClient, schedule: Key, spec: Object, *, alone: 
             return dict(stored)
     metadata = {"generateName": f"{schedule.name[:40]}-{spec['type'].lower()}-", "namespace": schedule.namespace}
     wanted = {"apiVersion": DATA_OPERATIONS.api_version, "kind": DATA_OPERATIONS.kind, "metadata": metadata}
-    # A federation of an earlier release would drop `at` and `claims`, and restore something else.
-    return await federation.create(DATA_OPERATIONS, {**wanted, "spec": spec}, params={"fieldValidation": "Strict"})
+    return await federation.create(DATA_OPERATIONS, {**wanted, "spec": spec})
 
 
 def _progress(operation: Operation, printed: str = "") -> str:

@@ -7,7 +7,7 @@ from cluster.api.printers.formats import condition
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from federation.api.resources import CLUSTERS
-from federation.errors import FederateError, UnreachableError, WrongInputError
+from federation.errors import UnreachableError, WrongInputError
 from federation.host.control_plane import client
 from federation.host.cordon import change_cluster
 from federation.host.home import Home
@@ -38,13 +38,7 @@ async def configure(home: Home, names: Sequence[str], settings: Object | None) -
     annotations = {GATEWAY: DISABLED if settings is None else None}
     patch = {"metadata": {"annotations": annotations}, "spec": {"serviceGateway": settings}}
     for name in names:
-        _, cluster = await change_cluster(home, name, lambda _: patch)
-        if settings is not None and not has_gateway(cluster):
-            raise FederateError(
-                "nothing was changed",
-                why="the federation runs a release without Service gateways",
-                next_step="Run `federate upgrade`.",
-            )
+        await change_cluster(home, name, lambda _: patch)
 
 
 async def states(home: Home) -> list[GatewayState]:

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Object, name_of
+from federation.membership.versions import why_outdated
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,16 +27,19 @@ def serves_backups(cluster: Object) -> bool:
     return any(api["groupVersion"] == SCHEDULES.api_version and SCHEDULES.kind in api["kinds"] for api in apis)
 
 
+def _why_no_backups(cluster: Object) -> str:
+    if serves_backups(cluster):
+        return ""
+    if not (cluster.get("status") or {}).get("apis"):
+        return f"cluster {name_of(cluster)} has not reported its APIs yet. Wait until it is Ready"
+    advice = "The federation's log says why, if that lasts for a minute"
+    return f"cluster {name_of(cluster)} does not serve BackupSchedules yet. {advice}"
+
+
 def abilities_of(cluster: Object) -> Abilities:
     name, is_pull = name_of(cluster), cluster["spec"].get("syncMode") == "Pull"
-    if not serves_backups(cluster):
-        if not (cluster.get("status") or {}).get("apis"):
-            why = "has not reported its APIs yet. Wait until it is Ready"
-        elif is_upstream_member(cluster):
-            why = "does not serve BackupSchedules yet. The federation's log says why, if that lasts for a minute"
-        else:
-            why = f"does not serve BackupSchedules. Upgrade it{' or its agent' * is_pull}"
-        return Abilities(backups=False, warm_standby=False, fencing=False, limits=(f"Cluster {name} {why}.",))
+    if why := why_outdated(cluster) or _why_no_backups(cluster):
+        return Abilities(backups=False, warm_standby=False, fencing=False, limits=(f"{why[0].upper()}{why[1:]}.",))
     if not is_upstream_member(cluster):
         return Abilities(backups=True, warm_standby=True, fencing=True, limits=())
     limits = [

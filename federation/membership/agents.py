@@ -8,7 +8,7 @@ useless when that Cluster leaves, even if another cluster takes its name.
 from collections.abc import Sequence
 from typing import Any
 
-from cluster.earlier_releases import for_releases_until
+from cluster.version import VERSION
 from federation.api.kinds import GROUP as API_GROUP, SYSTEM_NAMESPACE
 
 SIGNER = f"{API_GROUP}/member-agent"
@@ -63,8 +63,6 @@ def is_pull(cluster: Any) -> bool:
 
 HEARTBEAT = f"{API_GROUP}/heartbeat"
 """Label on heartbeat Leases. Its value is the cluster name."""
-FOLLOWS_SERVERS = for_releases_until("0.4.0")(f"{API_GROUP}/follows-servers")
-"""Label on the heartbeat of an agent whose watches continue after the federation's servers have changed."""
 EXCUSE = f"{API_GROUP}/excuse"
 """Annotation of a heartbeat Lease: why its agent does not renew it, although the member's API server answers."""
 
@@ -73,12 +71,17 @@ def is_heartbeat(lease: Any) -> bool:
     return HEARTBEAT in (lease["metadata"].get("labels") or {})
 
 
+def version_in(heartbeat: Any) -> str:
+    """Return the agent's version, or an empty string. It is in the holder, which an agent of any release overwrites."""
+    return str((heartbeat.get("spec") or {}).get("holderIdentity") or "").partition("/")[2][:32]
+
+
 def lease_of(cluster: str, now: str) -> Any:
     """Build the heartbeat Lease. `now` is a MicroTime."""
-    labels = {HEARTBEAT: cluster, FOLLOWS_SERVERS: "true"}
+    labels = {HEARTBEAT: cluster}
     return {
         "apiVersion": "coordination.k8s.io/v1",
         "kind": "Lease",
         "metadata": {"name": lease_name(cluster), "namespace": SYSTEM_NAMESPACE, "labels": labels},
-        "spec": {"holderIdentity": user_of(cluster), "leaseDurationSeconds": 10, "renewTime": now},
+        "spec": {"holderIdentity": f"{user_of(cluster)}/{VERSION}", "leaseDurationSeconds": 10, "renewTime": now},
     }

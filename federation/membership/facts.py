@@ -28,6 +28,7 @@ from cluster.machinery.timestamps import parse_time
 from federation.api.node_groups import NodeSummary, amounts_of, node_groups
 from federation.api.node_pools import PoolSizes, declared_pools
 from federation.membership.unschedulable import Shortages
+from federation.membership.versions import MEMBER, node_version, oldest_version
 
 log = logging.getLogger(__name__)
 
@@ -47,6 +48,7 @@ class Nodes:
     cordoned: int = 0
     zones: set[str] = field(default_factory=set)
     regions: set[str] = field(default_factory=set)
+    versions: set[str] = field(default_factory=set)
     schedulable: dict[str, NodeSummary] = field(default_factory=dict)
     """The Ready, schedulable nodes by name, without their requests."""
 
@@ -57,6 +59,7 @@ class Nodes:
             labels = node["metadata"].get("labels") or {}
             self.zones.add(labels.get(ZONE) or "")
             self.regions.add(labels.get(REGION) or "")
+            self.versions.add(node_version(node))
             if not is_ready(node):
                 continue
             self.ready += 1
@@ -104,7 +107,9 @@ async def collect(client: ApiClient, cluster: Object) -> Object:
     )
     version: Object = orjson.loads(answered)
     collected = facts_of(str(version.get("gitVersion") or ""), served, nodes, pods)
-    return collected | counted | ({"upstream": True} if is_upstream_version(version) else {})
+    if is_upstream_version(version):
+        return collected | counted | {"upstream": True}
+    return collected | counted | {MEMBER: await oldest_version(client, version, nodes.versions, cluster)}
 
 
 async def _autoscaled_pools(client: ApiClient) -> list[ScalablePool]:

@@ -14,6 +14,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError
+from cluster.version import PREVIOUS, is_too_old
 from cluster.waiting import Wait
 from federation.api.kinds import CLUSTER_VERSION, SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
@@ -31,6 +32,7 @@ from federation.membership.tokens import (
     secret_of,
     with_token,
 )
+from federation.membership.versions import member_version
 
 USER_AGENT = "hanse-federation-join"
 POLL_SECONDS = 0.2  # seconds between checks of whether a new member is Ready
@@ -102,13 +104,15 @@ async def _install_kinds(member: ApiClient, name: str, claim: Claim) -> bool:
 async def claimed_marks(
     federation: ApiClient, member: ApiClient, claim: Claim, *, is_member: bool
 ) -> tuple[Mark, Mark]:
-    """Return the member's present mark and its new one. Raises JoinError if it belongs to another federation."""
+    """Return the member's present mark and its new one. Raises JoinError if it may not join."""
     try:
+        if not is_member and (version := await member_version(member, {})) and is_too_old(version):
+            raise JoinError(f"it runs a release of Hanse before {PREVIOUS}; upgrade it first, with `provision upgrade`")
         return await check_claim(federation, member, claim, is_member=is_member)
     except ClaimError as error:
         raise JoinError(str(error)) from error
     except ApiError as error:
-        raise JoinError(f"cannot check whether the cluster belongs to another federation: {error}") from error
+        raise JoinError(f"cannot check whether the cluster may join: {error}") from error
 
 
 async def wait_ready(federation: ApiClient, name: str, seconds: float) -> Object:

@@ -25,6 +25,7 @@ from federation.membership.cluster_status import credential_problem
 from federation.membership.health import LEAVING, PENDING, READY, UNREACHABLE
 from federation.membership.isolation.holds import failover_holds
 from federation.membership.ownership.mark import HOLD_CONDITION
+from federation.membership.versions import upgrade_problem
 from federation.placement.status.holds import holds_of
 from federation.problems.maintenance import of_maintenance, quiet_expected
 from federation.problems.names import of_names
@@ -121,6 +122,9 @@ def _of_clusters(clusters: Sequence[Object]) -> Iterator[Problem]:
         elif phase != READY:
             delay = (30 if phase in (PENDING, LEAVING) else 5) * MINUTE
             yield Problem("MemberNotReady", f"Member cluster {name} is {phase}.", subject=name, delay=delay)
+        if (old := upgrade_problem(cluster)) is not None:
+            message = f"{old.message[0].upper()}{old.message[1:]}."
+            yield Problem(old.reason, message, old.command, subject=name, delay=30 * MINUTE)
         if held := condition_in(cluster, HOLD_CONDITION):
             yield Problem(
                 "WritesHeld",

@@ -26,6 +26,7 @@ from cluster.client.kubeconfig import ClientConfig
 from cluster.machinery.decode import decode_body
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, InternalError, NotFound, TooManyRequests, Unauthorized
+from cluster.version import VERSION_FIELD
 from tests.fakes.member.peculiarities import WRITES, Peculiarities
 from tests.fakes.member.requests import WATCH_SECONDS, Api, NoSuchPath, json_answer, require_method
 from tests.fakes.member.writes import MADE, WriteOptions
@@ -183,7 +184,7 @@ class FakeMember:
         if path == "/version":
             major, minor = behaves.version.lstrip("v").split(".")[:2]
             version = {"major": major, "minor": minor, "gitVersion": behaves.version, "platform": "linux/amd64"}
-            return json_answer(orjson.dumps(version))
+            return json_answer(orjson.dumps(version | {VERSION_FIELD: behaves.hanse_version}))
         if path.endswith("/selfsubjectaccessreviews"):  # every client is a tenant, because there is no authorizer
             asked = orjson.loads(await request.read())["spec"]["resourceAttributes"]["verb"]
             return json_answer(orjson.dumps({"status": {"allowed": asked not in ("impersonate", "escalate")}}))

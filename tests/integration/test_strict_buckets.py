@@ -152,7 +152,6 @@ async def assert_that_a_node_can_only_renew(objects: TermObjects, status: str) -
     ):
         with pytest.raises(bucket.BucketError, match=f"HTTP status {status}"):
             await bucket.request("PUT", url, "", body)
-    await bucket.request("PUT", objects.witness(now, any_size=True).put_lease, "", b"a node of Hanse 0.3.0")
 
     await trial.request(objects, "PUT", REVOCATION, b"revoked")
     with pytest.raises(bucket.BucketError, match="revoked"):

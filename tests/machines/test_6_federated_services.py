@@ -83,7 +83,7 @@ def is_served(trial: Trial) -> bool:
 
 
 def states(trial: Trial) -> set[str]:
-    return {entry["reason"] for entry in json.loads(federate(trial, "service-gateway", "status", "--json"))["gateways"]}
+    return {entry["reason"] for entry in json.loads(federate(trial, "service-gateway", "--json"))["gateways"]}
 
 
 def reason(trial: Trial) -> str:
@@ -107,7 +107,7 @@ def has_one_gateway_pod(trial: Trial, region: Region) -> bool:
 
 
 def print_gateways(trial: Trial) -> None:
-    print(federate(trial, "service-gateway", "status"))
+    print(federate(trial, "service-gateway"))
     for region in (EAST, WEST):
         for command in (
             ("get", "pods", "-owide", *GATEWAY_PODS),
@@ -126,13 +126,13 @@ def gateways(trial: Trial) -> Iterator[None]:
             kubectl(trial, region, "apply", "-f-", stdin=APPLICATION.replace("REGION", region.name))
         kubectl(trial, EAST, "apply", "-f-", stdin=f"{EXPORT}\n---\n{ONLY_THE_GATEWAY}")
         eventually(lambda: reason(trial) == "Connected" and is_served(trial), "the gateways start by themselves", 180)
-        federate(trial, "service-gateway", "enable", EAST.name, "--replicas=1", f"--address={entry_address(trial)}")
-        federate(trial, "service-gateway", "enable", WEST.name, "--replicas=1")
+        federate(trial, "service-gateway", EAST.name, "--replicas=1", f"--address={entry_address(trial)}")
+        federate(trial, "service-gateway", WEST.name, "--replicas=1")
         for region in (EAST, WEST):
             eventually(lambda region=region: has_one_gateway_pod(trial, region), "the second Pod has ended", 120)
         yield
     finally:
-        federate(trial, "service-gateway", "disable", EAST.name, WEST.name)
+        federate(trial, "service-gateway", "--disable", EAST.name, WEST.name)
         for region in (EAST, WEST):
             kubectl(trial, region, "delete", "namespace", NAMESPACE, "--wait=false", "--ignore-not-found")
         eventually(lambda: states(trial) == {"Disabled"}, "the gateways are removed")
@@ -268,8 +268,8 @@ def test_member_loses_access_when_it_leaves_and_returns_in_pull_mode(trial: Tria
         remains = ("get", "services,endpointslices,serviceimports", "-oname", "-lfederation.hanse.io/imported")
         eventually(lambda: not kubectl(trial, WEST, *remains), "the imports are deleted")
         federate(trial, "join", WEST.name, "--pull", f"--kubeconfig={member(trial, WEST).kubeconfig}")
-        federate(trial, "service-gateway", "enable", WEST.name, "--service-type=ClusterIP")
-        federate(trial, "service-gateway", "enable", EAST.name, "--address=")
+        federate(trial, "service-gateway", WEST.name, "--service-type=ClusterIP")
+        federate(trial, "service-gateway", EAST.name, "--address=")
         eventually(lambda: is_served(trial), "the pull-mode member reaches the Service")
         eventually(lambda: states(trial) == {"Listening", "ImportOnly"}, "both gateways are ready")
     finally:

@@ -116,8 +116,8 @@ def test_commands_show_the_federation(trial: Trial, tmp_path: pathlib.Path) -> N
     rows = [line.split()[:2] for line in federate(trial, "get", "deployments").splitlines()]
     assert rows[1:] == [["web", EAST.name], ["web", WEST.name]]
     assert trial.federate("kubeconfig", trial.name) == trial.kubeconfig.read_text()
-    assert "Token, valid for" in trial.federate("board", trial.name)
-    eventually(lambda: "No changes" in federate(trial, "dns", "plan"), "the zone is up to date")
+    assert "Token, valid for" in trial.federate("ui", trial.name)
+    eventually(lambda: "No changes" in federate(trial, "dns", "status", "--pending"), "the zone is up to date")
     trial.federate("grafana", trial.name, f"--output={tmp_path / 'grafana'}")
     assert list(tmp_path.rglob("*.json"))
 

@@ -102,7 +102,7 @@ async def test_the_zone_moves_to_bind_and_back(host: Host, tmp_path: pathlib.Pat
     assert host.sh("systemctl is-active federation-dns") == "active"
     assert host.sh(f"stat -c '%U %a' {PKI}/zone-transfer.key") == "hanse-dns 600"
     assert host.sh(f"ls {PKI}/zone-update.key") == ""
-    assert host.federate("dns", "plan", f"--federation={FEDERATION}") == {"steps": []}
+    assert host.federate("dns", "status", "--pending", f"--federation={FEDERATION}") == {"steps": []}
     [tsig] = read_key_file(pathlib.Path(secondary["dnsTransferKeyFile"]))
     ring = {dns.name.from_text(tsig.name): dns.tsig.Key(tsig.name, tsig.secret, "hmac-sha256")}
     responses = dns.query.xfr(
@@ -125,7 +125,7 @@ def _names_are_published(host: Host, port: int, folder: pathlib.Path) -> None:
             balance(world, "edge", "web", "192.0.2.1")
             serve(world, "edge", "web")
             world.answers(["192.0.2.1"], WEB, seconds=40)
-            assert host.federate("dns", "plan", f"--federation={FEDERATION}") == {"steps": []}
+            assert host.federate("dns", "status", "--pending", f"--federation={FEDERATION}") == {"steps": []}
 
 
 def _is_in_no_record(host: Host) -> None:

@@ -8,7 +8,7 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import PODS, SECRETS
-from cluster.data.kinds import CLAIMS, DEFINITIONS, RESTORES, RESTORING, SCHEDULES
+from cluster.data.kinds import CLAIMS, RESTORING, SCHEDULES
 from cluster.machinery.objects import copy_object, name_of
 from cluster.machinery.status_errors import Forbidden
 from cluster.machinery.timestamps import parse_time
@@ -386,22 +386,6 @@ async def test_requests_need_the_rights_that_they_use(app, status):
     ):
         with pytest.raises(Forbidden, match="acts on the data for the author"):
             await request
-
-
-@scenario()
-async def test_standby_with_the_api_of_an_earlier_release_takes_over(app, status):
-    definition = copy_object(app.west.member.get(DEFINITIONS, RESTORES.qualified))
-    fields = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]
-    for name in ("dryRun", "secrets", "minSequence", "skipBackups", "stopWorkloads"):
-        del fields[name]
-    fields["existingData"]["enum"] = ["Fail", "BackUp"]
-    app.west.member.put(DEFINITIONS, definition)
-    assert "west runs an earlier release" in (await app.held_by("OutdatedMember"))["message"]
-    await app.history.lose_power()
-    await app.until(lambda _: app.west.member.objects(RESTORES, NAMESPACE))
-    assert app.west.member.objects(RESTORES, NAMESPACE)[0]["spec"]["existingData"] == "BackUp"
-    await app.runs_in(app.west, status)
-    assert app.west.volume[0] == 0
 
 
 @scenario(fencing=True, has_probes=True)

@@ -29,6 +29,7 @@ from cluster.apiserver.router import Route
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import method_not_allowed
 from cluster.store.backend import StoreError
+from cluster.version import VERSION, VERSION_FIELD
 
 if TYPE_CHECKING:
     from cluster.apiserver.aggregation.merged import MergedDiscovery, MergedOpenApi
@@ -55,6 +56,7 @@ def _version_page() -> dict[str, str]:
         "goVersion": f"python{platform.python_version()}",
         "compiler": "cpython",
         "platform": "linux/amd64",
+        VERSION_FIELD: VERSION,
     }
 
 

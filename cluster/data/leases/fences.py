@@ -8,14 +8,12 @@ import logging
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
-from typing import Annotated
 
 import msgspec
 
 from cluster.api.quota import is_terminal
 from cluster.api.storage.replicas import Term
 from cluster.data.leases.timers import Timers, timers_of
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Key, Object, annotations_of, labels_of
 from cluster.machinery.status_errors import BadRequest
@@ -26,9 +24,9 @@ NAMESPACE, NAME = "kube-system", "hanse-fences"
 ENFORCED = "hanse.io/fences"
 """Node annotation: for each term that the kubelet enforces, why it cannot renew in the bucket, or an empty string."""
 ANSWERS = "hanse.io/fence-answers"
-"""Node annotation: for each term, the challenge since which the node has renewed its lease. Hanse 0.3.0 has none."""
-SHORT_LEASES = for_releases_until("0.3.0")("hanse.io/short-leases")
-"""Node annotation that is "true" if the kubelet enforces short leases. Hanse 0.3.0 gives each term a standard one."""
+"""Node annotation: for each term, the challenge since which the node has renewed its lease."""
+SHORT_LEASES = "hanse.io/short-leases"
+"""Node annotation without which an agent of 0.6.0 does not rely on a short lease."""
 GUARDED = "hanse.io/lease-guard"
 """Node annotation that is "true" while the lease guard runs, so that the leases are enforced without the kubelet."""
 PAUSED = "hanse.io/paused-pods"
@@ -78,8 +76,6 @@ class Fence(msgspec.Struct, frozen=True, rename="camel", kw_only=True):
     """A random text, with which the stand-in asks the nodes whether they still have the lease."""
     nodes: tuple[str, ...] = ()
     """The beginnings of the UIDs of the Nodes that could read the URLs of this term."""
-    has_old_nodes: Annotated[bool | None, for_releases_until("0.3.0")] = None
-    """Nodes of Hanse 0.3.0 need a URL that accepts any size. None until the nodes have reported."""
     replica: Term | None = None
     """Set in the fence that a node derives from the record of a replicated volume. No federation confirms that."""
 
@@ -148,11 +144,6 @@ def config_map_with(before: Object | None, fences: Iterable[Fence]) -> Object:
 
 def enforced_by(node: Object) -> Mapping[str, str]:
     return _by_term(node, ENFORCED)
-
-
-@for_releases_until("0.3.0")
-def has_short_leases(node: Object) -> bool:
-    return annotations_of(node).get(SHORT_LEASES) == "true"
 
 
 def is_guarded(node: Object) -> bool:

@@ -10,14 +10,11 @@ import math
 from collections.abc import Callable
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.data.leases.enforcement import PodProcesses
 from cluster.data.leases.lease import Lease
 from cluster.data.leases.node_leases import TICK_SECONDS, NodeLeases, Saved
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.status_errors import ApiError
 from cluster.process.supervision import restart_on_error
 
@@ -59,11 +56,7 @@ class LeaseGuard(NodeLeases):
 
     def _merge(self, other: Saved) -> None:
         self._node_name = other.node
-        super()._merge(replace(other, frozen=set()) if _is_from_kubelet_without_guard(other) else other)
-
-    def _enforce(self) -> None:
-        is_left_to_kubelet = self._other is not None and _is_from_kubelet_without_guard(self._other)
-        self._enforcer.enforce(() if is_left_to_kubelet else self._leases.values(), self._clock(), self._is_ending)
+        super()._merge(other)
 
     def _update_pods(self) -> None:
         for theirs in self._other.leases if self._other else ():
@@ -96,13 +89,3 @@ class LeaseGuard(NodeLeases):
                     log.warning("cannot read the fences, retrying: %s", error)
             last_error = error
             await asyncio.sleep(pause)
-
-
-@for_releases_until("0.4.0")
-def _is_from_kubelet_without_guard(saved: Saved) -> bool:
-    """
-    Return whether the kubelet enforces its leases alone. It does not say whether it still runs.
-
-    The guard renews them nevertheless. In an upgrade, the next kubelet may need longer than a lease to start.
-    """
-    return saved.read_at is None

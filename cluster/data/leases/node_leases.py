@@ -27,7 +27,6 @@ from cluster.data.leases.promises import Promises
 from cluster.data.leases.renewal import Renewal
 from cluster.data.leases.replica_renewal import ReplicaRenewal
 from cluster.data.leases.timers import STANDARD
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, Forbidden
 from cluster.process.atomic_file import write_atomically
@@ -46,8 +45,8 @@ class Saved(msgspec.Struct):
     boot_id: str
     leases: list[Lease]
     frozen: set[str] = set()
-    read_at: float | None = None
-    """When the request began that returned the fences. A kubelet of Hanse 0.4.0 does not say."""
+    read_at: float = 0.0
+    """When the request began that returned the fences."""
     saved_at: float | None = None
     """None if the program has stopped."""
     node: str = ""
@@ -99,7 +98,7 @@ class NodeLeases(ABC):
             self._node_name = saved.node
             self._promises.follow(saved.node, saved.witnessed)
             self._leases = {lease.fence.key: lease for lease in saved.leases}
-            self._enforcer.paused, self._read_at = saved.frozen, _last_read_of(saved)
+            self._enforcer.paused, self._read_at = saved.frozen, saved.read_at
         elif saved is not None:
             self._leases = {lease.fence.key: Lease(lease.fence) for lease in saved.leases}
 
@@ -193,8 +192,8 @@ class NodeLeases(ABC):
 
     def _merge(self, other: Saved) -> None:
         """Take what the other program knows."""
-        if (read_at := _last_read_of(other)) > self._read_at:
-            self._record_fences(Read({lease.fence.key: lease.fence for lease in other.leases}, read_at))
+        if other.read_at > self._read_at:
+            self._record_fences(Read({lease.fence.key: lease.fence for lease in other.leases}, other.read_at))
         for theirs in other.leases:
             if (lease := self._leases.get(theirs.fence.key)) is not None:
                 lease.merge(theirs)
@@ -268,12 +267,6 @@ class NodeLeases(ABC):
             self._is_saved = False
         else:
             self._is_saved = True
-
-
-@for_releases_until("0.4.0")
-def _last_read_of(saved: Saved) -> float:
-    times = (requested for lease in saved.leases for requested in lease.seen.values())
-    return max(times, default=0.0) if saved.read_at is None else saved.read_at
 
 
 def _read(file: Path) -> Saved | None:

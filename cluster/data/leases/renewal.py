@@ -17,7 +17,6 @@ from cluster.data.leases.lease import Lease
 from cluster.data.leases.witness import FIXED_LEASE, LEASE_BYTES, SILENT_MARK, may_be_from_silent_node, seal_of
 from cluster.data.repositories import bucket
 from cluster.data.repositories.bucket import BucketError
-from cluster.earlier_releases import for_releases_until
 
 RETRY_SECONDS = 1.0
 TRIAL_SECONDS, RETRIAL_SECONDS, WRITE_TRIAL_SECONDS = 60.0, 10.0, 3600.0
@@ -29,11 +28,6 @@ _REVOKED = "the federation has revoked the lease"
 
 class _RefusedError(BucketError):
     """The bucket has answered, and does not allow the renewal."""
-
-
-@for_releases_until("0.3.0")
-def _cannot_read_lease(witness: Witness) -> bool:
-    return not witness.get_lease
 
 
 class Renewal:
@@ -119,8 +113,6 @@ class Renewal:
 
     async def _read(self, witness: Witness, seconds: float | None) -> float:
         """Return a time after which any node has written the lease object. It gives up after `seconds`."""
-        if _cannot_read_lease(witness):
-            return -math.inf
         requested = self._clock()
         try:
             async with asyncio.timeout(seconds):

@@ -21,7 +21,6 @@ from cluster.data.leases.fences import NAME, NAMESPACE, Fence, answers_of, confi
 from cluster.data.leases.lease import Lease
 from cluster.data.leases.renewal import Renewal
 from cluster.data.leases.timers import STANDARD
-from cluster.data.leases.unsealing import Unsealing
 from cluster.data.leases.witness import signed
 from cluster.data.repositories.bucket import BucketError
 from cluster.machinery.objects import Key, Object, annotations_of, name_of
@@ -124,22 +123,15 @@ class _LeaseKeeper:
         self._written, self._heard = fence.renewals, clock()
         """The last value of `renewals` that is no news, and when the federation last changed it."""
         self._challenge, self._challenged = "", -math.inf
-        self._error, self._unsealing = "", Unsealing(client)
+        self._error = ""
 
     def record_read(self, fence: Fence, requested: float) -> None:
         before = self._lease.fence
-        if is_confirmed := fence.renewals not in (before.renewals, self._written):
-            self._unsealing.record_confirmation(fence)
-        if is_confirmed or fence.pauses != before.pauses:
+        if fence.renewals not in (before.renewals, self._written) or fence.pauses != before.pauses:
             self._heard = self._clock()
         self._lease.record_read(fence, requested)
 
     async def run(self) -> None:
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._unsealing.run())
-            tasks.create_task(self._stand_in())
-
-    async def _stand_in(self) -> None:
         while True:
             if (pause := self._heard + self._lease.fence.timers.silence - self._clock()) <= 0:
                 pause, error = ROUND_SECONDS, ""

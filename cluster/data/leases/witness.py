@@ -2,7 +2,6 @@
 
 import datetime as dt
 import hashlib
-import re
 import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -31,19 +30,14 @@ def seal_term(term: str) -> str:
     """
     Return the name under which the seal is stored, which is the same for all terms of an application.
 
-    The seal is stored as the revocation of that name, because a federation of Hanse 0.4.0 can be made to overwrite it
-    there, and `provision backup rewind` never goes back to an earlier version of it.
+    The seal is stored as the revocation of that name, because `provision backup rewind` never goes back to an earlier
+    version of a revocation.
     """
     return f"{term.rpartition('-')[0]}-all"
 
 
 def new_seal(term: str) -> bytes:
     return f"not revoked: {term} {secrets.token_hex(16)}\n".encode()
-
-
-def sealed_term(seal: bytes | None) -> str:
-    """Return the term that a seal names, or an empty string if the seal is missing or was overwritten."""
-    return match[1].decode() if (match := re.match(rb"not revoked: ([\w.-]+) ", seal or b"")) else ""
 
 
 def seal_of(stamped: bytes | None) -> str:
@@ -71,10 +65,9 @@ class TermObjects:
         """Presign a request for an object. With `body`, the URL uploads nothing else."""
         return self._url(method, name, now, {"content-md5": content_md5(body)} if body else {})
 
-    def witness(self, now: dt.datetime, *, any_size: bool = False) -> Witness:
-        size = {} if any_size else {"content-length": str(LEASE_BYTES)}
+    def witness(self, now: dt.datetime) -> Witness:
         return Witness(
-            put_lease=self._url("PUT", LEASE, now, size),
+            put_lease=self._url("PUT", LEASE, now, {"content-length": str(LEASE_BYTES)}),
             put_fixed_lease=self.url("PUT", LEASE, now, FIXED_LEASE),
             get_lease=self.url("GET", LEASE, now),
             get_revocation=self.url("GET", REVOCATION, now),
@@ -109,4 +102,4 @@ async def objects_of(client: ApiClient, fence: Fence) -> TermObjects:
 async def signed(client: ApiClient, fence: Fence) -> Fence:
     """Return the fence with today's URLs. Raises ApiError or BucketError."""
     objects = await objects_of(client, fence)
-    return replace(fence, witness=objects.witness(utc_now(), any_size=bool(fence.has_old_nodes)))
+    return replace(fence, witness=objects.witness(utc_now()))

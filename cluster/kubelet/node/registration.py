@@ -33,6 +33,7 @@ from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntime
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
 from cluster.net.node_addresses import PROVIDED_IPS, internal_ips
+from cluster.version import NODE_ANNOTATION, VERSION
 from cluster.waiting import backoff_delay
 
 log = logging.getLogger(__name__)
@@ -211,9 +212,9 @@ class NodeRegistration:
         status = self._status(images, old)
         due = loop.time() - self._written_at >= self._settings.report_interval
         same = _without_heartbeats(status) == _without_heartbeats(self._written)
-        provided = ",".join(self._settings.node_ips) or None
-        is_annotated = (self.node["metadata"].get("annotations") or {}).get(PROVIDED_IPS) == provided
-        has_addresses = is_annotated and internal_ips(status) == internal_ips(old)
+        own = {PROVIDED_IPS: ",".join(self._settings.node_ips) or None, NODE_ANNOTATION: VERSION}
+        changed = {key: value for key, value in own.items() if annotations_of(self.node).get(key) != value}
+        has_addresses = not changed and internal_ips(status) == internal_ips(old)
         problems = self.volume_problems()[: volume_problems.MAX_PROBLEMS]
         reported = volume_problems.problems_of(self.node)
         has_problems = {each.identity for each in problems} == {each.identity for each in reported}
@@ -221,7 +222,6 @@ class NodeRegistration:
             return
         name = self._settings.node_name
         body = {**status, "addresses": [{"$patch": "replace"}, *status["addresses"]]}
-        changed = {} if is_annotated else {PROVIDED_IPS: provided}
         if problems or volume_problems.ANNOTATION in annotations_of(self.node):
             changed[volume_problems.ANNOTATION] = volume_problems.annotation_for(problems, status)
         annotation = {"metadata": {"annotations": changed}} if changed else {}

@@ -11,6 +11,7 @@ from cluster.kubelet.resources.requests_and_limits import amounts, is_extended
 from cluster.kubelet.runtime.interface import Image, RuntimeCondition, RuntimeStatus, RuntimeVersion
 from cluster.machinery.objects import Object
 from cluster.net.node_addresses import PROVIDED_IPS
+from cluster.version import NODE_ANNOTATION, VERSION
 
 DECLARED_FEATURES = (
     "ExtendWebSocketsToKubelet",
@@ -94,6 +95,7 @@ def initial_node(settings: KubeletSettings, machine: MachineFacts) -> Object:
             "labels": {**default_labels(settings.node_name, machine.architecture), **settings.node_labels},
             "annotations": {
                 "volumes.kubernetes.io/controller-managed-attach-detach": "true",
+                NODE_ANNOTATION: VERSION,
                 **({PROVIDED_IPS: ",".join(settings.node_ips)} if settings.node_ips else {}),
             },
         },

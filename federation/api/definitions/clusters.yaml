@@ -17,6 +17,8 @@ spec:
     - {name: Nodes, type: string, jsonPath: .status.nodes.ready}
     - {name: Region, type: string, jsonPath: .status.region}
     - {name: Mode, type: string, jsonPath: .spec.syncMode}
+    - {name: Hanse, type: string, jsonPath: .status.hanseVersion}
+    - {name: Agent, type: string, jsonPath: .status.agentVersion}
     - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
     selectableFields:
     - {jsonPath: .status.phase}
@@ -151,6 +153,11 @@ spec:
             properties:
               phase: {type: string, enum: [Pending, Ready, Suspect, Unreachable, Leaving]}
               kubernetesVersion: {type: string}
+              hanseVersion:
+                type: string
+                maxLength: 32
+                description: The oldest version of Hanse on the member's control plane and nodes. Another distribution has none.
+              agentVersion: {type: string, maxLength: 32, description: The version of Hanse of a pull-mode member's agent.}
               upstream:
                 type: boolean
                 description: The member is another distribution than Hanse, so the federation or its agent takes its backups.

@@ -11,7 +11,6 @@ from federation.applications.command.options import Options, rejected
 from federation.applications.command.plan import Federation, Plan, read_stored, require_no_operation
 from federation.applications.description.objects import data_of, group_of, set_group
 from federation.applications.description.writing import put
-from federation.applications.members.requests import drills_groups
 
 MAX_NAMESPACES = 32
 
@@ -67,9 +66,6 @@ async def plan_group(
             has_sites = first in group_of(stored[name].policy) and not options.standbys
             standbys = () if has_sites else plans[first].standbys
             plans[name] = await plan(replace(options_for(name), cluster=plans[first].primary, standbys=standbys))
-    for standby in plans[first].standbys if shared.drills else ():
-        if standby in federation.ready and not await drills_groups(federation.members[standby]):
-            raise rejected(f"{standby} runs a release that cannot drill a group", "Upgrade it, or add --no-drill.")
     return [replace(plans[name], receivers=plans[options.namespace].receivers) for name in names]
 
 

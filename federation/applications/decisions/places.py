@@ -30,7 +30,7 @@ _PREFERENCE = 2 * RENEWAL
 """A backup has to be this much later than a replica's last fresh time before it is used instead."""
 _COPY_PREFERENCE = dt.timedelta(seconds=15)
 """A backup has to be this much later than the standby's copy, because restoring it can take hours."""
-ADVISORY = (Reason.OUTDATED_MEMBER, Reason.REPOSITORY_NOT_CHECKED)
+ADVISORY = (Reason.REPOSITORY_NOT_CHECKED,)
 """The problems with which a standby can still take over."""
 _LASTING = (
     *(Reason.NO_BACKUP, Reason.CLAIMS_NOT_BACKED_UP, Reason.SUPERSEDED),
@@ -39,7 +39,7 @@ _LASTING = (
 """Obstacles that no wait removes."""
 _NOT_WAIVABLE = (
     *(Reason.BACKUP_DAMAGED, Reason.COPY_UNUSABLE, Reason.REPLICA_NOT_READY, Reason.RESTORE_FAILED),
-    *(Reason.NO_STANDBY, Reason.GROUP_AT_RISK, Reason.SUPERSEDED),
+    *(Reason.NO_STANDBY, Reason.GROUP_AT_RISK, Reason.SUPERSEDED, Reason.OUTDATED_MEMBER),
 )
 _UNPROVEN = (
     *(Reason.NO_BACKUP, Reason.CLAIMS_NOT_BACKED_UP, Reason.BACKUP_TOO_OLD),
@@ -288,6 +288,8 @@ def _obstacle(place: Place, state: DataState, situation: Situation, findings: Fi
         return own
     if cluster not in situation.candidates and not (cluster == state.cluster and cluster in situation.healthy):
         return Problem(Reason.NO_STANDBY, f"{cluster} cannot take the application now")
+    if cluster in situation.outdated:
+        return situation.outdated[cluster]
     failure = findings.failures.get((place.source, cluster)) if findings else None
     problems: Mapping[str, Problem | None] = findings.standbys if findings else situation.checks.standbys
     unchecked = Problem(Reason.STANDBY_NOT_CHECKED, f"the federation has not yet checked standby {cluster}")

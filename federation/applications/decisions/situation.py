@@ -3,11 +3,10 @@
 import datetime as dt
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Annotated, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
-from cluster.data.backups.history.continuity import is_described_as_broken
 from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Key, Object
 from cluster.problems import Problem
@@ -107,8 +106,6 @@ class Inspection:
     line: Line | None = None
     is_present: bool = False
     """The cluster has the very claims that were backed up."""
-    is_outdated: Annotated[bool, for_releases_until("0.2.0")] = False
-    """The cluster cannot look."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -218,6 +215,8 @@ class Situation:
     """When the cluster with the data stopped responding."""
     login_problem: Problem | None = None
     """Why the federation cannot log in to the cluster with the data."""
+    outdated: Mapping[str, Problem] = field(default_factory=dict)
+    """The members that must be upgraded, or whose agents must, before an operation can rely on them."""
     repository: str = ""
     """The URL that the schedule has in that cluster."""
     with_claims: Collection[str] = ()
@@ -334,12 +333,6 @@ class Situation:
 
     def reported(self, name: str) -> ReportedBackup | None:
         return msgspec.convert(self.status[name], ReportedBackup) if self.status.get(name) else None
-
-    @for_releases_until("0.5.0")
-    def described_as_broken(self, claims: Collection[str]) -> list[str]:
-        """Return the broken ones among the claims, for a member that names them only in a message."""
-        message = self.condition("Continuous").get("message", "")
-        return [name for name in claims if is_described_as_broken(name, message)]
 
     def unacknowledged(self, findings: Iterable[Finding]) -> Iterator[Problem]:
         return unacknowledged(findings, self.acknowledged, self.installation.name)

@@ -46,7 +46,9 @@ def with_troubles(state: DataState, situation: Situation, prospect: Prospect) ->
         holds = [_why_nowhere(state, situation)]
     else:
         listed = prospect.places
-        holds = [*_source_risks(state, situation, listed), *_backup_risks(state, situation)]
+        used = (state.cluster, *situation.standbys(state))
+        holds = [situation.outdated[name] for name in used if name in situation.outdated]
+        holds += (*_source_risks(state, situation, listed), *_backup_risks(state, situation))
         told = {hold.reason for hold in holds}
         holds += (*(hold for hold in prospect.holds if hold.reason not in told), *failed_drills(state, in_all=True))
         holds += (*situation.checks.services, *situation.unacknowledged(situation.checks.shared_fate))

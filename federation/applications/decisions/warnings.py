@@ -73,8 +73,6 @@ def warnings_for(state: DataState, situation: Situation) -> Iterator[Problem]:
     for claim, loss in sorted(source.missing_writes.items() if source else ()):
         yield Problem(Reason.MISSING_WRITES, f"claim {claim} in {cluster}: {printable(loss)}")
     yield from unread_claims(state, situation)
-    if source is not None and source.why_no_last_backup:
-        yield Problem(Reason.OUTDATED_MEMBER, source.why_no_last_backup)
     if source is not None and source.others:
         why = f"no backup of the application has these claims in {cluster}: {', '.join(source.others)}"
         yield Problem(Reason.OTHER_CLAIMS, f"{why}; add them to the schedule's spec.claims if they belong to it")

@@ -7,12 +7,12 @@ from collections.abc import Iterable, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from cluster.data.leases.fences import Fence, answers_of, enforced_by, has_short_leases, is_guarded
+from cluster.data.leases.fences import Fence, enforced_by, is_guarded
 from cluster.data.leases.timers import SHORT
 from cluster.data.leases.witness import seal_term
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Key, Object, is_ready, name_of
 from federation.api.stored import Stored
+from federation.membership.versions import why_outdated
 
 log = logging.getLogger(__name__)
 
@@ -74,19 +74,8 @@ def grants_of(cluster: Object | None) -> dict[Key, Grant]:
     return {grant.key: grant for grant in grants}
 
 
-@for_releases_until("0.4.0")
-def as_stored(grant: Grant) -> Grant:
-    """
-    List the seal among the terms to revoke, for a federation that is rolled back.
-
-    That federation takes a silent bucket for the end of a lease. But it fails over only after it has revoked these
-    terms, which overwrites the seal.
-    """
-    return replace(grant, retiring=(*grant.retiring, seal_term(grant.term))) if grant.term else grant
-
-
-@for_releases_until("0.4.0")
 def from_stored(grant: Grant) -> Grant:
+    """Remove the seal from the terms to revoke. A federation of 0.6.0 lists it there."""
     return replace(grant, retiring=tuple(term for term in grant.retiring if term != seal_term(grant.term)))
 
 
@@ -97,13 +86,7 @@ def reports_of(cluster: Object | None) -> dict[str, FenceReport]:
     except msgspec.ValidationError as error:
         log.warning("ignoring the fences in the status of a Cluster: %s", error)
         return {}
-    return {report.term: _with_pending(report) for report in reports[:MAX_REPORTS]}
-
-
-@for_releases_until("0.5.0")
-def _with_pending(report: FenceReport) -> FenceReport:
-    """An earlier agent says that only in the message."""
-    return replace(report, pending=True) if report.problem.endswith("has not reported the fence yet") else report
+    return {report.term: report for report in reports[:MAX_REPORTS]}
 
 
 class ClusterVersion:
@@ -113,6 +96,7 @@ class ClusterVersion:
         self.cluster, status = cluster, cluster.get("status") or {}
         earlier = (before.cluster.get("status") or {}) if before else {}
         self.phase = str(status.get("phase") or "")
+        self.why_outdated = why_outdated(cluster)
         self.has_ready_nodes = (status.get("nodes") or {}).get("ready") != 0
         self.grants: dict[Key, Grant] = grants_of(cluster)
         self.reports: dict[str, FenceReport] = reports_of(cluster)
@@ -128,20 +112,8 @@ def term_prefix(schedule: Object) -> str:
 
 
 def with_nodes(fence: Fence, nodes: Sequence[Object]) -> Fence:
-    """Record which nodes the cluster has had during the term, and whether any needs the URL of Hanse 0.3.0."""
-    uids = tuple(sorted({*fence.nodes, *map(_short_uid, nodes)}))
-    return replace(fence, nodes=uids, has_old_nodes=_has_old_nodes(fence, nodes))
-
-
-@for_releases_until("0.3.0")
-def _has_old_nodes(fence: Fence, nodes: Sequence[Object]) -> bool | None:
-    if fence.has_old_nodes is False:  # later, a stolen node could ask for that URL
-        return False
-    ready = [node for node in nodes if is_ready(node)]
-    reporting = [node for node in ready if fence.term in enforced_by(node)]
-    if any(fence.term not in answers_of(node) for node in reporting):
-        return True
-    return False if reporting and len(reporting) == len(ready) else fence.has_old_nodes
+    """Record which nodes the cluster has had during the term."""
+    return replace(fence, nodes=tuple(sorted({*fence.nodes, *map(_short_uid, nodes)})))
 
 
 def _short_uid(node: Object) -> str:
@@ -165,5 +137,5 @@ def report_on(fence: Fence, nodes: Sequence[Object], pods: Iterable[Object]) -> 
     is_outdated = not {*map(_short_uid, nodes)}.issuperset(fence.nodes)
     relevant = [node for node in nodes if is_ready(node) or name_of(node) in hosts]
     problem, warning, is_pending = next(iter(problems + late), ""), next(iter(errors), ""), bool(late) and not problems
-    is_short = fence.timers is SHORT and not problem and all(map(has_short_leases, relevant))
+    is_short = fence.timers is SHORT and not problem
     return FenceReport(fence.term, problem, warning, is_outdated, is_short, all(map(is_guarded, relevant)), is_pending)

@@ -15,7 +15,7 @@ from federation.applications.decisions.gate import Replacement
 from federation.applications.fencing.answers import Answers
 from federation.applications.fencing.bucket_watch import BucketWatch
 from federation.applications.fencing.caches import Caches
-from federation.applications.fencing.grants import ClusterVersion, Grant, as_stored
+from federation.applications.fencing.grants import ClusterVersion, Grant
 from federation.applications.fencing.lease_state import LeaseState
 from federation.applications.fencing.probing import Probing
 from federation.applications.fencing.silent_nodes import SilentNodes
@@ -41,7 +41,7 @@ class ApplicationGuard:
             Probing(self._state, self._answers, replacement),
             BucketWatch(self._state, self._bucket, self._must_revoke),
         )
-        self._expiry = 0.0, ""
+        self._expiry, self._why_no_lease = (0.0, ""), ""
 
     async def run(self) -> None:
         """Run until cancelled. The loops sleep until `update_grant` finds work for them."""
@@ -52,10 +52,13 @@ class ApplicationGuard:
     def update_grant(self, schedule: Object, member: ClusterVersion | None, lease: Timers | None) -> Grant:
         """Return what the Cluster's status must say, and wake the loops. `lease` is None without fencing."""
         self._state.member = member or self._state.member
+        # The nodes of a member that is too old could not keep a lease, or would not end it in time.
+        self._why_no_lease = self._state.member.why_outdated if lease else ""
+        lease = None if self._why_no_lease else lease
         self._state.update(schedule, lease, self._replacement(), self._bucket.region)
         for loop in self._loops:
             loop.wake()
-        return as_stored(self._state.grant)
+        return self._state.grant
 
     def _must_revoke(self, withdrawal: Withdrawal) -> bool:
         if withdrawal.is_revoked or not (replacement := self._replacement()).is_decided:
@@ -76,7 +79,7 @@ class ApplicationGuard:
             Evidence() if state.has_left else Evidence(answers=self._why_may_answer(), maintenance=state.maintenance)
         )
         if not state.grant.term:
-            return evidence
+            return replace(evidence, not_fenced=self._why_no_lease, cannot_fence=self._why_no_lease)
         evidence = self._with_withdrawal(evidence, state.withdrawal) if state.withdrawal else self._with_lease(evidence)
         if (problem := state.report.problem or self._why_unguarded()) and not (state.has_left or state.is_handing_over):
             return replace(evidence, cannot_fence=f"{self.cluster} cannot fence the application: {problem}")
@@ -132,7 +135,7 @@ class ApplicationGuard:
             return ""
         return (
             f"the loss of a node of {self.cluster} would not fail over by itself, because a node does not run the "
-            "service lease-guard, or the cluster's agent does not report it; both need Hanse newer than 0.4.0"
+            "service lease-guard"
         )
 
     def _fenced_at(self, pending: list[Withdrawal]) -> str:

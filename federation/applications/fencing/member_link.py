@@ -166,8 +166,7 @@ class MemberLink:
             )
             new = replace(new, region=grant.region)
             if old is not None:
-                new = replace(new, witness=old.witness, has_old_nodes=old.has_old_nodes)
-                new = replace(new, nodes=old.nodes if old.term == new.term else ())
+                new = replace(new, witness=old.witness, nodes=old.nodes if old.term == new.term else ())
         fence = self._survey.completed(replace(new, seal=grant.seal), old) or old
         return fence and replace(fence, renewals=old.renewals + 1 if old else 1)
 

@@ -20,7 +20,7 @@ from federation.applications.decisions.evidence import Evidence
 from federation.applications.decisions.gate import Replacement
 from federation.applications.fencing.application import followed_schedule
 from federation.applications.fencing.caches import Caches, schedule_ref
-from federation.applications.fencing.grants import ClusterVersion, Grant, as_stored, term_prefix
+from federation.applications.fencing.grants import ClusterVersion, Grant, term_prefix
 from federation.applications.fencing.guard import ApplicationGuard
 from federation.applications.fencing.lease_state import LeaseState, new_term
 from federation.membership.health import READY
@@ -159,7 +159,7 @@ class Safeguards:
             return None
         source = self._members.get(state.cluster)
         region = source.grants[key].region if source and key in source.grants else ""
-        return target, as_stored(Grant(*key, term=new_term(prefix, lease), region=region))
+        return target, Grant(*key, term=new_term(prefix, lease), region=region)
 
     def _releases(self, member: ClusterVersion) -> dict[Key, Grant]:
         """

@@ -29,7 +29,7 @@ LEFTOVER_SECONDS = 3.0
 
 
 def _signed_part(fence: Fence) -> tuple[object, ...]:
-    return fence.term, fence.region, fence.has_old_nodes, fence.repository, fence.secret_name
+    return fence.term, fence.region, fence.repository, fence.secret_name
 
 
 def _is_spawned_writer(pod: Object) -> bool:
@@ -70,7 +70,7 @@ class FenceSurvey:
     def completed(self, new: Fence, old: Fence | None) -> Fence | None:
         """Return the fence with its nodes and URLs, or None if those are not signed yet."""
         if listed := self._with_nodes.get(new.term):
-            new = replace(new, nodes=listed.nodes, has_old_nodes=listed.has_old_nodes)
+            new = replace(new, nodes=listed.nodes)
         if (witness := self._witnesses.get(_signed_part(new))) is not None:
             return replace(new, witness=witness)
         if old is not None and _signed_part(old) == _signed_part(new):

@@ -14,7 +14,6 @@ from cluster.data.backups.history.continuity import Break
 from cluster.data.copies.pods.images import Pull, pull_for
 from cluster.data.kinds import RESTORED, RESTORING, STANDBY
 from cluster.data.leases.fences import owners_of
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, is_ready, labels_of, name_of
 from federation.api.records.state import DataState, DeadNode, DeletedClaim, ReportedBackup
 from federation.applications.inventory.dead_nodes import node_losses
@@ -110,7 +109,6 @@ class Source:
     was_withdrawn: bool = False
     """The cluster's lease was withdrawn when this reading began."""
     needs: Needs = Needs()
-    why_no_last_backup: str = ""
 
     def has(self, claim: str, identity: str) -> bool:
         return claim in self.present and self.present[claim].has(identity, 0)
@@ -231,20 +229,7 @@ def assess(
             pods=tuple(map(reduced, operated)),
             pulls=tuple(sorted({pull_for(pod["spec"]) for pod in operated})),
         ),
-        why_no_last_backup=why_outdated(state.cluster) if _lacks_generation(schedule, state) else "",
     )
-
-
-@for_releases_until("0.2.0")
-def _lacks_generation(schedule: Object, state: DataState) -> bool:
-    return bool(schedule) and schedule["spec"].get("origin") == state.origin and "generation" not in schedule["spec"]
-
-
-@for_releases_until("0.2.0")
-def why_outdated(cluster: str) -> str:
-    """Say what a cluster lacks that does not know the history of data."""
-    lacks = "it cannot take a last backup before a restore, and backs up an empty claim like any other"
-    return f"{cluster} or its agent runs an earlier release: {lacks}"
 
 
 def serving_nodes(inventory: Inventory, declared: Declared) -> set[str]:

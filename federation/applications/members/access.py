@@ -17,6 +17,7 @@ from cluster.machinery.status_errors import ApiError
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.member_clients import MemberClients, MemberError, secret_name
 from federation.membership.ownership.mark import hold_of
+from federation.membership.versions import why_outdated
 
 FAILURES = (ApiError, BackupError, MemberError, TimeoutError)
 """What work in a member raises when the member cannot be reached, or refuses."""
@@ -93,6 +94,12 @@ class Members:
         await asyncio.gather(self._direct.close(), self._cached.close())
 
     def why_read_only(self, name: str) -> str:
+        """Return why no work on applications' data may write to the member. One that is too old could misread it."""
+        cluster = self._clusters.get(Key("", name))
+        return self.why_held(name) or (why_outdated(cluster) if cluster else "")
+
+    def why_held(self, name: str) -> str:
+        """Return why nothing at all may be written to the member."""
         if (cluster := self._clusters.get(Key("", name))) is None:
             return f"cluster {name} is not a member"
         return f"nothing is written to {name}: {hold['message']}" if (hold := hold_of(cluster)) else ""

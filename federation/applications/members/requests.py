@@ -4,13 +4,12 @@ import asyncio
 import contextlib
 from collections.abc import Collection, Sequence
 
-from cluster.client.rest import ApiClient, get_or_none
+from cluster.client.rest import ApiClient
 from cluster.data.applications.contents import contents_of
 from cluster.data.applications.selection import list_all
-from cluster.data.kinds import CLAIMS, DEFINITIONS, DRILLS, RESTORES, RESTORING
-from cluster.earlier_releases import for_releases_until
+from cluster.data.kinds import CLAIMS, RESTORES, RESTORING
 from cluster.machinery.objects import Object, annotations_of, name_of
-from cluster.machinery.status_errors import ApiError, BadRequest, Invalid, NotFound
+from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.records.reported import as_message, restore_report
 from federation.applications.decisions.situation import Inspection
 from federation.placement.rendering.render import hash_of
@@ -47,13 +46,11 @@ async def inspect_repository(
 
     await delete()
     try:
-        # A member that does not know dryRun would drop the field, and restore.
+        # A member whose version is not known yet may not know dryRun. It would drop the field, and restore.
         live = await member.create(RESTORES, wanted, params={"fieldValidation": "Strict"})
         while (status := live.get("status") or {}).get("phase") not in ("Completed", "Failed"):
             await asyncio.sleep(POLL_SECONDS)
             live = await member.get(RESTORES, metadata["name"], namespace=namespace)
-    except (BadRequest, Invalid):
-        return Inspection(is_outdated=True)
     finally:  # the member would repeat a failed one forever
         with contextlib.suppress(ApiError, TimeoutError):  # the next inspection deletes it
             async with asyncio.timeout(DELETE_TIMEOUT):
@@ -66,14 +63,6 @@ async def inspect_repository(
     is_present = report.backup is not None and bool(present) and present == report.backup.contents
     error = "" if is_answer else fault or as_message(status.get("message") or report.reason)
     return Inspection(error=error, backup=report.backup, line=report.current_line, is_present=is_present)
-
-
-@for_releases_until("0.4.0")
-async def drills_groups(member: ApiClient) -> bool:
-    """Return whether the member knows a Drill's `spec.group`. Otherwise it would drill each namespace alone."""
-    definition = await get_or_none(member, DEFINITIONS, DRILLS.qualified)
-    schema = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"] if definition else None
-    return schema is not None and "group" in schema["properties"]["spec"]["properties"]
 
 
 async def accept_partial_restores(member: ApiClient, namespace: str, patterns: Collection[str]) -> None:

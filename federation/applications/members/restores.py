@@ -9,9 +9,8 @@ from cluster.client.rest import ApiClient
 from cluster.data.applications.selection import list_all
 from cluster.data.backups.restore import was_set_aside_by
 from cluster.data.kinds import CLAIMS, RESTORES
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, name_of
-from cluster.machinery.status_errors import Invalid, NotFound
+from cluster.machinery.status_errors import NotFound
 from federation.api.records.state import Restore, RestoreReport
 from federation.api.refs import Ref
 from federation.membership.retention.marks import retain_patch
@@ -34,18 +33,12 @@ class MemberRestores:
         existing = {name_of(obj): obj for obj in await self._list(ref)}
         for name in existing.keys() - {name_of(wanted)}:
             await self._delete(ref, existing[name])
-        live = existing.get(name_of(wanted)) or await self._create(wanted)
+        live = existing.get(name_of(wanted)) or await self._member.create(RESTORES, wanted)
         status = live.get("status") or {}
         if status.get("setAside"):
             await self._mark_set_aside(ref, live)
         report = msgspec.convert({**status, "origin": restore.origin}, RestoreReport)
         return report, f"VolumeRestore {name_of(live)}: {status.get('message') or report.phase or 'Pending'}"
-
-    async def _create(self, wanted: Object) -> Object:
-        try:
-            return await self._member.create(RESTORES, wanted)
-        except Invalid:
-            return await self._member.create(RESTORES, _without_new_fields(wanted))
 
     async def missing_claim(self, ref: Ref, patterns: Collection[str]) -> str:
         """Name a claim that the object needs, and that its creation would replace with an empty one."""
@@ -93,15 +86,6 @@ async def _list_restores(member: ApiClient, namespace: str) -> list[Object]:
         return list((await member.list(RESTORES, namespace=namespace, label_selector=FAILOVER)).get("items") or ())
     except NotFound:
         return []  # the member does not serve the kind
-
-
-@for_releases_until("0.2.0")
-def _without_new_fields(restore: Object) -> Object:
-    """Return the restore for a member that cannot set claims aside, and backs them up instead."""
-    spec = {
-        key: value for key, value in restore["spec"].items() if key not in ("secrets", "minSequence", "skipBackups")
-    }
-    return {**restore, "spec": {**spec, "existingData": "BackUp"}}
 
 
 def _volume_restore(schedule: Object, restore: Restore, *, any_origin: bool) -> Object:

@@ -230,6 +230,9 @@ class Decider:
             return "" if state.cluster else "no cluster has the data"
         if spec.target and spec.target not in situation.selected:
             return f"the policy selects no cluster {spec.target!r}"
+        stopped = state.cluster if state.cluster in situation.healthy and not self.waives(Safeguard.LAST_WRITES) else ""
+        if old := situation.outdated.get(spec.target) or situation.outdated.get(stopped):
+            return f"{old.message}; run `{old.command}`"
         others_named = (name for name in spec.claims if not matches(name, state.claims))
         if unknown := [name for name in others_named if not may_bring_back(name, state, situation)]:
             return f"the application has no claim {unknown[0]}; its claims are {', '.join(state.claims) or 'not known'}"
@@ -268,7 +271,7 @@ class Decider:
         others = [name for name in situation.candidates if name != state.cluster and not self.operation.spec.claims]
         if point := self.operation.copy:
             others.sort(key=lambda name: name != point.cluster)
-        return [name for name in (*own, *others) if named in ("", name)]
+        return [name for name in (*own, *others) if named in ("", name) and name not in situation.outdated]
 
     def possible_targets(self) -> list[str]:
         """Return the clusters in which a part of a group could end, whatever they lack now."""
@@ -394,8 +397,10 @@ class Decider:
         """Decide whether the source is stopped to hand over to a place, or its last writes are given up."""
         state, situation, spec = self.state, self.situation, self.operation.spec
         is_declared = spec.type == Type.DECLARE
+        if self.is_automatic and (old := situation.outdated.get(state.cluster)):
+            return replace(old, message=f"{old.message}; if it is lost, run `{situation.command('restore')}`")
         if not is_declared and not self.targets():
-            return NO_STANDBY
+            return next(filter(None, map(situation.outdated.get, situation.candidates)), NO_STANDBY)
         if not state.cluster or (is_declared and spec.target == state.cluster):
             return DONE
         if state.cluster in situation.healthy and situation.source(state) is None:
@@ -449,15 +454,11 @@ class Decider:
     def _before_stopping(self) -> Place | Outcome | Problem:
         """Nothing is stopped for a cluster that could not start the application."""
         state, situation, is_waived = self.state, self.situation, self.waives(Safeguard.LAST_WRITES)
-        source, targets = situation.source(state), self.targets()
+        targets = self.targets()
         if not (is_waived or self.must_be_fenced) and (why := why_cannot_stop(state, situation)):
             return Problem(Reason.CANNOT_STOP, why) if self.is_automatic else Outcome(Event.FAILED, why)
         if situation.has_lost_claims(state):
             return Outcome(Event.SOURCE_READY)
-        if source is not None and source.why_no_last_backup and not is_waived:
-            return Problem(
-                Reason.NO_FINAL_BACKUP, source.why_no_last_backup, self.command_waiving(Safeguard.LAST_WRITES)
-            )
         if self.is_automatic and (hold := self.gate(switching=False)):
             return hold
         problems = {name: self._problem_in(name) for name in targets}
@@ -494,9 +495,7 @@ class Decider:
         good = self.state.backup
         known = good.contents if good else {}
         unchanged = (name for name, identity in backup.contents.items() if known.get(name, identity) == identity)
-        # After a restore of the federation's store, only the member may know the last good backup.
-        broken = backup.broken or self.situation.described_as_broken(backup.contents)
-        intact = [name for name in unchanged if name not in broken]
+        intact = [name for name in unchanged if name not in backup.broken]
         if self.waives(Safeguard.LAST_WRITES) or self.operation.goes_back or not intact:
             return DONE
         why = f"restoring the last good backup would set back claim {intact[0]}, which is intact"

@@ -85,7 +85,7 @@ class LastWrites:
     async def save(self) -> Outcome:
         """Save the stopped application's claims in the place that the operation has chosen."""
         decider, operation = self._decisions.now(), self._context.operation
-        state, source, choice = decider.state, decider.situation.source(decider.state), operation.status.choice
+        state, choice = decider.state, operation.status.choice
         if operation.status.dead_nodes and choice is not None:
             return await self._save_reachable_claims(decider, choice)
         if state.is_stateless or decider.situation.has_lost_claims(state) or not operation.status.is_source_stopped:
@@ -96,7 +96,7 @@ class LastWrites:
             return await self._save_for_undoing(cluster) if (cluster := undoing_cluster(state, point)) else DONE
         if choice is not None and choice.uses_copy:
             return await self._hand_over_copy(choice.cluster)
-        if source is not None and source.why_no_last_backup:
+        if state.cluster in decider.situation.outdated:  # only an operation that gives up the last writes gets here
             return DONE
         if isinstance(backup := await self._take_last_backup(), Outcome):
             return backup

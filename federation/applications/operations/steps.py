@@ -224,9 +224,9 @@ class _Part:
         except (ApiError, MemberError) as error:
             log.info("cannot look for the backup in %s before the restore: %s", targets[0], error)
             return
-        if found.error or (found.backup is None and not found.is_outdated):
+        if found.error or found.backup is None:
             raise Refusal(found.error or f"the repository has no backup {name or 'of the application'}")
-        if found.backup and (missing := missing_claims(decider.operation.spec.claims, found.backup.claims)):
+        if missing := missing_claims(decider.operation.spec.claims, found.backup.claims):
             raise Refusal(f"backup {found.backup.name} lacks claim {missing[0]}")
         await self.context.save(backup=found.backup)
 

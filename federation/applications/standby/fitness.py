@@ -8,15 +8,12 @@ import asyncio
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
-from cluster.data.applications.carrying.rules import is_default_account
 from cluster.data.applications.contents import is_lost
 from cluster.data.applications.inventory import InventoryReader, why_not_ready
 from cluster.data.applications.selection import list_all
 from cluster.data.applications.workloads import is_using, mounted_claims
 from cluster.data.applications.writers import is_spawned
-from cluster.data.kinds import DEFINITIONS, RESTORES
 from cluster.data.standbys.scheduling import SiteReader, why_cannot_start
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import is_ready, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.problems import Problem
@@ -42,6 +39,8 @@ async def what_standby_lacks(
     cached: bool = False,
 ) -> Problem | None:
     """Return the first thing that the cluster lacks. One that cannot be read gets only a warning, and is tried."""
+    if cluster in situation.outdated:
+        return situation.outdated[cluster]
     try:
         async with asyncio.timeout(READ_TIMEOUT):
             member = members.client(cluster, cached=cached)
@@ -51,7 +50,7 @@ async def what_standby_lacks(
                 problem = problem or await _lacks_objects(data, member, cluster, situation)
                 problem = problem or await _claim_in_use(member, cluster, state, situation)
                 problem = problem or await _lacks_nodes(data, member, cluster, situation, sites)
-            return problem or await _lacks_upgrade(member, cluster, situation)
+            return problem
     except FAILURES as error:
         return Problem(Reason.REPOSITORY_NOT_CHECKED, f"cannot check standby {cluster}: {describe_failure(error)}")
 
@@ -167,15 +166,3 @@ async def _lacks_nodes(
         member, situation.key.namespace, data.essential_pods(situation.key, cluster), {}, sites
     )
     return Problem(Reason.CANNOT_SCHEDULE, f"in standby {cluster}, {why}") if why else None
-
-
-@for_releases_until("0.5.0")
-async def _lacks_upgrade(member: ApiClient, cluster: str, situation: Situation) -> Problem | None:
-    schema = (await member.get(DEFINITIONS, RESTORES.qualified))["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
-    if "dryRun" not in (fields := schema["properties"]["spec"]["properties"]):
-        lacks = "it restores no Secret, tries no older backup, and needs a writable repository to replace old claims"
-    elif "defaultAccount" not in fields and any(map(is_default_account, situation.checks.carried.get(cluster, ()))):
-        lacks = "from a backup, it does not restore the settings of the ServiceAccount default"
-    else:
-        return None
-    return Problem(Reason.OUTDATED_MEMBER, f"standby {cluster} runs an earlier release: {lacks}")

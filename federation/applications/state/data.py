@@ -38,6 +38,7 @@ from federation.caches.fleet import Fleet
 from federation.caches.kind_rule_index import KindRuleIndex
 from federation.caches.policy_index import PolicyIndex
 from federation.membership.cluster_status import credential_problem
+from federation.membership.versions import upgrade_problem
 from federation.placement.assignments import PENDING
 from federation.placement.dependencies import Reference
 from federation.placement.kind_rules import KindPaths, read_as
@@ -269,6 +270,7 @@ class ApplicationData(ApplicationStates):
             is_isolated=self.fleet.isolated(),
             last_contact=self._last_contact(state.cluster),
             login_problem=credential_problem(source) if source else None,
+            outdated={name_of(each): old for each in self.clusters.list() if (old := upgrade_problem(each))},
             repository=self._overridden(schedule, state.cluster)["spec"]["repository"]["url"] if source else "",
             with_claims=self._clusters_with(filter(has_pods, with_data)) or self._clusters_with(with_data),
             with_workloads={

@@ -13,7 +13,6 @@ from cluster.machinery.status_errors import NotFound
 from federation.api.records.reported import drill_report
 from federation.api.records.state import DataState, DrillReport
 from federation.applications.decisions.situation import Situation
-from federation.applications.members.requests import drills_groups
 from federation.applications.standby.objects import objects_after_failover
 from federation.applications.state.data import ApplicationData
 from federation.membership.turns import turn_of
@@ -75,7 +74,7 @@ async def keep_drill(
     except NotFound:
         return not_possible("the cluster does not serve Drills; upgrade it")
     if situation.peers:
-        if why := await _why_no_group_drill(member, situation):
+        if why := _why_no_group_drill(situation):
             await delete_drill(member, key)
             return not_possible(why)
         drill["spec"]["group"] = sorted([key.namespace, *(peer.key.namespace for peer in situation.peers)])
@@ -86,10 +85,10 @@ async def keep_drill(
     return drill_report(cluster, live.get("status") or {})
 
 
-async def _why_no_group_drill(member: ApiClient, situation: Situation) -> str:
+def _why_no_group_drill(situation: Situation) -> str:
     if lacking := [peer.key.namespace for peer in situation.peers if not peer.has_drill]:
         return f"the BackupSchedule in namespace {lacking[0]} of the group has no drill"
-    return "" if await drills_groups(member) else "the cluster's release cannot drill a group; upgrade it"
+    return ""
 
 
 async def delete_drill(member: ApiClient, key: Key) -> None:

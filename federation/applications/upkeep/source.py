@@ -20,7 +20,7 @@ from federation.applications.decisions.pacing import shared_pause
 from federation.applications.decisions.situation import Checks, Inspection, Situation
 from federation.applications.inventory.dead_nodes import replaceable_pods
 from federation.applications.inventory.local_pods import claims_of_local_pods
-from federation.applications.inventory.source import Source, assess, serving_nodes, why_outdated, with_only_master
+from federation.applications.inventory.source import Source, assess, serving_nodes, with_only_master
 from federation.applications.members.access import FAILURES, READ_TIMEOUT, describe_failure
 from federation.applications.members.replica_holds import evict_from_given_up_nodes, release_replicas
 from federation.applications.members.requests import inspect_repository
@@ -159,12 +159,10 @@ class ReadSource(Job):
 
 def _as_reported(state: DataState, situation: Situation, error: str) -> Source:
     """An agent without a tunnel only reports the schedule's status, which does not say which claim is lost."""
-    saved, last = state.backup.claims if state.backup else (), situation.status.get("lastBackup") or {}
+    saved = state.backup.claims if state.backup else ()
     is_gone = situation.condition("Continuous").get("reason") in (Break.LOST, Break.MISSING, Break.REPLACED)
-    lacks_generation = bool(last) and last.get("generation", 0) < min(state.generation, 1)
     return Source(
         origin=state.origin,
         error=error,
         lost=saved if is_gone and len(saved) == 1 and matches(saved[0], situation.required) else (),
-        why_no_last_backup=why_outdated(state.cluster) if lacks_generation else "",
     )

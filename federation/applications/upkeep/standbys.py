@@ -106,8 +106,6 @@ class CheckRepository(Job):
         if not (inspection.error or inspection.backup) and backup.origin != state.origin:
             return STANDBY_SECONDS  # the first backup of the new origin may have made it expire
         why = inspection.error or ("" if inspection.backup else "the repository has no backup")
-        if inspection.is_outdated and situation.has_no_claims:
-            why = "the release cannot restore the saved objects of a namespace without claims; upgrade it"
         results[self.cluster] = (
             Problem(Reason.STANDBY_CANNOT_RESTORE, f"in standby {self.cluster}, {why}") if why else None
         )

@@ -68,7 +68,7 @@ class MaintenanceController:
         turn, status = turn_of(cluster), cluster.get("status") or {}
         is_leaving = status.get("phase") == LEAVING or is_released(cluster, utc_now())
         try:
-            if not is_leaving and not self._members.why_read_only(key.name):
+            if not is_leaving and not self._members.why_held(key.name):
                 window = await self._window(key.name) if status.get("phase") == READY else None
                 async with asyncio.timeout(READ_TIMEOUT):
                     if turn or requested_turns(cluster) or request_in(window or {}):

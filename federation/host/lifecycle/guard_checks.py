@@ -1,4 +1,4 @@
-"""The upgrade notes that a program can check: the objects that this release treats differently, and outdated agents."""
+"""The upgrade notes that a program can check: the objects that this release treats differently."""
 
 import asyncio
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -11,21 +11,19 @@ from cluster.api.gateway_api.kinds import GATEWAYS
 from cluster.api.resources import Resource
 from cluster.apiserver.authorization.rbac import resource_matches, rules_of
 from cluster.client.discovery import preferred_resources
-from cluster.client.rest import ApiClient, get_or_none
+from cluster.client.rest import ApiClient
 from cluster.data.applications.selection import list_all
 from cluster.data.kinds import SCHEDULES, SESSION, WORKLOADS
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api import resources as own
-from federation.api.kinds import GROUP, SYSTEM_NAMESPACE
+from federation.api.kinds import GROUP
 from federation.api.refs import ref_of, ref_of_template
 from federation.dns.addresses import external_ips, one_per_family
 from federation.dns.probes.exposure import ingress_exposure
 from federation.dns.probes.reports import probes_over_limits
 from federation.dns.probes.targets import APPLICATION_PROBES, NETWORKS, PROBES, listed_networks, plan_probes, probes_of
 from federation.host.dashboard import ROLE as DASHBOARD_ROLE
-from federation.membership.agents import FOLLOWS_SERVERS, is_pull, lease_name
 from federation.membership.fleet import Fleet
 from federation.multicluster.gateway.topology import CLIENT_NAMESPACES, why_clients_need_gateways
 from federation.multicluster.kinds import CLUSTER_LABEL, EXPORTS, IMPORTED, NETWORK, THROUGH_GATEWAY
@@ -53,7 +51,7 @@ class _Member:
 
 
 async def guard_warnings(fleet: Fleet, zone: str) -> list[str]:
-    """Only reads. Raises ApiError if the federation cannot be read."""
+    """Return a warning for each such object. Only reads. Raises ApiError if the federation cannot be read."""
     federation = fleet.federation
     warnings = [f"cluster {name} was not checked: {why}" for name, why in fleet.errors.items()]
     members: dict[str, _Member] = {}
@@ -89,19 +87,11 @@ async def guard_warnings(fleet: Fleet, zone: str) -> list[str]:
             if SESSION in labels_of(pod_template(workload) or {})
         ),
         *_of_roles(await _list(federation, *_ROLES)),
-        *await _of_agents(fleet),
     ]
 
 
-@for_releases_until("0.4.0")
-async def has_outdated_agent(federation: ApiClient, cluster: str) -> bool:
-    """Return whether a pull-mode member's agent is of 0.4.0 or earlier. Raises ApiError."""
-    heartbeat = await get_or_none(federation, resources.LEASES, lease_name(cluster), SYSTEM_NAMESPACE)
-    return heartbeat is not None and FOLLOWS_SERVERS not in labels_of(heartbeat)
-
-
 async def _list(client: ApiClient, *kinds: Resource) -> list[Object]:
-    """An earlier release does not serve all kinds."""
+    """List the objects of those kinds that are served. The server still runs the release before the upgrade."""
     objects = []
     for kind in kinds:
         try:
@@ -111,17 +101,6 @@ async def _list(client: ApiClient, *kinds: Resource) -> list[Object]:
     return objects
 
 
-@for_releases_until("0.4.0")
-async def _of_agents(fleet: Fleet) -> list[str]:
-    return [
-        f"the agent of {name} is of Hanse 0.4.0 or earlier, and stops applying changes when it renews its certificate: "
-        "upgrade it after the federation"
-        for name, cluster in sorted(fleet.clusters.items())
-        if is_pull(cluster) and await has_outdated_agent(fleet.federation, name)
-    ]
-
-
-@for_releases_until("0.5.0")
 def _of_roles(roles: Iterable[Object]) -> Iterator[str]:
     """Name the users' roles that can read Placements but not ProtectedApplications, which now have the state."""
     for role in roles:

@@ -17,7 +17,6 @@ from typing import TypeVar
 from cluster.cli_support.version_checks import format_findings
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time
@@ -77,18 +76,6 @@ def call(home: Home, request: Callable[[ApiClient], Awaitable[ResultT]]) -> Resu
         return asyncio.run(send())
     except (ApiError, TimeoutError) as error:
         raise control_plane.unreachable_error(home, home.require(), error) from error
-
-
-@for_releases_until("0.4.0")
-async def _apply_remedy(api: ApiClient, remedy: Object) -> Object:
-    """Apply the ClusterRemedy. A federation without turns gets it without the request for one."""
-    try:
-        return await api.apply(CLUSTER_REMEDIES, remedy, field_manager="federate")
-    except ApiError as error:
-        if DOWNTIME not in str(error):
-            raise
-    spec = {field: value for field, value in remedy["spec"].items() if field != DOWNTIME}
-    return await api.apply(CLUSTER_REMEDIES, {**remedy, "spec": spec}, field_manager="federate")
 
 
 def unfinished_members(home: Home) -> list[MemberRecord]:
@@ -245,7 +232,7 @@ class MemberUpgrade:
                 DOWNTIME: 0,  # it takes a turn, but no application moves, because an upgrade stops no Pod
             },
         }
-        return call(self._home, lambda api: _apply_remedy(api, remedy))
+        return call(self._home, lambda api: api.apply(CLUSTER_REMEDIES, remedy, field_manager="federate"))
 
     def _delete_remedy(self) -> None:
         async def delete(api: ApiClient) -> None:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
+from cluster.version import VERSION
 
 WRITES = frozenset({"create", "update", "patch", "apply", "delete", "deletecollection"})
 
@@ -16,6 +17,8 @@ WRITES = frozenset({"create", "update", "patch", "apply", "delete", "deletecolle
 @dataclass
 class Peculiarities:
     version: str = "v1.36.2"
+    hanse_version: str = VERSION
+    """Empty for a release that does not report it."""
     server_side_apply: bool = True
     """If False, apply patches get 415 and managedFields are not tracked, as before 1.16."""
     aggregated_discovery: bool = True

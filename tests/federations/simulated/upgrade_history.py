@@ -1,6 +1,8 @@
 """
 Random histories of `federate upgrade --members`, with kills, failing upgrades and changes of direction.
 
+Each member begins with this release of Hanse, the previous one, or one that is too old.
+
 The command runs against the real API server and controllers (stack.py). `provision`, which has histories of its own,
 and the restart of the federation are modeled. The command blocks, so the event loop runs only while it waits.
 """
@@ -19,16 +21,20 @@ from unittest import mock
 from cluster.api.resources import DEPLOYMENTS, SERVICES
 from cluster.api.versions import SUPPORTED
 from cluster.client.rest import ApiClient
-from federation.api.resources import CLUSTER_REMEDIES, DNS_RECORD_SETS
+from cluster.machinery.objects import name_of
+from cluster.version import PREVIOUS, VERSION, is_too_old
+from federation.api.resources import CLUSTER_REMEDIES, CLUSTERS, DNS_RECORD_SETS
 from federation.errors import FederateError
 from federation.host import control_plane
 from federation.host.home import FederationConfig, Home
 from federation.host.lifecycle import fleet_upgrade, member_upgrade, upgrades
 from federation.membership.join import join
+from federation.membership.versions import upgrade_problem
 from federation.provisioning import Event
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities
 from tests.fakes.virtual_time import VirtualTimeLoop
+from tests.federations.simulated.releases import run_release
 from tests.federations.simulated.repeatable import repeatable
 from tests.federations.simulated.stack import Stack, background, own_task, running_apiserver
 from tests.federations.simulated.staged_application import put
@@ -36,6 +42,7 @@ from tests.integration.federation.members import deployment
 
 ZONE = "prod.example"
 PACE = member_upgrade.Pace(drain=5, soak=4, timeout=600)
+RELEASES = ("0.4.0", PREVIOUS, VERSION)
 SHARE = 2
 """The replicas in each member."""
 
@@ -49,6 +56,9 @@ class Fleet:
         self._runner, self._stack, self._home, self._chance = runner, stack, home, chance
         self.own_version = SUPPORTED[0]
         self.versions = dict.fromkeys(stack.members, SUPPORTED[0])
+        self.releases = {name: chance.choice(RELEASES) for name in stack.members}
+        for name, release in self.releases.items():
+            run_release(stack.members[name], release)
         self.story: list[str] = []
         self._wrong: set[str] = set()
         self._serving: set[str] = set()
@@ -85,7 +95,7 @@ class Fleet:
 
     def _attempt(self, target: str) -> bool:
         self.tell(f"* to {target}, with the faults {self._faults or '{}'}")
-        before, outcome = dict(self.versions), ""
+        before, outcome = {name: (self.versions[name], self.releases[name]) for name in self.versions}, ""
         options, resumed = upgrades.UpgradeOptions(kubernetes=target), []
         try:
             plan = fleet_upgrade.plan_fleet(self._home, (), options, PACE, self.tell)
@@ -97,17 +107,32 @@ class Fleet:
             outcome = error.what
         self.tell(f"* {outcome or 'done'}: {self.versions}")
         self._runner.run(asyncio.sleep(self._chance.choice((2, 20))))
+        self._check_reported_releases()
         if not outcome:
             self.require({self.own_version, *self.versions.values()} == {target}, "a cluster has another version")
         elif "it was rolled back" in outcome:
             [position] = [at for at, name in enumerate(plan.members) if f"cluster {name} " in outcome]
             for name in {*plan.members[position:]} - {*resumed}:
-                self.require(self.versions[name] == before[name], f"{name} has changed in spite of the failure")
+                self.require(
+                    (self.versions[name], self.releases[name]) == before[name],
+                    f"{name} has changed in spite of the failure",
+                )
         else:
             return False
         self.require(not self._drained(), "a member stays drained")
         self.require(not self._unfinished, "an upgrade stays unfinished")
         return not outcome
+
+    def _check_reported_releases(self) -> None:
+        """Require that the federation asks for the upgrade of exactly the members that are too old."""
+        too_old, deadline = {name for name, each in self.releases.items() if is_too_old(each)}, time.monotonic() + 90
+        while True:
+            clusters = self._runner.run(self._stack.api.list(CLUSTERS))["items"]
+            named = {name_of(cluster) for cluster in clusters if upgrade_problem(cluster)}
+            if named == too_old or time.monotonic() > deadline:
+                break
+            self._runner.run(asyncio.sleep(1))
+        self.require(named == too_old, f"the federation asks to upgrade {named}, instead of {too_old}")
 
     def _drained(self) -> list[str]:
         remedies = self._runner.run(self._stack.api.list(CLUSTER_REMEDIES))["items"]
@@ -153,26 +178,29 @@ class Fleet:
         version = options.get("--kubernetes", self.versions[name])
         fails = (verb, name, version) in self._faults
         if verb == "status":
-            host = {"release": "installed", "components": {"kubernetes": f"{version}.0"}}
+            host = {"release": self.releases[name], "components": {"kubernetes": f"{version}.0"}}
             return {"healthy": True, "unfinished": name in self._unfinished, "hosts": [host]}
         if verb == "verify":
             return {"checks": [{"name": "Pods", "ok": not fails, "said": "a simulated result"}]}
-        is_needed = version != self.versions[name] or name in self._unfinished
+        release = options.get("--to", VERSION)
+        is_needed = (version, release) != (self.versions[name], self.releases[name]) or name in self._unfinished
         if is_needed and "--dry-run" not in options:
             self.require(self._cached_until[name] < time.monotonic(), f"{name} restarts while clients use it")
             self.require(self._drained() == [name], f"{name} is not the only drained member")
             self._unfinished.add(name)
-            self.step(self._restart(name, version))
+            self.step(self._restart(name, version, release))
             if fails:
                 raise FederateError("a host failed", why="a simulated fault", next_step="")
             self._unfinished.remove(name)
         return {"actions": ["restart"] * is_needed, "kubernetes_version": version}
 
-    async def _restart(self, name: str, version: str) -> None:
+    async def _restart(self, name: str, version: str, release: str) -> None:
         member = self._stack.members[name]
         await member.crash()
         await asyncio.sleep(self._chance.choice((3, 15, 90)))
         self.versions[name], member.behaves.version = version, f"v{version}.0"
+        self.releases[name] = release
+        run_release(member, release)
         await member.come_back()
 
 

@@ -167,7 +167,7 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     asyncio.run(check_that_names_outlive_the_api_server(operator, services, described["dns_port"], record["name"]))
     assert operator.json("init", "prod")["started"] == ["apiserver", "controller-manager"]
 
-    login = operator.json("board")
+    login = operator.json("ui")
     assert login["url"] == f"{made['server']}/board/"
     anybody = Endpoint(operator.home, made["server"], pathlib.Path("/dev/null"))
     viewer = (

@@ -76,7 +76,7 @@ def publish(world: World) -> None:
     serve(world, "one", "web")
     world.answers(["192.0.2.1"])
     home = world.host.home
-    assert federate(home, "dns", "plan") == {"steps": []}
+    assert federate(home, "dns", "status", "--pending") == {"steps": []}
     assert federate(home, "retained", "list")["retained"] == []
     assert federate(home, "retained", "delete", "--all", "--cluster=one")["deleted"] == []
     [rebalanced] = federate(home, "rebalance", "service/web", "--namespace=shop")["objects"]

@@ -264,7 +264,7 @@ async def test_init_checks_and_stores_the_provider(zone, tmp_path):
         assert (created["started"], created["warnings"]) == (["apiserver", "controller-manager"], [])
         assert zone.requests
         (tmp_path / "token").unlink()
-        assert (await run("dns", "plan"), (await run("init", "far"))["started"]) == ({"steps": []}, [])
+        assert (await run("dns", "status", "--pending"), (await run("init", "far"))["started"]) == ({"steps": []}, [])
     finally:
         await run("destroy", "far")
 

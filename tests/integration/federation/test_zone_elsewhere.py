@@ -38,7 +38,7 @@ async def answer(port: int, name: str, rtype: str = "A") -> list[str]:
 
 
 def steps(home: Path) -> list[dict[str, str]]:
-    found: list[dict[str, str]] = federate(home, "dns", "plan")["steps"]
+    found: list[dict[str, str]] = federate(home, "dns", "status", "--pending")["steps"]
     return found
 
 

@@ -110,7 +110,6 @@ def test_every_stage_is_reached_and_leads_to_a_result(kind):
         (Inspection(backup=replace(BACKUP, origin="east-1-20270101000000"), is_present=True), (), "east"),
         (Inspection(backup=replace(BACKUP, origin="west-1-20270101000000"), is_present=True), (), ""),
         (Inspection(), (), "east"),
-        (Inspection(is_outdated=True), (), "east"),
         (None, ["north"], "north"),
         (Inspection(), NAMES, ""),
     ],

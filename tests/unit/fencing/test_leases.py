@@ -211,9 +211,8 @@ def test_a_short_term_ends_a_longer_lease_and_counts_only_if_every_node_knows_it
     lease.record_read(short, 1)
     assert lease.deadline == 1 + SHORT.lease
 
-    new, released = reporting("a", short.term), reporting("b", short.term)
-    new["metadata"]["annotations"]["hanse.io/short-leases"] = "true"
-    assert [report_on(short, nodes, []).short for nodes in ([new], [new, released])] == [True, False]
+    new, late = reporting("a", short.term), reporting("b", "one")
+    assert [report_on(short, nodes, []).short for nodes in ([new], [new, late])] == [True, False]
 
 
 @pytest.mark.parametrize(
@@ -376,14 +375,10 @@ def test_a_report_is_pending_only_if_the_nodes_just_need_more_time():
     assert not report_on(covering, [late, silent], pods).pending
     assert not report_on(covering, [reporting("a", "one")], pods).pending
 
-    of_earlier_agent = {"term": "one", "problem": "node a has not reported the fence yet"}
-    assert reports_of({"status": {"fences": [of_earlier_agent]}})["one"].pending
 
-
-def reporting(name: str, term: str, *, ready: str = "True", is_released: bool = False) -> dict:
-    names = ["hanse.io/fences"] if is_released else ["hanse.io/fences", "hanse.io/fence-answers"]
-    metadata = {"name": name, "uid": name, "annotations": dict.fromkeys(names, f'{{"{term}": ""}}')}
-    metadata["annotations"] |= {} if is_released else {GUARDED: "true"}
+def reporting(name: str, term: str, *, ready: str = "True", has_guard: bool = True) -> dict:
+    annotations = {"hanse.io/fences": f'{{"{term}": ""}}'} | ({GUARDED: "true"} if has_guard else {})
+    metadata = {"name": name, "uid": name, "annotations": annotations}
     return {"metadata": metadata, "status": {"conditions": [{"type": "Ready", "status": ready}]}}
 
 
@@ -400,7 +395,7 @@ def test_a_silent_node_may_have_an_earlier_term_if_the_federation_revokes_that()
 
 def test_the_silence_of_a_node_without_a_lease_guard_proves_nothing():
     covering, pods = fence(claims=("data",)), [pod("data", node="a")]
-    ready, silent = (reporting("a", "one", ready=ready, is_released=True) for ready in ("True", "Unknown"))
+    ready, silent = (reporting("a", "one", ready=ready, has_guard=False) for ready in ("True", "Unknown"))
     assert report_on(covering, [ready], pods) == FenceReport("one", guarded=False)
     assert "its lease guard did not run" in report_on(covering, [silent], pods).problem
     assert report_on(covering, [reporting("a", "one", ready="Unknown")], pods) == FenceReport("one", guarded=True)
@@ -423,13 +418,11 @@ def test_a_fence_covers_the_pods_of_the_workloads_that_an_operator_has_created()
     assert not any(map(covering.covers, (owned_by("ReplicaSet", "db-pooler-two-5f6d"), owned_by("PodSet", "blog"))))
 
 
-def test_a_term_is_outdated_by_a_removed_node_and_stops_serving_released_ones_for_good():
-    new, released = reporting("a", "one"), reporting("b", "one", is_released=True)
-    mixed = with_nodes(fence(), [new, released])
-    assert (mixed.has_old_nodes, report_on(mixed, [new, released], []).outdated) == (True, False)
-    upgraded = with_nodes(mixed, [new])
-    assert (upgraded.has_old_nodes, report_on(upgraded, [new], []).outdated) == (False, True)
-    assert with_nodes(upgraded, [new, released]).has_old_nodes is False
+def test_a_term_is_outdated_by_a_removed_node():
+    staying, removed = reporting("a", "one"), reporting("b", "one")
+    both = with_nodes(fence(), [staying, removed])
+    assert not report_on(both, [staying, removed], []).outdated
+    assert report_on(with_nodes(both, [staying]), [staying], []).outdated
 
 
 def test_an_invalid_report_counts_as_missing():

@@ -9,12 +9,8 @@ import datetime as dt
 import functools
 import math
 import random
-import re
-import subprocess
-import sys
 import time
 import types
-from pathlib import Path
 from unittest import mock
 from urllib.parse import parse_qsl, urlsplit
 
@@ -43,7 +39,6 @@ from tests.long_runs import long_run
 from tests.waiting import until
 
 DAY = 86400
-RELEASES = {"0.3.0": "5048e4e1", "0.4.0": "76bce883"}
 SEAL = b"not revoked"
 FENCE = Fence(
     namespace="default",
@@ -128,7 +123,7 @@ class Member:
 
     def __init__(self, folder) -> None:
         self.folder, self.client, self.bucket = folder, MemoryClient(MemoryApi()), R2()
-        self.tasks, self.fences, self.pods, self.programs = {}, {}, {}, {}
+        self.tasks, self.fences, self.pods = {}, {}, {}
         self.running, self.frozen, self.killed, self.boots = set(), set(), [], collections.Counter()
         self.pauses, self.guards, self.fence = set(), {}, FENCE
 
@@ -181,7 +176,7 @@ class Member:
         self.start(node, f"guard {node}")
 
     async def _kubelet(self, node: str) -> None:
-        self.fences[node] = self.programs.get(node, NodeFences)(
+        self.fences[node] = NodeFences(
             self.client,
             node,
             self.folder / node,
@@ -448,79 +443,12 @@ def test_a_pod_that_is_starting_when_the_fence_arrives_continues(tmp_path):
     play(tmp_path, story)
 
 
-def released_node(monkeypatch, release: str):
-    """Return a function that creates the NodeFences of a release."""
-    names = ("fences", "lease", "node") if release == "0.3.0" else ("fences", "lease", "renewal", "node")
-    for name in names:
-        argv = ["git", "-C", str(Path(__file__).parent), "show", f"{RELEASES[release]}:cluster/data/leases/{name}.py"]
-        source = subprocess.run(argv, capture_output=True, text=True, check=True).stdout
-        monkeypatch.setitem(sys.modules, f"released_{name}", module := types.ModuleType(f"released_{name}"))
-        exec(re.sub(rf"from cluster\.fencing\.(?={'|'.join(names)})", "from released_", source), vars(module))
-
-    def create(client, node, own_file, _guard_file, *, pods, processes, boot_id):
-        async def running():
-            return {pod["metadata"]["uid"] for pod in pods() if processes.count("") > 1}
-
-        async def stop(_uids):
-            processes.kill("")
-
-        async def freeze(_uids, frozen):
-            (processes.freeze if frozen else processes.thaw)("")
-
-        options = {"pods": pods, "running": running, "stop": stop, "boot_id": boot_id}
-        return module.NodeFences(client, node, own_file, **options, **{} if release == "0.3.0" else {"freeze": freeze})
-
-    return create
-
-
-@pytest.mark.parametrize("release", [pytest.param("0.3.0", marks=long_run), "0.4.0"])
-def test_a_released_node_keeps_its_lease_beside_a_new_one_and_in_an_upgrade_and_back(tmp_path, monkeypatch, release):
-    released = released_node(monkeypatch, release)
-
-    async def story(member):
-        await member.stop("b")
-        member.programs["b"] = released
-        member.start("b")
-        await lose_federation(member, "a", "b")
-        await asyncio.sleep(100)
-        await member.stop("stand-in")
-        await asyncio.sleep(100)
-        for member.programs["b"] in (NodeFences, released):
-            await member.stop("b")
-            member.start("b")
-            await asyncio.sleep(100)
-        assert (member.killed, member.pauses) == ([], set())
-
-    play(tmp_path, story)
-
-
-def test_an_upgrade_pauses_nothing_although_the_new_kubelet_needs_longer_than_a_lease_to_start(tmp_path, monkeypatch):
-    released = released_node(monkeypatch, "0.4.0")
-
-    async def story(member):
-        await member.stop("a", "guard a")
-        member.programs["a"], member.fence = released, SHORT_FENCE
-        member.start("a", "federation")
-        await member.run_on("a")
-        await member.stop("a")
-        await asyncio.sleep(SHORT.lease)
-        member.start("guard a")
-        await asyncio.sleep(5)
-        del member.programs["a"]
-        member.start("a")
-        await asyncio.sleep(SHORT.lease)
-        assert (member.killed, member.pauses) == ([], set())
-
-    play(tmp_path, story, ["a"])
-
-
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=long_run) for seed in range(2, 20))])
-def test_nothing_writes_once_the_federation_has_seen_the_lease_expire(tmp_path, seed, monkeypatch):
+def test_nothing_writes_once_the_federation_has_seen_the_lease_expire(tmp_path, seed):
     """
     Programs restart, kubelets stop, nodes reboot, and each loses and regains the bucket. With odd seeds, the revocation
-    waits for a lapse. From seed 10 on, one node changes between a released version and this one.
+    waits for a lapse.
     """
-    versions = [NodeFences, released_node(monkeypatch, list(RELEASES)[seed // 15])] if seed >= 10 else [NodeFences]
 
     async def story(member):
         chance, names, withdrawal = random.Random(seed), ["a", "b", "stand-in"], Withdrawal("id", 0)
@@ -530,8 +458,6 @@ def test_nothing_writes_once_the_federation_has_seen_the_lease_expire(tmp_path, 
             await asyncio.sleep(1)
             if chance.random() < 0.07 and (name := chance.choice([*names, "guard a", "guard b"])) in member.tasks:
                 await member.stop(name)
-                if name == "b" and name not in member.frozen:
-                    member.programs[name] = chance.choice(versions)
                 member.start(name)
                 if name in "ab" and chance.random() < 0.3:
                     await member.reboot(name)

@@ -10,7 +10,7 @@ from tests.machines.commands import command_lines, unused_commands
     [
         ("cluster.provision('pools', 'list', NAME)", {"provision pools list"}),
         ("federate(trial, 'status', 'status')", {"federate status"}),
-        ("def test():\n words = ('dns', 'plan')\n trial.try_federate(*words)", {"federate dns plan"}),
+        ("def test():\n words = ('dns', 'status')\n trial.try_federate(*words)", {"federate dns status"}),
         ("federation.must('stop', 'NAME')", {"provision federation stop"}),
         ("site.must('certs', 'status')", {"provision certs status", "provision federation certs status"}),
         ("pools(site, 'scale', 'web')", {"provision pools scale"}),

@@ -44,12 +44,6 @@ def describe_breaks(breaks: Mapping[str, Break]) -> str:
     return ", ".join(f"claim {claim} {_WORDS[why]}" for claim, why in sorted(breaks.items()))
 
 
-@for_releases_until("0.5.0")
-def is_described_as_broken(claim: str, message: str) -> bool:
-    """Return whether the message of the condition Continuous names the claim."""
-    return any(describe_breaks({claim: why}) in message for why in Break)
-
-
 def last_with(backups: Sequence[Backup], contents: Contents) -> Backup | None:
     return next((entry for entry in reversed(backups) if entry.contents_of(contents.claim).id == contents.id), None)
 

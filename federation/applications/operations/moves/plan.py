@@ -34,6 +34,7 @@ from federation.applications.operations.moves.record import Claims, MoveRecord
 from federation.applications.operations.moves.target_checks import check_target, plan_templates
 from federation.applications.operations.moves.template_plan import TemplatePlanner
 from federation.membership.retention.marks import CLAIM, is_managed, is_retained
+from federation.membership.versions import why_outdated
 from federation.migration.promote import Refused
 from federation.placement.members import Member, member_of
 from federation.placement.tenancy.allowed_clusters import allowed_clusters
@@ -128,7 +129,10 @@ async def check_clusters(findings: Findings, federation: ApiClient, request: Req
         "kube-node-lease",
     ):
         raise Refused(f"namespace {request.namespace} belongs to its cluster")
-    source, target = [member_of(await federation.get(CLUSTERS, name)) for name in (request.source, request.target)]
+    clusters = [await federation.get(CLUSTERS, name) for name in (request.source, request.target)]
+    if not request.keeps_running and (why := next(filter(None, map(why_outdated, clusters)), "")):
+        raise Refused(why)
+    source, target = map(member_of, clusters)
     for member in (target,) if request.keeps_running else (source, target):
         if not member.ready:
             raise Refused(f"{member.name} is {member.phase}")

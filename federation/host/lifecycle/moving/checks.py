@@ -2,7 +2,6 @@
 
 from cluster.client.rest import ApiClient
 from cluster.data.applications.selection import list_all
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import name_of
 from federation.api.records.reasons import Reason
 from federation.api.resources import DATA_OPERATIONS, PLACEMENTS
@@ -10,9 +9,9 @@ from federation.applications.state.reading import read_states
 from federation.errors import WrongInputError
 from federation.host.fleet import fleet
 from federation.host.home import Home
-from federation.host.lifecycle.guard_checks import has_outdated_agent
 from federation.host.member_kubeconfig import reachable_from_hosts
 from federation.membership.agents import is_pull
+from federation.membership.versions import upgrade_problem
 from federation.placement.members import member_of
 
 _NEEDS_FEDERATION = (Reason.FENCING_AT_RISK, Reason.CANNOT_FENCE)
@@ -34,15 +33,8 @@ async def require_movable(home: Home) -> None:
                 except WrongInputError as error:
                     why = f"the hosts could not reach {name}, because {error.why}"
                     raise rejected(home, why, f"Join {name} again with an address that they can reach.") from error
-            elif member_of(found.clusters[name]).reachable:
-                await _require_current_agent(home, found.federation, name)
-
-
-@for_releases_until("0.4.0")
-async def _require_current_agent(home: Home, api: ApiClient, name: str) -> None:
-    if await has_outdated_agent(api, name):
-        why = f"the agent of {name} is of Hanse 0.4.0 or earlier, and would stop applying changes"
-        raise rejected(home, why, "Upgrade that agent, and run the same command again.")
+            elif member_of(found.clusters[name]).reachable and (old := upgrade_problem(found.clusters[name])):
+                raise rejected(home, old.message, f"Run `{old.command}`, and then the same command again.")
 
 
 async def require_safe_outage(home: Home, api: ApiClient) -> None:

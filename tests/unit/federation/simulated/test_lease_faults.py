@@ -7,7 +7,7 @@ import pytest
 
 from cluster.api.resources import CONFIG_MAPS, SERVICES
 from cluster.data.leases import fences
-from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
+from federation.api.resources import PROPAGATION_POLICIES
 from federation.applications.fencing import answers
 from federation.applications.operations import last_writes
 from federation.errors import FederateError
@@ -18,7 +18,6 @@ from tests.federations.simulated.data_protection import install, protect, protec
 from tests.federations.simulated.data_scenarios import Application, protected_scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
 from tests.federations.simulated.stack import background
-from tests.released import manager
 
 DATABASE, WEB = manifests.stateful_set(NAME), manifests.deployment("web")
 PUBLISHED = manifests.service(NAME, 5432)
@@ -129,57 +128,6 @@ async def test_removing_the_protection_releases_the_fence_of_a_custom_resource(t
         history.bucket.is_down = True
         await app.keeps_running(app.east, 40)
         assert not any(cluster["status"].get("applications") for cluster in history.clusters())
-
-
-def test_a_federation_that_is_rolled_back_also_ends_the_right_to_regain_the_lease(tmp_path):
-    """That release takes silence for the end of a lease, and would fail over although the bucket rejects writes."""
-
-    @protected_scenario(DATABASE)
-    async def roll_back(app, _):
-        history = app.history
-        await history.stack.stop_manager()
-        await app.east.change(power=False)
-        history.bucket.is_read_only = True
-        await manager.start_released_manager(history.stack)
-        await asyncio.sleep(90)
-        assert (app.writers(), await app.results()) == ([], [("Failover", None)])
-
-        history.bucket.is_read_only = False
-        await seconds_until(lambda: app.west.has_database)
-        await history.stack.stop_manager()
-        await app.east.change(power=True)
-        await app.keeps_running(app.west, 20)
-
-    with manager.importable(tmp_path, "76bce883"):
-        roll_back(tmp_path)
-
-
-def test_the_standby_revokes_a_sealed_term_that_a_restored_federation_of_that_release_does_not_know(tmp_path):
-    """Its store is from before the upgrade, and the term has changed since."""
-
-    @protected_scenario(DATABASE)
-    async def roll_back(app, _):
-        history, api = app.history, app.history.stack.api
-        await history.stack.stop_manager()
-        await app.east.change(power=False)
-        status = (await api.get(CLUSTERS, "east"))["status"]
-        [grant], [report] = status["applications"], status["fences"]
-        term = grant["term"][:-6] + "000000"
-        earlier = {
-            "applications": [{"namespace": grant["namespace"], "name": grant["name"], "term": term}],
-            "fences": [report | {"term": term}],
-        }
-        await api.patch(CLUSTERS, "east", {"status": earlier}, subresource="status")
-
-        await manager.start_released_manager(history.stack)
-        await seconds_until(lambda: app.west.has_database)
-        await asyncio.sleep(10)
-        await history.stack.stop_manager()
-        await app.east.change(power=True)
-        await app.keeps_running(app.west, 20)
-
-    with manager.importable(tmp_path, "76bce883"):
-        roll_back(tmp_path)
 
 
 @protected_scenario(DATABASE, nodes=2)

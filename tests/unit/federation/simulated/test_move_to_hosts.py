@@ -4,19 +4,18 @@ import asyncio
 import dataclasses
 import json
 import logging
+from unittest import mock
 
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, LEASES
 from cluster.client.rest import get_or_none
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.api.resources import CLUSTER_REMEDIES, CLUSTERS
+from federation.api.resources import CLUSTER_REMEDIES
 from federation.errors import FederateError, WrongInputError
-from federation.host.lifecycle.guard_checks import guard_warnings
 from federation.host.lifecycle.moving import checks
 from federation.host.lifecycle.moving.members import REMEDY, prepare_members, resume_failovers
 from federation.membership import agents
-from federation.membership.fleet import Fleet
 from tests.federations.simulated.installed import agent
 from tests.federations.simulated.stack import real_member
 from tests.integration.federation.members import config_map
@@ -79,18 +78,10 @@ async def test_an_agent_follows_and_failovers_resume_once_the_hosts_lead(install
     assert "cannot authenticate" not in caplog.text
 
 
-async def test_an_agent_that_would_not_follow_is_rejected_and_named_by_the_upgrade(installed, member, monkeypatch):
-    members = Fleet(installed.api, {"one": await installed.api.get(CLUSTERS, "one")}, {})
-    assert await guard_warnings(members, "") == []
+async def test_an_agent_that_is_too_old_is_rejected(installed, member):
+    with mock.patch.object(agents, "VERSION", "0.5.0"):
+        await asyncio.sleep(10)
+        with pytest.raises(WrongInputError) as rejection:
+            await checks.require_movable(installed.home)
 
-    monkeypatch.setattr(agents, "FOLLOWS_SERVERS", "earlier")
-    await asyncio.sleep(3)
-    await installed.api.delete(LEASES, agents.lease_name("one"), namespace=SYSTEM_NAMESPACE)
-    await asyncio.sleep(3)
-
-    with pytest.raises(WrongInputError) as rejection:
-        await checks.require_movable(installed.home)
-
-    assert "the agent of one is of Hanse 0.4.0" in rejection.value.why
-    [warning] = await guard_warnings(members, "")
-    assert "the agent of one is of Hanse 0.4.0" in warning
+    assert "the agent of one runs a release of Hanse before" in rejection.value.why
